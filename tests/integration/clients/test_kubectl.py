@@ -80,7 +80,11 @@ def test_commands(here: Cluster, program: Path, part: str) -> None:
             return "" if line is None else f"no line {line!r} in\n{printed}"
 
         if sign == "~":
-            until(lambda missing=missing: not missing(), text)
+            try:
+                until(lambda missing=missing: not missing(), text)
+            except AssertionError as late:
+                late.add_note(missing())
+                raise
         else:
             assert not (said := missing()), f"kubectl {text}: {said}"
 
