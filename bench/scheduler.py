@@ -144,11 +144,12 @@ async def _rate(case: Case, engine: RaftEngine) -> float:
     recorder = Recorder(EventShare(lambda: cache.changes, time.monotonic), registry, time.time, ids)
     loop = SchedulerLoop(cache, registry, recorder, time.time, np.random.default_rng(1))
     bound = Bound(cache, case.count)
+    last = max((each.name for each in there), default="")  # it hears of them by name
     async with asyncio.TaskGroup() as parts:
         cycles.loaded()
         tasks = [parts.create_task(part.run()) for part in (loop, recorder, cycles)]
         while len(loop.table) < case.nodes or (  # noqa: ASYNC110 - it tells nobody
-            there and not loop.table.node_of(("default", there[-1].name))
+            last and not loop.table.node_of(("default", last))
         ):
             await asyncio.sleep(0)
         began = time.perf_counter()
