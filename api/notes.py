@@ -101,9 +101,9 @@ class Ledger:
             crowded.popitem(last=False)
             self.dropped += 1
 
-    def due(self, now: float) -> int:
-        """How many Events may be written now."""
-        return sum(1 for _ in self._ready(now))
+    def due(self, now: float, most: int | None = None) -> int:
+        """How many Events may be written now. most: where counting stops."""
+        return sum(1 for _ in islice(self._ready(now), most))
 
     def take(self, count: int, now: float, suffix: Callable[[], str]) -> list[Telling]:
         """The next Events to write, warnings first. suffix: makes a name unique; before it stands

@@ -72,7 +72,7 @@ class Recorder:
     async def flush(self, term: int = 0) -> int:
         """Write what waits, within the share. Returns how many were written."""
         now = self._clock()
-        count = self._share.take(min(FLUSH_MAX, self._ledger.due(now)), FLUSH_MIN)
+        count = self._share.take(self._ledger.due(now, FLUSH_MAX), FLUSH_MIN)
         written = self._ledger.take(count, now, self._ids.suffix)
         return await self._write(written, now, term) if written else 0
 

@@ -349,7 +349,8 @@ class Registry:
         return self._done(draft, verdict.revision)
 
     def _done(self, draft: Draft, revision: int) -> Done:
-        return self._stored(draft, revision)._replace(warnings=draft.warnings)
+        done = self._stored(draft, revision)
+        return done._replace(warnings=draft.warnings) if draft.warnings else done
 
     def _stored(self, draft: Draft, revision: int) -> Done:
         """The object as the cache has it; as drafted in a dry run, or when it moved on already."""

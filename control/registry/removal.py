@@ -41,10 +41,12 @@ def delete(target: Target, intent: Intent, kind: Kind, situation: Situation) -> 
     spent: list[Write] = []
     if intent.spends:
         spent = strategy.spends(target.old, situation)
+    grace_s = strategy.grace_s(intent, target.old)
+    if grace_s == 0 and not _ASKED_FOR[intent.propagation] and not strategy.held(target.old):
+        return remove(target, kind, situation, spent)  # as below, without a copy
     new = target.copy()
     meta = new.metadata
     _ask_collector(meta, intent.propagation)
-    grace_s = strategy.grace_s(intent, target.old)
     if meta.HasField("deletionTimestamp"):
         grace_s = min(grace_s, meta.deletionGracePeriodSeconds)
     if grace_s == 0 and not strategy.held(new):

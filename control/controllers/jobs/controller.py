@@ -270,7 +270,7 @@ def _released(entry: Entry) -> Intent:
     pod = type(entry.message)()
     pod.CopyFrom(entry.message)
     pod.metadata.finalizers.remove(pods.TRACKED)
-    return Intent(Verb.UPDATE, *entry.key, pod, expect_revision=entry.revision)
+    return Intent(Verb.UPDATE, *entry.key, pod, expect_revision=entry.revision, sole=True)
 
 
 def _changed(job: batch.Job, status: batch.JobStatus) -> list[Order]:

@@ -12,6 +12,7 @@ from holdfast.api.objects.conditions import BY_PREEMPTION
 from holdfast.api.objects.pods import mirrors
 from holdfast.control.cache.indexes import NODE_AT
 from holdfast.control.registry.intents import Intent, Verb
+from holdfast.control.scheduler import filters
 from holdfast.control.scheduler.placement import Binding, place_on, put
 from holdfast.control.scheduler.preemption import rooms
 from holdfast.control.scheduler.preemption.nominations import Nomination, Nominations
@@ -143,8 +144,26 @@ class Preemptor:
     def enter(self, nomination: Nomination, rng: np.random.Generator) -> Binding | None:
         """Everybody has left whom a pod waited for: its binding, None when it does not fit after
         all."""
+        if self._fits_as_counted(nomination):
+            return Binding(nomination.pod, nomination.node)
         self._view.table.forget(nomination.pod.key)
         return place_on(self._view, nomination.pod, nomination.node, rng)
+
+    def _fits_as_counted(self, nomination: Nomination) -> bool:
+        """Whether the node alone decides, and bears the pod beside all others that count there. It
+        spares taking the pod off and ranking the node again: a twentieth of a preemption."""
+        (key, _, shape, _), name = nomination
+        table = self._view.table
+        slot = table.slots.get(name)
+        if slot is None or shape.marks is not None or shape.demands or shape.ports:
+            return False
+        node = table.nodes[slot]
+        assert node is not None
+        return (
+            table.node_of(key) == name
+            and all(table.free[table.rows[resource], slot] >= 0 for resource in shape.requests)
+            and not filters.rule(shape, node, table.node_labels[slot])
+        )
 
     def move(self, rng: np.random.Generator, most: int) -> list[Binding]:
         """Pods that need not wait any more, because another node has room for them. most: shapes
@@ -167,10 +186,10 @@ class Preemptor:
         entry = self._objects.get("pods", *pod)
         if entry is None or not entry.indexed[NODE_AT] or mirrors.is_mirror(entry.message):
             return None  # it is just being bound, or its node keeps it
-        message = entry.message
-        if message.metadata.HasField("deletionTimestamp"):
+        meta = entry.message.metadata
+        if meta.HasField("deletionTimestamp"):
             return Resident(leaving=True)
-        began = message.status.startTime.seconds or message.metadata.creationTimestamp.seconds
+        began = entry.message.status.startTime.seconds or meta.creationTimestamp.seconds
         return Resident(float(began), self._guarding(entry))
 
     def _guarding(self, entry: Entry) -> tuple[Budget, ...]:

@@ -178,13 +178,14 @@ class _Judge(NamedTuple):
 
 def _over(guests: list[_Guest], left: Mapping[Budget, int]) -> set[PodKey]:
     """Those whom budgets would keep if all of them left, the important first."""
-    found, spent = set(), dict(left)
+    found: set[PodKey] = set()
+    spent: dict[Budget, int] = {}
     for guest in guests:
         if guest.who.leaving:
             continue
         for budget in guest.who.budgets:
-            spent[budget] -= 1
-            if spent[budget] < 0:
+            spent[budget] = spent.get(budget, 0) + 1
+            if spent[budget] > left[budget]:
                 found.add(guest.pod)
     return found
 

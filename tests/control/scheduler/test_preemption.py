@@ -75,6 +75,18 @@ async def test_a_pod_of_lower_priority_leaves_for_one_that_fits_nowhere() -> Non
     assert {"Preempted", "Scheduled"} <= {each.reason for each in world.all("events")}
 
 
+async def test_room_that_a_pod_took_by_naming_its_node_is_not_given_twice() -> None:
+    world = await cluster("n1")
+    await there(world, "a", "n1", cpu="2")
+    await world.create("pods", asking("urgent", "2", priorityClassName="high"))
+    async with scheduling(world) as (loop, _):
+        await until(world, lambda: ending(world))
+        await there(world, "named", "n1", priority="high")
+        await gone(world, "a")
+        await until(world, lambda: loop.counters.unplaced)
+        assert not node_of(world, "urgent")
+
+
 async def test_nobody_leaves_for_equals_or_for_those_who_never_preempt() -> None:
     world = await cluster("n1")
     await world.create(
