@@ -39,6 +39,7 @@ class Config:
     ports: Sequence[int] = ()
     architecture: str = "amd64"
     user: str = ""  # "" = root
+    entrypoint: Sequence[str] = ()  # the command is its arguments
 
 
 def write(name: str, entries: Sequence[Entry], config: Config) -> bytes:
@@ -74,6 +75,7 @@ def _image_config(config: Config, layer_digest: str) -> dict[str, Any]:
         "os": "linux",
         "config": {
             "Cmd": list(config.command),
+            **({"Entrypoint": list(config.entrypoint)} if config.entrypoint else {}),
             "Env": [f"{key}={value}" for key, value in sorted(config.environment.items())],
             "WorkingDir": config.working_dir,
             **({"User": config.user} if config.user else {}),

@@ -19,6 +19,9 @@ VERSION = "v1.36.3"
 NAME = f"kubectl-{VERSION}"
 SOURCE = Path(__file__).with_name("sources")
 _VERSION = "k8s.io/component-base/version.git"
+LINKING = (
+    f"-ldflags=-s -w -X {_VERSION}Version={VERSION} -X {_VERSION}Major=1 -X {_VERSION}Minor=36"
+)
 
 
 def machines() -> Path | None:
@@ -34,7 +37,5 @@ def programs() -> list[Path]:
 
 
 if __name__ == "__main__":
-    words = {"Version": VERSION, "Major": "1", "Minor": "36"}
-    flags = " ".join(f"-X {_VERSION}{name}={word}" for name, word in words.items())
-    made = building.build(NAME, f"-ldflags=-s -w {flags}", ".", source=SOURCE)
+    made = building.build(NAME, LINKING, ".", source=SOURCE)
     sys.stdout.write(f"{made / 'kubectl'}\n")

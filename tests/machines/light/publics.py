@@ -13,8 +13,9 @@ import re
 import subprocess
 import tarfile
 import tempfile
+import zlib
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from bundle.debs import Apt, own_release, own_sources
@@ -66,18 +67,20 @@ exec postgres -c 'listen_addresses=*'
 
 
 @dataclass(frozen=True, slots=True)
-class _Recipe:
+class Recipe:
     """What is in an image beside busybox, and what it runs."""
 
     packages: tuple[str, ...] = ()
     command: tuple[str, ...] = ("sh",)
     environment: Mapping[str, str] = field(default_factory=dict)
     files: tuple[Entry, ...] = ()
+    entrypoint: tuple[str, ...] = ()
+    user: str = ""
 
 
-_RECIPES = {
-    "busybox:1.37": _Recipe(),
-    "nginx:1.28": _Recipe(
+RECIPES = {
+    "busybox:1.37": Recipe(),
+    "nginx:1.28": Recipe(
         packages=("nginx",),
         command=("nginx",),
         files=(
@@ -86,7 +89,7 @@ _RECIPES = {
             Entry("var/log/nginx/error.log", link="/dev/stderr"),
         ),
     ),
-    "postgres:18": _Recipe(
+    "postgres:18": Recipe(
         packages=("postgresql", "gosu"),
         command=("/start",),
         environment={"PGDATA": "/var/lib/postgresql/18/docker"},
@@ -100,8 +103,15 @@ _RECIPES = {
 
 def archive(name: str) -> Path:
     """The stand-in of an image that a manifest names so."""
-    made_by = hashlib.sha256(Path(__file__).read_bytes()).hexdigest()[:12]
-    stem = name.replace(":", "-")
+    return made(f"docker.io/library/{name}", RECIPES[name])
+
+
+def made(whole_name: str, recipe: Recipe) -> Path:
+    """The archive of any image. It is made anew when the recipe or this module has changed."""
+    sums = tuple(replace(entry, data=b"%d" % zlib.crc32(entry.data)) for entry in recipe.files)
+    source = Path(__file__).read_bytes() + repr(replace(recipe, files=sums)).encode()
+    made_by = hashlib.sha256(source).hexdigest()[:12]
+    stem = re.sub("[/:]", "-", whole_name)
     path = CACHE / f"{stem}-{made_by}.tar"
     CACHE.mkdir(parents=True, exist_ok=True)
     with (CACHE / "lock").open("w") as lock:
@@ -110,12 +120,12 @@ def archive(name: str) -> Path:
             for old in CACHE.glob(f"{stem}-*"):
                 old.unlink()
             unfinished = CACHE / "unfinished"
-            unfinished.write_bytes(_make(f"docker.io/library/{name}", _RECIPES[name]))
+            unfinished.write_bytes(_make(whole_name, recipe))
             unfinished.rename(path)
     return path
 
 
-def _make(whole_name: str, recipe: _Recipe) -> bytes:
+def _make(whole_name: str, recipe: Recipe) -> bytes:
     applets = subprocess.run([BUSYBOX, "--list"], capture_output=True, check=True, text=True)
     found = {f"bin/{name}": Entry(f"bin/{name}", link="busybox") for name in applets.stdout.split()}
     for entry in _packaged("busybox", *recipe.packages):
@@ -135,7 +145,8 @@ def _make(whole_name: str, recipe: _Recipe) -> bytes:
         found[entry.path] = entry
     paths = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
     environment = {"PATH": paths, **recipe.environment}
-    return write(whole_name, [*found.values()], Config(recipe.command, environment))
+    config = Config(recipe.command, environment, user=recipe.user, entrypoint=recipe.entrypoint)
+    return write(whole_name, [*found.values()], config)
 
 
 def _packaged(*names: str) -> Iterator[Entry]:

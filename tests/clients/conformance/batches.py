@@ -1,0 +1,45 @@
+"""Which tests run on which cluster, how many at once, and for how long. Pure module.
+
+A test marked [Serial] needs a cluster to itself, so these are dealt out to several. Those that
+watch for minutes that nothing happens all begin at once, beside the others.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import NamedTuple
+
+LIMIT_S = 180
+LONG_LIMIT_S = 660
+SERIAL_PER_CLUSTER = 12
+_LONG = re.compile(
+    r"CronJob should (not|replace|schedule)|should \*not\* be restarted|monotonically increasing"
+    r"|failing subpath expansion|compacted away|exists conflict between pods|NoExecuteTaintManager"
+    r"|EmptyDir wrapper volumes should not cause race"
+)
+
+
+class Batch(NamedTuple):
+    """One run of the suite. limit_s: for each test."""
+
+    names: Sequence[str]
+    processes: int
+    limit_s: int
+
+
+def dealt(names: Sequence[str], processes: int) -> list[list[Batch]]:
+    """For each cluster, the batches that run on it side by side."""
+    serial = [name for name in names if "[Serial]" in name]
+    long = [name for name in names if name not in serial and _LONG.search(name)]
+    short = [name for name in names if name not in serial and name not in long]
+    shared = [_batch(some, most) for some, most in ((long, len(long)), (short, processes)) if some]
+    serial.sort(key=lambda name: not _LONG.search(name))
+    count = -(-len(serial) // SERIAL_PER_CLUSTER)
+    alone = [[_batch(serial[first::count], 1)] for first in range(count)]
+    return [shared, *alone] if shared else alone
+
+
+def _batch(names: Sequence[str], processes: int) -> Batch:
+    limit_s = LONG_LIMIT_S if any(map(_LONG.search, names)) else LIMIT_S
+    return Batch(names, min(processes, len(names)), limit_s)

@@ -1,0 +1,69 @@
+"""The images that the tests name, made here because no registry can be reached.
+
+Kubernetes' own programs and files come from its module, the rest from Debian's packages
+(`machines/light/publics`). One image stands for all its tags.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+from holdfast.runtime.images.archive import Entry
+from tests.clients.conformance import programs
+from tests.machines.light import publics
+from tests.machines.light.publics import Recipe
+
+_IMAGES = "k8s.io/kubernetes/test/images"
+_PAUSE = b"#!/bin/sh\ntrap 'exit 0' TERM INT\nwhile :; do sleep 2147483 & wait; done\n"
+
+
+def archives() -> dict[str, Path]:
+    """By the last part of their names."""
+    return {name: publics.made(f"e2e/{name}:1", recipe) for name, recipe in _recipes().items()}
+
+
+def _recipes() -> dict[str, Recipe]:
+    agnhost = _program("agnhost", f"{_IMAGES}/agnhost")
+    nnp = _program("usr/local/bin/nnp", f"{_IMAGES}/nonewprivs")
+    return {
+        "agnhost": Recipe(
+            packages=("bash", "bind9-dnsutils", "curl", "iproute2", "libc-bin", "netcat-openbsd"),
+            entrypoint=("/agnhost",),
+            command=("pause",),
+            files=(
+                agnhost,
+                Entry("agnhost-2", link="agnhost"),
+                Entry("bin/nc", link="nc.openbsd"),
+                Entry("uploads", mode=0o755, directory=True),
+                *_files("agnhost/porter", "localhost.*"),
+            ),
+        ),
+        "busybox": Recipe(),
+        "glibc-dns-testing": Recipe(packages=("bind9-dnsutils", "libc-bin")),
+        "kitten": _site(agnhost, "kitten"),
+        "nautilus": _site(agnhost, "nautilus"),
+        "nginx": publics.RECIPES["nginx:1.28"],
+        "nonewprivs": Recipe(command=("nnp",), files=(replace(nnp, mode=0o6755),)),
+        "pause": Recipe(
+            entrypoint=("/pause",),
+            command=(),
+            user="65535:65535",
+            files=(Entry("pause", _PAUSE, 0o755),),
+        ),
+    }
+
+
+def _site(agnhost: Entry, name: str) -> Recipe:
+    files = (agnhost, *_files(f"{name}/html", "*"))
+    return Recipe(entrypoint=("/agnhost",), command=("test-webserver",), files=files)
+
+
+def _program(path: str, package: str) -> Entry:
+    return Entry(path, programs.tool(package).read_bytes(), 0o755)
+
+
+def _files(folder: str, pattern: str) -> list[Entry]:
+    """Files of the module, for the root of an image."""
+    found = sorted((programs.source() / "test/images" / folder).glob(pattern))
+    return [Entry(path.name, path.read_bytes()) for path in found]

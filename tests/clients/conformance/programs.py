@@ -1,0 +1,60 @@
+"""The suite and the programs that it needs, built from the module `suite/` and then kept.
+
+They are compiled without optimisation, which takes a fraction of the time: the tests mostly wait.
+"""
+
+from __future__ import annotations
+
+import functools
+import os
+import subprocess
+import tempfile
+from pathlib import Path
+
+import yaml
+
+from tests.clients import building, kubectl
+
+MODULE = Path(__file__).with_name("suite")
+_NAME = f"conformance-{kubectl.VERSION}"
+_QUICKLY = "-gcflags=all=-N -l -dwarf=false"
+
+
+def suite() -> Path:
+    """The program that has the tests: HOLDFAST_CONFORMANCE, or our build."""
+    named = os.environ.get("HOLDFAST_CONFORMANCE")
+    return Path(named) if named else _built(f"{_NAME}.test", ".", "test", "-c", "-vet=off")
+
+
+def tool(package: str) -> Path:
+    """A program that go.mod names as a tool."""
+    return _built(f"{_NAME}/{package.rpartition('/')[2]}", package, "build")
+
+
+@functools.cache
+def source() -> Path:
+    """The folder of Kubernetes' own module."""
+    _go("mod", "download", "k8s.io/kubernetes")
+    return Path(_go("list", "-m", "-f", "{{.Dir}}", "k8s.io/kubernetes").strip())
+
+
+def published() -> list[str]:
+    """The names of all conformance tests."""
+    text = (source() / "test/conformance/testdata/conformance.yaml").read_bytes()
+    return sorted(test["codename"] for test in yaml.load(text, yaml.CSafeLoader))
+
+
+def _built(name: str, package: str, *verb: str) -> Path:
+    path = building.kept(name)
+    if not path.exists():
+        path.parent.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=path.parent) as folder:
+            made = Path(folder) / path.name
+            _go(*verb, _QUICKLY, kubectl.LINKING, "-o", str(made), package)
+            made.rename(path)
+    return path
+
+
+def _go(*arguments: str) -> str:
+    variables = {**os.environ, "CGO_ENABLED": "0", "GOGC": "800"}
+    return subprocess.check_output(["go", *arguments], cwd=MODULE, env=variables, text=True)

@@ -1,0 +1,76 @@
+"""A registry on a node's loopback that serves archives as they lie, for pulls only.
+
+Nodes pull what the tests name, also where they must ask every time (`imagePullPolicy: Always`).
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import re
+import shutil
+import tarfile
+import threading
+from collections.abc import Iterator, Mapping
+from http import HTTPStatus
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from typing import IO, Any
+
+from tests.machines.namespaces import Namespace
+
+PORT = 5999
+HOST = f"127.0.0.1:{PORT}"
+_PATH = re.compile(r"/v2/(?:.*/)?([^/]+)/(manifests|blobs)/([^/?]+)")
+
+
+@contextlib.contextmanager
+def serving(node: Namespace, archives: Mapping[str, Path]) -> Iterator[None]:
+    """Meanwhile it answers. archives: by the last part of their names; any tag will do."""
+    with node.call(lambda: _Server(("127.0.0.1", PORT), _Pull)) as server:
+        server.archives = archives
+        threading.Thread(target=server.serve_forever).start()
+        try:
+            yield
+        finally:
+            server.shutdown()
+
+
+class _Server(ThreadingHTTPServer):
+    archives: Mapping[str, Path]
+
+
+class _Pull(BaseHTTPRequestHandler):
+    server: _Server
+
+    def do_GET(self) -> None:
+        asked = _PATH.match(self.path)
+        if not asked or asked[1] not in self.server.archives:
+            self.send_error(HTTPStatus.NOT_FOUND)
+            return
+        with tarfile.open(self.server.archives[asked[1]]) as tar:
+            digest, media_type = asked[3], "application/octet-stream"
+            if asked[2] == "manifests":
+                (manifest,) = json.load(_opened(tar, "index.json"))["manifests"]
+                digest, media_type = manifest["digest"], manifest["mediaType"]
+            blob = "blobs/" + digest.replace(":", "/")
+            self.send_response(HTTPStatus.OK)
+            self.send_header("Content-Type", media_type)
+            self.send_header("Content-Length", str(tar.getmember(blob).size))
+            self.send_header("Docker-Content-Digest", digest)
+            self.end_headers()
+            if self.command == "GET":
+                with contextlib.suppress(ConnectionError):  # the pod went meanwhile
+                    shutil.copyfileobj(_opened(tar, blob), self.wfile)
+
+    def do_HEAD(self) -> None:
+        self.do_GET()
+
+    def log_message(self, *_args: Any, **_named: Any) -> None:
+        """Nothing: a pull that fails is told in its pod's events."""
+
+
+def _opened(tar: tarfile.TarFile, name: str) -> IO[bytes]:
+    content = tar.extractfile(name)
+    assert content is not None, name
+    return content
