@@ -87,8 +87,12 @@ class Response:
 class Upgrade:
     """The answer to who asks for a WebSocket. protocols: those that `serve` speaks, the best first,
     whichever the client names first. spdy: what is spoken with who asks for SPDY instead; the
-    socket's protocol is "SPDY/3.1+" and that."""
+    socket's protocol is "SPDY/3.1+" and that. agreed: the headers with which another server has
+    switched protocols; they are the answer, and the socket has the bytes as they come. close:
+    called when that is over, or never began."""
 
     protocols: Sequence[str]
     serve: Callable[[Socket], Awaitable[None]]
     spdy: str = ""
+    agreed: Mapping[str, str] | None = None
+    close: Callable[[], None] | None = None

@@ -263,6 +263,8 @@ async def _stream(
 
 
 async def _upgrade(http: web.BaseRequest, answer: Upgrade) -> web.StreamResponse:
+    if answer.agreed is not None:
+        return await _switched(http, answer, Switched(answer.agreed))
     if http.headers.get(hdrs.UPGRADE, "").lower() == "spdy/3.1":
         return await _switch(http, answer)
     offered = http.headers.get(hdrs.SEC_WEBSOCKET_PROTOCOL, "").replace(" ", "").split(",")
@@ -291,14 +293,20 @@ async def _switch(http: web.BaseRequest, answer: Upgrade) -> web.StreamResponse:
     if offered and answer.spdy not in offered.split(","):
         message = f"of the stream protocols, only {answer.spdy} is spoken over SPDY"
         return await _send(http, statuses.refused(ApiError(Reason.FORBIDDEN, message)))
-    switched = Switched(answer.spdy)
-    await switched.begin(http)
+    return await _switched(http, answer, Switched.to_spdy(answer.spdy))
+
+
+async def _switched(http: web.BaseRequest, answer: Upgrade, switched: Switched) -> Switched:
     try:
+        await switched.begin(http)
         await answer.serve(switched)
     except ConnectionError:
         pass  # the client has gone
     except Exception as error:
         refusal("REST", error)
+    finally:
+        if answer.close is not None:
+            answer.close()
     return switched
 
 

@@ -34,8 +34,8 @@ async def serve(connection: Connection, stream: Any) -> None:
         raise ApiError(Reason.UNAVAILABLE, message) from None
     finally:
         upward.cancel()
+        writer.close()  # before any wait, which may be cancelled too
         await asyncio.gather(upward, return_exceptions=True)
-        writer.close()
         with contextlib.suppress(OSError):
             await writer.wait_closed()
 

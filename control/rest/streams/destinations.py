@@ -36,14 +36,11 @@ class Destinations:
         self, identity: Identity, verb: str, resource: str, namespace: str, named: str
     ) -> wire.PortForwardRequest:
         """The port to connect to. Raises ApiError: Forbidden, BadRequest, NotFound, Unavailable."""
-        scheme, name, port = _parts(named)
+        _, name, port = _parts(named)
         allow(
             identity, verb, resource, namespace=namespace, name=name, subresource="proxy",
             view=self._cache,
         )  # fmt: skip
-        if scheme == "https":
-            message = "…/proxy speaks plain HTTP to pods: for TLS, use port-forward"
-            raise ApiError(Reason.BAD_REQUEST, message, resource, name)
         entry = self._cache.get(resource, namespace, name)
         if entry is None:
             raise not_found(resource, name)
@@ -85,6 +82,11 @@ class Destinations:
             message = f'no endpoints available for service "{name}"'
             raise ApiError(Reason.UNAVAILABLE, message, "services", name)
         return self._rng.choice(found)
+
+
+def is_tls(named: str) -> bool:
+    """Whether TLS is spoken with the app. Raises ApiError BadRequest."""
+    return _parts(named)[0] == "https"
 
 
 def _parts(named: str) -> tuple[str, str, str]:

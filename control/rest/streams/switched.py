@@ -1,8 +1,9 @@
-"""A connection that was HTTP and speaks SPDY from an answer on."""
+"""A connection that was HTTP and speaks another protocol from an answer on."""
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping
 from typing import Any
 
 from aiohttp import hdrs, web
@@ -17,16 +18,21 @@ class Switched(web.StreamResponse):
 
     _length_check = False  # what follows is no body
 
-    def __init__(self, version: str) -> None:
+    def __init__(self, headers: Mapping[str, str], protocol: str = "") -> None:
+        super().__init__(status=101, headers=headers)
+        self.force_close()
+        self.protocol = protocol
+        self._bytes = asyncio.StreamReader(WAITING_BYTES_MAX)
+
+    @classmethod
+    def to_spdy(cls, version: str) -> Switched:
+        """One that speaks this stream protocol over SPDY."""
         headers = {
             hdrs.CONNECTION: "Upgrade",
             hdrs.UPGRADE: "SPDY/3.1",
             "X-Stream-Protocol-Version": version,
         }
-        super().__init__(status=101, headers=headers)
-        self.force_close()
-        self.protocol = f"SPDY/3.1+{version}"
-        self._bytes = asyncio.StreamReader(WAITING_BYTES_MAX)
+        return cls(headers, f"SPDY/3.1+{version}")
 
     async def begin(self, http: web.BaseRequest) -> None:
         """Answer the request, and take all that comes after it."""

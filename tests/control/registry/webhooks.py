@@ -7,19 +7,20 @@ import base64
 import datetime
 import json
 import ssl
-import tempfile
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any
 
 from aiohttp import web
+from aiohttp.typedefs import Handler
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
+
+from holdfast.api.transport import security
 
 Tree = dict[str, Any]
 Answer = Callable[[Tree], Tree | Awaitable[Tree]]
@@ -90,21 +91,27 @@ async def serving(answers: dict[str, Answer], *names: str) -> AsyncIterator[Serv
     """names: for which its certificate is, besides localhost."""
     server = Server(answers)
     server.authority, key = certificate("localhost", *names)
+    async with listening(server.handle, showing(server.authority, key)) as server.port:
+        yield server
+
+
+def showing(certificate_pem: bytes, key_pem: bytes) -> ssl.SSLContext:
+    """A server's side of TLS."""
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    with tempfile.TemporaryDirectory() as directory:
-        for name, data in (("cert", server.authority), ("key", key)):
-            (Path(directory) / name).write_bytes(data)
-        tls.load_cert_chain(f"{directory}/cert", f"{directory}/key")
+    security.load(tls, certificate_pem, key_pem)
+    return tls
+
+
+@asynccontextmanager
+async def listening(handle: Handler, tls: ssl.SSLContext | None) -> AsyncIterator[int]:
+    """A server of all paths on this machine; its port."""
     application = web.Application()
-    application.router.add_post("/{path:.*}", server.handle)
+    application.router.add_route("*", "/{path:.*}", handle)
     runner = web.AppRunner(application, shutdown_timeout=0.1)
     await runner.setup()
-    site = web.TCPSite(runner, "127.0.0.1", 0, ssl_context=tls)
-    await site.start()
-    (address,) = runner.addresses
-    server.port = address[1]
+    await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=tls).start()
     try:
-        yield server
+        yield runner.addresses[0][1]
     finally:
         await runner.cleanup()
 

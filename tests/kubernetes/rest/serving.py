@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qs, unquote, urlsplit
 
+import aiohttp
 from multidict import CIMultiDict
 
 from holdfast.control.access import Proof
@@ -20,6 +21,7 @@ from holdfast.control.cache.hub import Hub
 from holdfast.control.eventshare import EventShare
 from holdfast.control.rest.gateway import Gateway, Parts
 from holdfast.control.rest.messages import Request, Response
+from holdfast.control.rest.server import Server
 from holdfast.control.rest.streams.destinations import Destinations
 from holdfast.control.sessions.sessions import Sessions
 from holdfast.control.sessions.streams import Streams
@@ -38,8 +40,8 @@ async def _admin(_shown: Proof) -> Any:
 
 
 @contextlib.asynccontextmanager
-async def gateway(path: Path) -> AsyncIterator[tuple[Gateway, World]]:
-    """One of a new cluster, whose every caller may do everything."""
+async def gateway(path: Path, nodes: Any = None) -> AsyncIterator[tuple[Gateway, World]]:
+    """One of a new cluster, whose every caller may do everything. nodes: who opens streams."""
     async with world(path, now=time.time()) as there:
         engine, cache = there.engine, there.cache
         hub = Hub(cache)
@@ -47,12 +49,24 @@ async def gateway(path: Path) -> AsyncIterator[tuple[Gateway, World]]:
         share = EventShare(lambda: engine.revision, time.monotonic)
         verbs = Verbs(engine, cache, hub, there.registry, share, accounts=accounts)
         sessions = Sessions(cache, there.registry, time.time)
-        pods = PodStreams(cache, Streams(sessions, secrets.token_bytes))
+        pods = PodStreams(cache, nodes or Streams(sessions, secrets.token_bytes))
         to, usage = Destinations(cache, random.Random(1)), Usage(cache, sessions)
         leader: Any = None  # this one leads
         parts = Parts(verbs, pods, to, usage, leader, _admin, lambda: None, time.time)
         yield Gateway(parts), there
         hub.close()
+
+
+@contextlib.asynccontextmanager
+async def over_http(gateway: Gateway) -> AsyncIterator[aiohttp.ClientSession]:
+    """A client of it, through a listener without TLS."""
+    server = Server(gateway)
+    await server.listen([("127.0.0.1", 0)], None)
+    try:
+        async with aiohttp.ClientSession(f"http://127.0.0.1:{server.ports[0]}") as session:
+            yield session
+    finally:
+        await server.stop()
 
 
 async def answer_of(gateway: Gateway, asked: Asked) -> Answer:

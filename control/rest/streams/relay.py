@@ -1,0 +1,119 @@
+"""A client's request handed on to another server, and the answer handed back as it comes.
+
+After status 101 bytes pass both ways unread, so the two may speak WebSocket or SPDY.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncGenerator, Callable, Iterable
+from functools import partial
+from http import HTTPStatus
+from urllib.parse import quote, urlencode
+
+from multidict import CIMultiDict
+
+from holdfast.api.errors import ApiError, Reason
+from holdfast.control.access import impersonation
+from holdfast.control.rest.messages import Request, Response, Socket, Upgrade
+from holdfast.control.webhooks import lines
+from holdfast.control.webhooks.lines import Line, Message
+from holdfast.control.webhooks.pool import Reply
+
+_VERBS = {
+    "DELETE": "delete", "GET": "get", "HEAD": "get", "OPTIONS": "get", "PATCH": "patch",
+    "POST": "create", "PUT": "update",
+}  # fmt: skip
+"""The right that each method needs."""
+WHOLE_BYTES_MAX = 64 << 10
+"""An answer that says it is no longer is read before it is sent."""
+_EMPTY = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
+_OURS = frozenset(
+    (
+        "accept-encoding", "authorization", "connection", "content-length", "expect", "host",
+        "keep-alive", "proxy-authorization", "proxy-connection", "te", "trailer",
+        "transfer-encoding", "upgrade",
+    )
+)  # fmt: skip
+"""Headers of one connection, and what shows who calls: the server does not get them, nor the
+client the server's."""
+
+
+def verb(request: Request) -> str:
+    """The right that a request's method needs. Raises ApiError MethodNotAllowed."""
+    if request.method not in _VERBS:
+        raise ApiError(Reason.METHOD_NOT_ALLOWED, f"{request.method} is not passed on")
+    return _VERBS[request.method]
+
+
+def message(request: Request, path: str, *more: tuple[str, str]) -> Message:
+    """The request as it goes on, to this path (decoded). more: headers."""
+    target = quote(path or "/", safe="/:@!$&'()*+,;=~-._")
+    if request.query:
+        target += "?" + urlencode(request.query, doseq=True)
+    headers = _passed(request.headers.items())
+    headers["X-Forwarded-Uri"] = quote(request.path)
+    if request.proof.address:
+        before = headers.getall("X-Forwarded-For", ())
+        headers["X-Forwarded-For"] = ", ".join((*before, request.proof.address))
+    if wanted := request.headers.get("Upgrade"):
+        headers.update(Connection="Upgrade", Upgrade=wanted)
+    return Message(request.method, target, [*more, *headers.items()], request.body)
+
+
+async def answer(request: Request, reply: Reply, close: Callable[[], None]) -> Response | Upgrade:
+    """The reply as it goes back. close: finishes the reply; it is called in any case. Raises
+    lines.FAILURES."""
+    status, line = reply.head.status_code, reply.line
+    said = CIMultiDict(
+        (name.decode(), value.decode(errors="replace"))
+        for name, value in reply.head.headers.raw_items()
+    )
+    headers = _passed(said.items())
+    if status == HTTPStatus.SWITCHING_PROTOCOLS:
+        headers.update(Connection="Upgrade", Upgrade=said.get("Upgrade", ""))
+        return Upgrade((), partial(_join, line), agreed=headers, close=close)
+    content_type = headers.pop("Content-Type", "application/octet-stream")
+    is_short = "Content-Length" in said and int(said["Content-Length"]) <= WHOLE_BYTES_MAX
+    if not is_short and request.method != "HEAD" and status not in _EMPTY:
+        return Response(_pieces(line), content_type, status, headers, close=close)
+    try:
+        return Response(await line.whole(), content_type, status, headers)
+    finally:
+        close()
+
+
+async def _pieces(line: Line) -> AsyncGenerator[bytes, None]:
+    try:
+        while piece := await line.read():
+            yield piece
+    except lines.FAILURES as error:
+        raise ApiError(Reason.UNAVAILABLE, f"the answer broke off: {lines.why(error)}") from None
+
+
+async def _join(line: Line, socket: Socket) -> None:
+    """Until one of the two has gone."""
+
+    async def onward() -> None:
+        with contextlib.suppress(OSError):  # the server's last bytes are still to be read
+            while (data := await socket.receive()) is not None:
+                await line.write(data)
+            line.close()
+
+    sending = asyncio.create_task(onward())
+    try:
+        with contextlib.suppress(*lines.FAILURES):
+            while data := await line.read():
+                await socket.send(data)
+    finally:
+        sending.cancel()
+        await asyncio.gather(sending, return_exceptions=True)
+
+
+def _passed(headers: Iterable[tuple[str, str]]) -> CIMultiDict[str]:
+    return CIMultiDict(
+        (name, value)
+        for name, value in headers
+        if name.lower() not in _OURS and not name.lower().startswith(impersonation.PREFIX)
+    )

@@ -1,0 +1,56 @@
+"""…/proxy hands on HTTP and WebSockets, with TLS or without."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from aiohttp import web
+
+from tests.control.registry.webhooks import certificate, listening, showing
+from tests.control.webhooks.pods import Node, behind
+from tests.kubernetes.rest.serving import gateway, over_http
+
+LONG = b"x" * 300_000
+
+
+async def _app(http: web.Request) -> web.StreamResponse:
+    if http.path == "/moved":
+        return web.Response(status=302, headers={"Location": "/there"})
+    if http.path == "/headers":
+        return web.json_response([name.lower() for name in http.headers])
+    if http.path != "/socket":
+        return web.Response(body=await http.read())
+    socket = web.WebSocketResponse(protocols=["chat"])
+    await socket.prepare(http)
+    await socket.send_str("hello")
+    async for message in socket:
+        await socket.send_bytes(message.data)
+    return socket
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+async def test_requests_and_websockets_pass(tmp_path: Path, scheme: str) -> None:
+    tls = showing(*certificate("app")) if scheme == "https" else None
+    async with (
+        listening(_app, tls) as port,
+        gateway(tmp_path / "data", Node()) as (ours, there),
+        over_http(ours) as client,
+    ):
+        await behind(there, port)
+        at = f"/api/v1/namespaces/default/services/{scheme}:hook:443/proxy"
+        async with client.ws_connect(f"{at}/socket", protocols=["chat"]) as socket:
+            assert (socket.protocol, await socket.receive_str()) == ("chat", "hello")
+            await socket.send_bytes(LONG)
+            assert await socket.receive_bytes() == LONG
+        async with client.post(f"{at}/", data=LONG) as answer:
+            assert await answer.read() == LONG
+        async with client.head(f"{at}/moved", allow_redirects=False) as answer:
+            assert answer.headers["Location"] == f"{at}/there"
+        sent = {"authorization": "Bearer a", "impersonate-user": "b", "x-own": "c"}
+        async with client.get(f"{at}/headers", headers=sent) as answer:
+            assert sent.keys() & await answer.json() == {"x-own"}
+        other = at.replace(scheme, "http" if tls else "https")
+        async with client.get(f"{other}/") as answer:
+            assert answer.status == 503
+            assert "the app cannot be reached" in await answer.text()

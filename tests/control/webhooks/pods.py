@@ -1,0 +1,71 @@
+"""A server of a test as a pod behind a Service, and the node that forwards ports to it."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+from holdfast.api.discovery.v1 import discovery_pb2 as discovery
+from holdfast.api.errors import ApiError
+from holdfast.api.rpc.v1 import sessions_pb2 as wire
+from holdfast.node.streams import forwarding
+from tests.control.registry.world import World, node, pod, service
+
+
+class End:
+    """One end of a stream of frames."""
+
+    def __init__(self, inward: asyncio.Queue[Any], outward: asyncio.Queue[Any]) -> None:
+        self._inward, self._outward = inward, outward
+        self.serving: asyncio.Task[None] | None = None
+
+    async def read(self) -> Any:
+        frame = await self._inward.get()
+        if isinstance(frame, ApiError):
+            raise frame
+        return frame
+
+    async def write(self, frame: wire.Frame) -> None:
+        await self._outward.put(frame)
+
+    def finish(self) -> None:
+        if self.serving is not None:
+            self.serving.cancel()
+
+    def cut(self) -> None:
+        self.finish()
+
+
+class Node:
+    """Forwards ports as an agent does; all its pods are this machine."""
+
+    def __init__(self) -> None:
+        self.tickets: list[wire.Ticket] = []
+
+    async def open(self, name: str, ticket: wire.Ticket) -> End:
+        assert name == "n1"
+        self.tickets.append(ticket)
+        up: asyncio.Queue[Any] = asyncio.Queue(4)
+        down: asyncio.Queue[Any] = asyncio.Queue(4)
+        ours = End(down, up)
+        connection = await asyncio.open_connection("127.0.0.1", ticket.port_forward.port)
+        ours.serving = asyncio.create_task(forwarding.serve(connection, End(up, down)))
+        return ours
+
+
+async def behind(there: World, port: int, *, is_pod: bool = True) -> None:
+    """A Service "hook" with one endpoint at this port."""
+    await there.create("nodes", node("n1"))
+    await there.create("pods", pod("hook-1", node="n1"))
+    running = there.copy("pods", "hook-1")
+    running.status.phase = "Running"
+    await there.update("pods", running, "status")
+    await there.create("services", service("hook", 443))
+    slices = discovery.EndpointSlice(addressType="IPv4")
+    slices.metadata.name, slices.metadata.namespace = "hook-1", "default"
+    slices.metadata.labels["kubernetes.io/service-name"] = "hook"
+    slices.ports.add(name="", port=port, protocol="TCP")
+    endpoint = slices.endpoints.add(addresses=["10.244.0.7"])
+    if is_pod:
+        endpoint.targetRef.kind, endpoint.targetRef.name = "Pod", "hook-1"
+    await there.create("endpointslices.discovery.k8s.io", slices)
