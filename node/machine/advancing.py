@@ -103,7 +103,7 @@ def _maybe_start(state: PodState, record: ContainerRecord, out: Out) -> None:
         state.dirty |= record.wait_message != message
         record.wait_reason, record.wait_message = "ContainerCreating", message
         return
-    record.stage = Stage.STARTING
+    record.stage, record.replace = Stage.STARTING, False
     target_id = "" if target is None else target.id
     where = (state.sandbox_id, state.sandbox_attempt)
     order = instructions.StartContainer(record.spec, record.attempt, *where, record.init, target_id)

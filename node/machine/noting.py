@@ -49,13 +49,15 @@ def _changed(state: PodState, event: events.PodChanged, _now: float, _out: Out) 
     pod = event.pod
     if pod.spec.readinessGates and pod.status.conditions != state.pod.status.conditions:
         state.dirty = True
+    if pod.metadata.generation != state.pod.metadata.generation:
+        state.dirty |= state.course is Course.LIVE
     state.pod = resizing.kept_whole(state, pod)
     specs = {item.name: item for item in (*pod.spec.initContainers, *pod.spec.containers)}
     wished = state.pod is not pod
     for record in state.records():
         spec = specs.get(record.name)
         if spec is not None:
-            if spec.image != record.spec.image and record.stage is Stage.RUNNING:
+            if spec.image != record.spec.image and record.stage in (Stage.STARTING, Stage.RUNNING):
                 record.replace = True
             record.spec = resizing.kept(record, spec)
             wished |= record.spec is not spec

@@ -317,6 +317,33 @@ def test_a_changed_image_replaces_the_container_whatever_the_policy():
     assert story.exited(code=0) == ["image main"]
 
 
+@pytest.mark.parametrize("fails", [False, True])
+def test_an_image_that_changes_while_the_container_starts_is_not_missed(fails: bool):
+    story = Story(pod())
+    story.begin()
+    story.sandbox()
+    assert story.image() == ["start main 0"]
+    changed = pod()
+    changed.spec.containers[0].image = "image:2"
+    assert story.tell(events.PodChanged(changed)) == []
+    if fails:  # the next start has the new image
+        story.tell(events.ContainerFailed("main", 0, "CreateContainerError", "no"))
+        story.wait()
+        story.image()
+    assert story.started() == ([] if fails else ["stop main 30"])
+
+
+def test_a_generation_is_observed_that_changes_nothing_on_the_node():
+    story = Story(pod())
+    story.run()
+    story.machine.dirty = False
+    changed = pod()
+    changed.metadata.generation = 2
+    assert story.tell(events.PodChanged(changed)) == []
+    assert story.machine.dirty
+    assert story.status().observedGeneration == 2
+
+
 def test_a_deadline_for_the_whole_pod():
     built = pod()
     built.spec.activeDeadlineSeconds = 5
