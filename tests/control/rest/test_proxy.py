@@ -20,7 +20,7 @@ async def _app(http: web.Request) -> web.StreamResponse:
     if http.path == "/headers":
         return web.json_response([name.lower() for name in http.headers])
     if http.path != "/socket":
-        return web.Response(body=await http.read())
+        return web.Response(body=await http.read(), content_type=http.content_type)
     socket = web.WebSocketResponse(protocols=["chat"])
     await socket.prepare(http)
     await socket.send_str("hello")
@@ -47,6 +47,11 @@ async def test_requests_and_websockets_pass(tmp_path: Path, scheme: str) -> None
             assert await answer.read() == LONG
         async with client.head(f"{at}/moved", allow_redirects=False) as answer:
             assert answer.headers["Location"] == f"{at}/there"
+        async with client.get(f"{at}?a=b", allow_redirects=False) as answer:
+            assert (answer.status, answer.headers["Location"]) == (301, f"{at}/?a=b")
+        for page in ("<a href=/b>", f"<a title='{'x' * 60_000}' href=/b>" * 3):
+            async with client.post(at, data=page, headers={"Content-Type": "text/html"}) as answer:
+                assert await answer.text() == page.replace("/b", f"{at}/b")
         sent = {"authorization": "Bearer a", "impersonate-user": "b", "x-own": "c"}
         async with client.get(f"{at}/headers", headers=sent) as answer:
             assert sent.keys() & await answer.json() == {"x-own"}

@@ -1,0 +1,38 @@
+"""Links in the pages of an app lead through the proxy."""
+
+from __future__ import annotations
+
+import pytest
+
+from holdfast.control.rest.streams.links import TAG_BYTES_MAX, Page, Root
+
+ROOT = Root("web:80", "/at/proxy")
+
+
+@pytest.mark.parametrize("size", [1, 2, 7, 1000])
+@pytest.mark.parametrize(
+    "marked",  # @ stands where the proxy's path is put
+    [
+        '<a href="@/a">href="/b" ü</a>',
+        "<IMG alt='a > href=\"/b\"' hidden SRC = '@/a'/><form action=@/>",
+        '<a href="a"><a href="//other/a"><a href="http://other/a"><a href title="/a">',
+        '<a href="/at/proxy/a">',
+        '<!doctype html><!-- <a href="/a"> -->1 < 2 <a href="@/b">',
+        '<script src="@/a">if (a<b) c = \'<a href="/b">\'</SCRIPT><a href="@/c">',
+        '<a href="/never ends',
+    ],
+)
+def test_a_page_is_rewritten_however_it_is_cut(marked: str, size: int) -> None:
+    page, sent = Page(ROOT), marked.replace("@", "").encode()
+    pieces = [page.feed(sent[at : at + size]) for at in range(0, len(sent), size)]
+    assert b"".join(pieces) + page.rest() == marked.replace("@", ROOT.path).encode()
+
+
+def test_the_name_by_which_the_app_was_asked_is_taken_out() -> None:
+    assert ROOT.link("http://web:80/a?b") == "/at/proxy/a?b"
+    assert ROOT.link("/a?b=http://web:80/") == "/at/proxy/a?b=http://web:80/"
+
+
+def test_a_tag_without_an_end_is_not_kept() -> None:
+    endless = b"<a " * TAG_BYTES_MAX
+    assert Page(ROOT).feed(endless) == endless
