@@ -9,6 +9,7 @@ import tempfile
 from pathlib import Path
 
 from tests.clients.conformance import batches, programs
+from tests.clients.conformance.classes import Needs, needs
 from tests.clients.conformance.results import compared
 from tests.clients.conformance.runs import Runner
 
@@ -48,6 +49,11 @@ def main(asked: argparse.Namespace) -> int:
     for title, failed in (("fails", found.failed), ("HAS PASSED BEFORE", found.lost)):
         for name, why in failed.items():
             sys.stdout.write(f"{title}: {name}\n    {why[:SHOWN_MAX]}\n")
+    for need in (*Needs, None):
+        of = [name for name in published if need in (needs(name), None)]
+        ran = [ended[name] for name in of if name in ended]
+        counts = f"{ran.count('')} passed of {len(ran)} run and {len(of)} published"
+        sys.stdout.write(f"{need or 'all'}: {counts}\n")
     sys.stdout.write(f"{len(found.new)} are new on the list, {len(found.lost)} are lost\n")
     return 1 if found.lost else 0
 

@@ -20,7 +20,7 @@ _PAUSE = b"#!/bin/sh\ntrap 'exit 0' TERM INT\nwhile :; do sleep 2147483 & wait; 
 
 def archives() -> dict[str, Path]:
     """By the last part of their names."""
-    return {name: publics.made(f"e2e/{name}:1", recipe) for name, recipe in _recipes().items()}
+    return {name: publics.made(f"suite/{name}:1", recipe) for name, recipe in _recipes().items()}
 
 
 def _recipes() -> dict[str, Recipe]:
@@ -39,7 +39,8 @@ def _recipes() -> dict[str, Recipe]:
                 *_files("agnhost/porter", "localhost.*"),
             ),
         ),
-        "busybox": Recipe(),
+        # Debian's build of its shell, unlike the public one, drops variables with names like a-b.
+        "busybox": Recipe(packages=("bash",), files=(Entry("bin/sh", link="bash"),)),
         "glibc-dns-testing": Recipe(packages=("bind9-dnsutils", "libc-bin")),
         "kitten": _site(agnhost, "kitten"),
         "nautilus": _site(agnhost, "nautilus"),
@@ -55,7 +56,9 @@ def _recipes() -> dict[str, Recipe]:
 
 
 def _site(agnhost: Entry, name: str) -> Recipe:
-    files = (agnhost, *_files(f"{name}/html", "*"))
+    # The test of image volumes reads what the public image is based on.
+    release = Entry("etc/os-release", b'NAME="Stand-in for Alpine Linux"\n')
+    files = (agnhost, release, *_files(f"{name}/html", "*"))
     return Recipe(entrypoint=("/agnhost",), command=("test-webserver",), files=files)
 
 

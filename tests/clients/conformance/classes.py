@@ -1,0 +1,40 @@
+"""What each test needs, told by its name; Kubernetes publishes no such classes. Pure module."""
+
+from __future__ import annotations
+
+import re
+from enum import StrEnum
+
+
+class Needs(StrEnum):
+    """MORE: a second node, or a server in a pod that the control node calls."""
+
+    NO_CONTAINERS = "no containers"
+    ONE_NODE = "one node"
+    MORE = "two nodes, webhooks or an aggregated API"
+
+
+_MORE = re.compile(
+    r"AdmissionWebhook|ConversionWebhook|CustomResourceFieldSelectors|Aggregator "
+    r"|two untainted nodes|rollback without unnecessary restarts"
+)
+_OBJECTS = re.compile(
+    r"sig-api-machinery|sig-instrumentation|API operations|\[DRA\]|CSI|VolumeAtt|LimitRange"
+    r"|PodTemplates|Lease|Node Lifecycle|PriorityClass endpoints|SubjectReview|API Server should"
+    r"|be immutable|should fail to create|ConfigMap lifecycle|update ConfigMap|patch a secret"
+    r"|should reject|should schedule a Pod requesting|QOS Class|jobs when suspended"
+    r"|ServiceAccounts should (create|guarantee|run|update|allow)|exceeded quota"
+    r"|create a PodDisruptionBudget|Listing PodDisruptionBudgets|Mirroring|matches no pods"
+    r"|lifecycle of an Endpoint|Services should (complete|delete|find)"
+    r"|Kubectl (api-versions|cluster-info|version|diff)|Proxy server"
+)
+_PODS_AFTER_ALL = re.compile(r"all pods are removed|delete pod first")
+
+
+def needs(name: str) -> Needs:
+    """Tests of objects and controllers wait for no pod to run."""
+    if _MORE.search(name):
+        return Needs.MORE
+    if _OBJECTS.search(name) and not _PODS_AFTER_ALL.search(name):
+        return Needs.NO_CONTAINERS
+    return Needs.ONE_NODE
