@@ -177,19 +177,20 @@ async def tell_of_silence(client: Client) -> None:
         await client.heard()
 
 
-def _definitions() -> list[Any]:
-    """The definitions of the cluster that this command is about; none where no kubeconfig names
-    one."""
+def _extensions() -> known.Extensions:
+    """Those of the cluster that this command is about; none where no kubeconfig names one."""
     from holdfast.api.errors import ApiError, Reason
+    from holdfast.api.objects.apiservices.rules import RESOURCE as API_SERVICES
 
-    found: list[Any] = []
+    found = known.Extensions()
 
     async def work(client: Client) -> None:
-        try:
-            found.extend((await client.list(DEFINITIONS)).objects)
-        except ApiError as error:
-            if error.reason not in (Reason.NOT_BUILT, Reason.NOT_FOUND, Reason.FORBIDDEN):
-                raise  # those are of a control node that has none, or tells us nothing
+        for resource, objects in ((DEFINITIONS, found.definitions), (API_SERVICES, found.services)):
+            try:
+                objects.extend((await client.list(resource)).objects)
+            except ApiError as error:
+                if error.reason not in (Reason.NOT_BUILT, Reason.NOT_FOUND, Reason.FORBIDDEN):
+                    raise  # those are of a control node that has none, or tells us nothing
 
     context = click.get_current_context(silent=True)
     target = None if context is None else target_of(context)
@@ -198,4 +199,4 @@ def _definitions() -> list[Any]:
     return found
 
 
-known.ask = _definitions
+known.ask = _extensions

@@ -33,6 +33,9 @@ from holdfast.control.access.listeners import ServerCertificate
 from holdfast.control.access.oidc.logins import Logins
 from holdfast.control.access.revocations import Revocations
 from holdfast.control.access.tokens import JoinTokens
+from holdfast.control.aggregation.backends import Backends
+from holdfast.control.aggregation.catalog import Catalog
+from holdfast.control.aggregation.frontproxy import FrontProxy
 from holdfast.control.audit import auditor
 from holdfast.control.audit.auditor import Auditor
 from holdfast.control.audit.methods import audited
@@ -53,11 +56,13 @@ from holdfast.control.planning.planner import Planner
 from holdfast.control.planning.rehearsal.rehearsal import Means
 from holdfast.control.recorder import Recorder
 from holdfast.control.registry import Derived, Ids, Registry
+from holdfast.control.rest.aggregated.forwarding import Aggregated
 from holdfast.control.rest.gateway import Gateway
 from holdfast.control.rest.gateway import Parts as RestParts
 from holdfast.control.rest.leader import Leader as RestLeader
 from holdfast.control.rest.server import Server as RestServer
 from holdfast.control.rest.streams.destinations import Destinations
+from holdfast.control.rest.streams.opening import OwnStreams
 from holdfast.control.rpc import members, services
 from holdfast.control.rpc.doors import by_proof, proof_of
 from holdfast.control.rpc.leading import Leading
@@ -141,6 +146,9 @@ class ControlNode:
         self._audited = (
             auditor.opened(config.audit, time.time, self._ids.uid) if config.audit else None
         )
+        self._to_leader = RestLeader(
+            self._authority, lambda: members.addresses(self._group.members())
+        )
         self._lag = LoopLag()
         # The first part that ended by itself sets it; `until_broken` waits.
         self._broken: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -167,15 +175,13 @@ class ControlNode:
         roster = Roster(group, self._store.rows(self.cache), self._store.mine)
         roster.tell(sessions.tell)
         streams = Streams(sessions, secrets.token_bytes)
-        webhooks = WebhookClient(self.cache, streams, self._rng)
-        self._ending.callback(webhooks.close)
-        registry.admission.asking.caller = registry.conversions.caller = webhooks
+        catalog = self._call_out(registry, streams, leading)
         leader = Leader(
             self.cache, registry, sessions, roster, time.time,
             lambda: Recorder(share, registry, time.time, self._ids), numpy.random.default_rng,
         )  # fmt: skip
         leader.packs, leader.moves_per_minute = config.packs, config.moves_per_minute
-        leader.drivers = NodeDrivers(streams)
+        leader.drivers, leader.catalog = NodeDrivers(streams), catalog
         leader.authority, leader.encryption = self._authority, self._encryption
         leader.gateways = Gateways(self.cache, registry, config.rest_port)
         roster.tell(leader.gateways.told)
@@ -201,7 +207,7 @@ class ControlNode:
         server = await self._serve(certificate, parts)
         pods = PodStreams(self.cache, streams, require, verbs.turns, registry.admission)
         usage = Usage(self.cache, sessions, require)
-        await self._serve_rest(certificate, verbs, pods, usage, level)
+        await self._serve_rest(certificate, verbs, pods, usage, level, catalog)
         self._revocations.listen(lambda _: server.expel(self._revoked))
         if config.metrics_port:
             collector = metrics.ControlCollector(
@@ -215,6 +221,18 @@ class ControlNode:
             roster.tell(self._write_kubeconfig)
         cycles.loaded()
         self._begin(cycles.run())
+
+    def _call_out(self, registry: Registry, streams: Streams, leading: Leading) -> Catalog:
+        """Open the ways to webhooks and aggregated APIs."""
+        self._ending.push_async_callback(self._to_leader.close)
+        dial = OwnStreams(streams, leading.require, self._to_leader, self._group.member)
+        webhooks = WebhookClient(self.cache, dial, self._rng)
+        self._ending.callback(webhooks.close)
+        registry.admission.asking.caller = registry.conversions.caller = webhooks
+        backends = Backends(self.cache, dial, FrontProxy(self._authority), self._rng)
+        catalog = Catalog(self.cache, backends)
+        self._begin(catalog.run())
+        return catalog
 
     async def _leads(self, term: int) -> bool:
         """Whether this control node surely led the term at a moment after the call."""
@@ -296,18 +314,17 @@ class ControlNode:
 
     async def _serve_rest(
         self, certificate: ServerCertificate, verbs: Verbs, pods: PodStreams, usage: Usage,
-        level: Level,
+        level: Level, catalog: Catalog,
     ) -> None:  # fmt: skip
         """Open the REST gateway. A port that nobody asked for may be another program's."""
         config = self.config
         if not config.rest:
             return
-        leader = RestLeader(self._authority, lambda: members.addresses(self._group.members()))
-        self._ending.push_async_callback(leader.close)
         to = Destinations(self.cache, self._rng)
         parts = RestParts(
-            verbs, pods, to, usage, leader, level.authenticate, level.check, time.time
-        )
+            verbs, pods, to, usage, self._to_leader, level.authenticate, level.check, time.time,
+            Aggregated(self.cache, catalog, verbs.turns),
+        )  # fmt: skip
         server = RestServer(Gateway(parts), self._auditor)
         try:
             await server.listen(

@@ -3,7 +3,7 @@ API. Pure module."""
 
 from __future__ import annotations
 
-from holdfast.api.kinds.columns import admission, certificates, cluster, roles
+from holdfast.api.kinds.columns import admission, apiservices, certificates, cluster, roles
 from holdfast.api.kinds.kind import Column, Kind
 
 _RBAC = "rbac.v1.rbac_pb2"
@@ -71,6 +71,15 @@ KINDS = (
         categories=("api-extensions",),
         subresources=("status",),
         columns=cluster.DATED,
+        built=True,
+    ),
+    Kind(
+        "apiregistration.k8s.io", "v1", "APIService", "apiservices",
+        "apiregistration.v1.apiregistration_pb2",
+        namespaced=False,
+        categories=("api-extensions",),
+        subresources=("status",),
+        columns=apiservices.COLUMNS,
         built=True,
     ),
     _admission(

@@ -49,11 +49,15 @@ def documents(customs: Customs = ()) -> Mapping[str, Document]:
 
 
 @lru_cache(maxsize=2)
-def index(customs: Customs = ()) -> Document:
-    """The answer of /openapi/v3: where each document is. The address changes when it does."""
+def index(customs: Customs = (), others: tuple[tuple[str, str | None], ...] = ()) -> Document:
+    """The answer of /openapi/v3: where each document is. The address changes when it does. others:
+    path and hash of the documents that other servers have in place of ours, None = they have none.
+    """
+    own = {root: document.hash for root, document in documents(customs).items()}
     paths = {
-        root: {"serverRelativeURL": f"/openapi/v3/{root}?hash={document.hash}"}
-        for root, document in documents(customs).items()
+        root: {"serverRelativeURL": f"/openapi/v3/{root}?hash={tag}"}
+        for root, tag in (own | dict(others)).items()
+        if tag is not None
     }
     return _document({"paths": paths})
 

@@ -13,23 +13,33 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.api import kinds
-from holdfast.api.errors import ApiError
+from holdfast.api.errors import ApiError, Reason
 
 if TYPE_CHECKING:
     from holdfast.api.kinds import Kind
 
 
-ask: Callable[[], Iterable[Any]] = tuple
-"""Gives the definitions that the cluster has. `cli.session` puts in how."""
+@dataclass(slots=True)
+class Extensions:
+    """CustomResourceDefinitions and APIServices."""
+
+    definitions: list[Any] = field(default_factory=list)
+    services: list[Any] = field(default_factory=list)
+
+
+ask: Callable[[], Extensions] = Extensions
+"""Gives those that the cluster has. `cli.session` puts in how."""
 
 
 @dataclass(slots=True)
 class _Learned:
     """What one command knows. found: by resource, the versions of each defined kind, the preferred
-    one first. asked: whether the cluster was."""
+    one first. asked: whether the cluster was. aggregated: the apiVersions that other servers serve,
+    over REST only."""
 
     found: dict[str, tuple[Kind, ...]] = field(default_factory=dict)
     asked: bool = False
+    aggregated: tuple[str, ...] = ()
 
 
 def _learned() -> _Learned:
@@ -46,9 +56,12 @@ def by_word(word: str) -> Kind:
         return kinds.by_word(word)
     except ApiError as error:
         found = kinds.words(defined()).get(word.lower())
-        if found is None:
-            raise error from None
-        return found
+        if found is not None:
+            return found
+        if others := ", ".join(_learned().aggregated):
+            message = f"{error.message}; if it is of an aggregated API ({others}), use kubectl"
+            raise ApiError(error.reason, message) from None
+        raise
 
 
 def by_kind(api_version: str, kind: str) -> Kind:
@@ -57,6 +70,9 @@ def by_kind(api_version: str, kind: str) -> Kind:
         for found in (*every(), *defined()):
             if (found.api_version, found.kind) == (api_version, kind):
                 return found
+        if api_version in _learned().aggregated:
+            message = f"{api_version} is an aggregated API, served over REST only: use kubectl"
+            raise ApiError(Reason.BAD_REQUEST, message, kind=kind)
     return kinds.by_kind(api_version, kind)
 
 
@@ -71,7 +87,10 @@ def defined() -> tuple[Kind, ...]:
     learned = _learned()
     if not learned.asked:
         learned.asked = True
-        learn(ask())
+        there = ask()
+        learn(there.definitions)
+        specs = [each.spec for each in there.services if each.spec.HasField("service")]
+        learned.aggregated = tuple(f"{spec.group}/{spec.version}" for spec in specs)
     return every()
 
 

@@ -31,6 +31,7 @@ class Details(TypedDict, total=False):
     new: Any
     view: View | None
     path: str
+    group: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +74,7 @@ def _sentence(identity: Identity, request: Request, why: str) -> str:
     if request.path:
         who = f'forbidden: User "{identity.name}"'
         return f'{who} cannot {request.verb} path "{request.path}"{because}'
-    plural, _, group = request.resource.partition(".")
+    plural, group = request.plural_and_group
     what = f'{request.resource} "{request.name}"' if request.name else request.resource
     whole = f"{plural}/{request.subresource}" if request.subresource else plural
     where = (

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Protocol
@@ -23,6 +23,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKeyTypes
+from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
@@ -135,6 +136,24 @@ class Authority:
         pem = self.issue_client(ADMIN, key.public_key(), self.lifetimes.admin_s)
         return Endpoint(tuple(addresses), self.pem, pem, keys.to_pem(key))
 
+    def derived(self, name: str) -> Authority:
+        """Another authority, which this one does not vouch for. Its key follows from this one's, so
+        every control node and every restored backup has the same without another file. What it
+        issues is judged by other machines' clocks, and so begins earlier."""
+        secret = self.key.private_numbers().private_value.to_bytes(32, "big")
+        seed = HKDF(hashes.SHA256(), 32, b"", f"authority {name}".encode()).derive(secret)
+        # 255 bits are always below the order of the curve.
+        key = ec.derive_private_key((int.from_bytes(seed, "big") >> 1) + 1, ec.SECP256R1())
+        own = self.certificate.x509
+        start = own.not_valid_before_utc.timestamp()
+        pem = _root(name, key, own.serial_number, start, self.certificate.not_after)
+        return replace(
+            self,
+            certificate=certificates.from_pem(pem),
+            key=key,
+            clock=lambda: self.clock() - _CLOCK_ERROR_S,
+        )
+
     def _builder(
         self,
         subject: x509.Name,
@@ -185,16 +204,19 @@ def _found(
     folder: Path, clock: Callable[[], float], rng: Randomness, lifetimes: Lifetimes
 ) -> Authority:
     key, now = keys.new(), clock()
-    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "holdfast")])
     number = certificates.serial(int(now * 1000), rng.getrandbits(certificates.SERIAL_RANDOM_BITS))
-    builder = _unsigned(name, name, key.public_key()).serial_number(number)
-    builder = builder.not_valid_before(_time(now - _CLOCK_ERROR_S))
-    builder = builder.not_valid_after(_time(now + lifetimes.authority_s))
-    builder = builder.add_extension(x509.BasicConstraints(True, 0), critical=True)
-    builder = builder.add_extension(_AUTHORITY_USE, critical=True)
-    pem = _pem(builder, key)
+    pem = _root("holdfast", key, number, now - _CLOCK_ERROR_S, now + lifetimes.authority_s)
     keep_authority(folder.parent, pem, keys.to_pem(key))
     return Authority(certificates.from_pem(pem), key, clock, rng, lifetimes)
+
+
+def _root(common_name: str, key: keys.PrivateKey, number: int, start: float, end: float) -> bytes:
+    """An authority's own certificate."""
+    name = _subject(Identity(common_name))
+    builder = _unsigned(name, name, key.public_key()).serial_number(number)
+    builder = builder.not_valid_before(_time(start)).not_valid_after(_time(end))
+    builder = builder.add_extension(x509.BasicConstraints(True, 0), critical=True)
+    return _pem(builder.add_extension(_AUTHORITY_USE, critical=True), key)
 
 
 def keep_authority(directory: Path, certificate_pem: bytes, key_pem: bytes) -> None:

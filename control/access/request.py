@@ -32,7 +32,8 @@ class Request:
     verb: get, list, watch, create, update, patch, delete, deletecollection. namespace, name: ""
     where the verb has none. fields_required: the equality terms of a field selector. old, new: the
     object before and after a write, None where that is not known or does not exist. path: of a
-    request that is about no resource.
+    request that is about no resource. group: the end of `resource`, where the plural may have dots
+    too, as those of aggregated APIs do.
     """
 
     verb: str
@@ -45,3 +46,12 @@ class Request:
     new: Any = None
     view: View | None = None
     path: str = ""
+    group: str = ""
+
+    @property
+    def plural_and_group(self) -> tuple[str, str]:
+        """The two parts of `resource`."""
+        if self.group:
+            return self.resource.removesuffix(f".{self.group}"), self.group
+        plural, _, group = self.resource.partition(".")
+        return plural, group

@@ -108,6 +108,12 @@ def about(verb: str, request: Any, subresource: str = "") -> None:
         call.begin(asked_by(verb, request, subresource), request)
 
 
+def handed_on(asked: Asked) -> None:
+    """It is for another server, whose bodies are not looked into."""
+    if (call := _OPEN.get()) is not None:
+        call.begin(asked)
+
+
 def started() -> None:
     """What lasts has begun."""
     if (call := _OPEN.get()) is not None:

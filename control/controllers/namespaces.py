@@ -3,7 +3,8 @@
 Its pods go first: what they rely on stays until they have ended. Then all else is deleted,
 WRITES_MAX objects a decision; when nothing is left, the finalizer
 "kubernetes" is taken off and the registry removes the namespace (and refuses to while anything is
-in it). Until then a condition says what is left. Pure module.
+in it). Until then a condition says what is left. What aggregated APIs have in it is deleted by
+`control/aggregation`, whose condition is waited for. Pure module.
 """
 
 from __future__ import annotations
@@ -16,6 +17,8 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.customs import served
 from holdfast.api.kinds import CUSTOM
 from holdfast.api.objects import readiness
+from holdfast.api.objects.apiservices import states
+from holdfast.api.objects.apiservices.rules import RESOURCE as API_SERVICES
 from holdfast.control.controllers.decisions import (
     NOTHING,
     WRITES_MAX,
@@ -47,6 +50,7 @@ class Namespaces:
         contents = [kind.resource for kind in kinds.all_kinds() if kind.built and kind.namespaced]
         self.triggers: Mapping[str, Trigger] = {
             RESOURCE: own_key,
+            API_SERVICES: _all_going,
             **dict.fromkeys((*contents, CUSTOM), _content_changed),
         }
 
@@ -63,7 +67,8 @@ class Namespaces:
                 left[resource] = len(found)
             doomed += [each for each in found if not _is_going(each)]
         if not left:
-            return Decision(_finalized(entry))
+            waits = states.with_content(view) and not states.is_emptied(entry.message)
+            return Decision(_told(entry.message, left, now) if waits else _finalized(entry))
         if PODS in left:
             doomed = [each for each in doomed if each.key.resource == PODS]
         orders = [_deletion(each) for each in doomed[: WRITES_MAX - 1]]
@@ -80,6 +85,13 @@ def _content_changed(view: View, update: Update) -> Iterable[Key]:
     if found is None or not found.message.metadata.HasField("deletionTimestamp"):
         return ()
     return (Key("", namespace),)
+
+
+def _all_going(view: View, update: Update) -> Iterable[Key]:
+    """They may have waited for an aggregated API."""
+    if update.old is None or not update.old.message.spec.HasField("service"):
+        return ()
+    return [Key("", each.key.name) for each in view.list(RESOURCE) if _is_going(each)]
 
 
 def _is_going(entry: Entry) -> bool:
@@ -107,10 +119,10 @@ def _told(namespace: core.Namespace, left: Mapping[str, int], now: float) -> lis
     changed = readiness.set_condition(
         message.status.conditions,
         REMAINING,
-        "True",
+        "True" if left else "False",
         now,
-        "SomeResourcesRemain",
-        f"Some resources are remaining: {parts}",
+        "SomeResourcesRemain" if left else "ContentRemoved",
+        f"Some resources are remaining: {parts}" if left else "",
     )
     why = "All content successfully deleted, may be waiting on finalization"
     conditions = message.status.conditions

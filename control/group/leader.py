@@ -16,8 +16,10 @@ import structlog
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.control.access.signing import certify
+from holdfast.control.aggregation.local import LocalServices
+from holdfast.control.aggregation.upkeep import Upkeep
 from holdfast.control.controllers import every
-from holdfast.control.controllers.access import CertificateSigning, RootCertificates
+from holdfast.control.controllers.access import CertificateSigning, ExtensionTrust, RootCertificates
 from holdfast.control.controllers.runner import Runner
 from holdfast.control.group.rising import Rising
 from holdfast.control.planning.advice import FirstStep
@@ -31,6 +33,7 @@ if TYPE_CHECKING:
     import numpy as np
 
     from holdfast.control.access.ca import Authority
+    from holdfast.control.aggregation.catalog import Catalog
     from holdfast.control.cache import Cache
     from holdfast.control.group.gateways import Gateways
     from holdfast.control.group.roster import Roster
@@ -61,6 +64,7 @@ class Leader:
         self.planner: Planner | None = None  # who wants to know the scheduler
         self.authority: Authority | None = None  # known to pods, and signs for people
         self.gateways: Gateways | None = None  # where pods find the API
+        self.catalog: Catalog | None = None  # of aggregated APIs
         self.packs = False  # see ControlConfig, as for the next one
         self.moves_per_minute = 0
         self.encryption: EncryptionUpkeep | None = None  # of what is stored
@@ -94,6 +98,8 @@ class Leader:
         if self.authority is not None:
             controllers.append(RootCertificates(self.authority.pem))
             controllers.append(CertificateSigning(partial(certify, self.authority)))
+        if self.catalog is not None:
+            controllers += [LocalServices(), ExtensionTrust(self.catalog.backends.front.published)]
         runner = Runner(cache, registry, controllers, clock, recorder, self.drivers)
         runner.follow = self._sessions.follow
         scheduler = SchedulerLoop(
@@ -119,6 +125,8 @@ class Leader:
             runner.run(term),
             scheduler.run(term),
         ]
+        if self.catalog is not None:
+            parts.append(Upkeep(cache, registry, self.catalog, clock, term).run())
         if per_minute := self.moves_per_minute:
             table, rng = scheduler.table, self._rng()
             parts.append(Rebalancer(cache, registry, table, rng, clock, per_minute).run(term))

@@ -15,7 +15,7 @@ import holdfast.control.registry.strategies.accounts as accounts
 import holdfast.control.registry.strategies.limits as limits
 from holdfast.api import codec, names, objects
 from holdfast.api.core.v1 import core_pb2
-from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, invalid, not_found
+from holdfast.api.errors import ApiError, Reason, invalid, not_found
 from holdfast.api.kinds import Kind
 from holdfast.api.objects.metadata import validate as validate_metadata
 from holdfast.api.protowire import first_field_end
@@ -23,6 +23,7 @@ from holdfast.control.registry.drafts import Draft, Situation
 from holdfast.control.registry.intents import Intent
 from holdfast.control.registry.sizes import serialized
 from holdfast.control.registry.strategies.generic import has_spec
+from holdfast.control.registry.strategies.namespaces import terminating
 from holdfast.control.store.commands import ABSENT, Key, Write
 
 if TYPE_CHECKING:
@@ -148,14 +149,7 @@ class Creation:
         if entry is None:
             raise not_found("namespaces", namespace)
         if entry.message.metadata.HasField("deletionTimestamp"):
-            resource = self._kind.resource
-            message = (
-                f'{resource} "{name}" is forbidden: unable to create new content in namespace '
-                f'"{namespace}" because it is being terminated'
-            )
-            why = f'namespace "{namespace}" is being terminated'
-            cause = Cause(CauseReason.NAMESPACE_ENDS, "metadata.namespace", why)
-            raise ApiError(Reason.FORBIDDEN, message, resource, name, (cause,))
+            raise terminating(self._kind.resource, namespace, name)
         self._open.add(namespace)
 
     def _make(self, new: Any) -> list[Write]:

@@ -20,8 +20,9 @@ from holdfast.control.audit import calls
 from holdfast.control.rest import media, options, paths, statuses
 from holdfast.control.rest.about import discovery, issuer, schema
 from holdfast.control.rest.about.lasting import lasting, unknown
-from holdfast.control.rest.about.registered import REGISTERED
 from holdfast.control.rest.about.version import version
+from holdfast.control.rest.aggregated.forwarding import Aggregated
+from holdfast.control.rest.aggregated.listing import Listing
 from holdfast.control.rest.answers import Answers
 from holdfast.control.rest.leader import Leader
 from holdfast.control.rest.messages import TEXT, Request, Response, Upgrade
@@ -29,7 +30,7 @@ from holdfast.control.rest.objects import Asked, Objects, not_allowed
 from holdfast.control.rest.streams import logs, ports, processes, proxy
 from holdfast.control.rest.streams.destinations import Destinations
 from holdfast.control.rest.streams.opening import Opening
-from holdfast.control.rest.views import older, registrations
+from holdfast.control.rest.views import older
 from holdfast.control.rest.views.agents import Agents
 from holdfast.control.rest.views.metrics import Metrics
 from holdfast.control.rest.watching import Watching
@@ -69,6 +70,7 @@ class Parts:
     authenticate: Callable[[Proof], Awaitable[Identity]]
     ready: Callable[[], None]
     clock: Callable[[], float]
+    aggregated: Aggregated
 
 
 class Gateway:
@@ -127,13 +129,17 @@ class Gateway:
     async def _answer(self, request: Request, identity: Identity, turn: Turn) -> Response | Upgrade:
         """turn: ended before others are waited for."""
         found = paths.group_of(request.path)
+        aggregated = self._parts.aggregated
+        if (service := aggregated.serving(request.path, found)) is not None:
+            turn.end()
+            return await aggregated.answer(service, request, identity)
         if found is None or not found[2]:
             self._parts.verbs.allow_path(request.method.lower(), request.path, identity)
             if request.path.startswith("/openapi/"):
-                return await schema.answer(request, self._parts.verbs.customs())
+                return await schema.answer(request, self._parts.verbs.customs(), aggregated.listing)
             if told := issuer.answer(request.path, self._parts.verbs.token_keys()):
                 return told
-            return _discovered(request, found, self._parts.verbs.customs())
+            return _discovered(request, found, self._parts.verbs.customs(), aggregated.listing)
         if (kind := older.kind_of(*found)) is not None:
             how = options.validation(request)
             answer = await self._answer(
@@ -146,8 +152,6 @@ class Gateway:
         asked = Asked(request, target, identity)
         if target.kind in paths.MEASURED:
             return await self._metrics.answer(asked)
-        if target.kind is REGISTERED:
-            return await registrations.answer(self._parts.verbs, self._answers, asked)
         if target.subresource == paths.PROXY and target.kind.resource == "nodes":
             return await self._agents.answer(
                 asked, lambda request: self._answer(request, identity, turn)
@@ -198,13 +202,16 @@ def _is_large(answer: Response | Upgrade) -> TypeGuard[Response]:
 
 def _nothing(group: str, customs: discovery.Customs) -> Response:
     """The answer at a path where nothing is. Raises ApiError NotFound where the group is known."""
-    if group and discovery.group(group, customs) is None:
+    if group and discovery.group(group, discovery.own(customs)) is None:
         return unknown()
     raise ApiError(Reason.NOT_FOUND, "the server could not find the requested resource")
 
 
 def _discovered(
-    request: Request, found: tuple[str, str, list[str]] | None, customs: discovery.Customs
+    request: Request,
+    found: tuple[str, str, list[str]] | None,
+    customs: discovery.Customs,
+    listing: Listing,
 ) -> Response:
     """What groups, versions and resources there are."""
     path = request.path.rstrip("/")
@@ -216,12 +223,12 @@ def _discovered(
     elif path in ("/api", "/apis"):
         form = media.wanted(request.headers.get("Accept", ""), _AGGREGATED)
         if form.as_:
-            tree = discovery.aggregated(path == "/api", form.version, customs)
+            tree = discovery.aggregated(path == "/api", form.version, listing.apis(customs))
             content_type = f"application/json;g=apidiscovery.k8s.io;v={form.version};as={form.as_}"
             return lasting(request, tree, content_type)
-        tree = discovery.versions() if path == "/api" else discovery.groups(customs)
+        tree = discovery.versions() if path == "/api" else discovery.groups(listing.apis(customs))
     elif path.startswith("/apis/"):
-        tree = discovery.group(path.removeprefix("/apis/"), customs)
+        tree = discovery.group(path.removeprefix("/apis/"), listing.apis(customs))
         tree = tree and {"kind": "APIGroup", "apiVersion": "v1", **tree}
     else:
         tree = None

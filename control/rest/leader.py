@@ -16,7 +16,7 @@ from google.protobuf.message import Message
 
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.client.endpoint import token_listener
-from holdfast.api.identity import Identity
+from holdfast.api.identity import Identity, of_member
 from holdfast.api.tls import assertion, certificates, keys
 from holdfast.control.access.ca import Authority
 from holdfast.control.access.proof import Proof
@@ -50,14 +50,23 @@ class Leader:
 
     def as_caller(self, shown: Proof) -> Client:
         """A client that the control nodes take for the caller."""
+        header = shown.authorization
+        return self._connected().acting_as(
+            lambda: header or self._pass(shown.certificate or b""), shown.acting_as
+        )
+
+    def as_member(self, member: int) -> Client:
+        """A client that they take for this control node."""
+        pem = self._authority.issue_client(of_member(member), self._key.public_key(), PASS_S)
+        header = self._asserted(pem, self._authority.clock() + PASS_S)
+        return self._connected().acting_as(lambda: header, ())
+
+    def _connected(self) -> Client:
         if self._client is None:
             listeners = tuple(map(token_listener, self._addresses()))
             self._client = Client.connect(Endpoint(listeners, self._authority.pem))
         self._client.learn(self._addresses())
-        header = shown.authorization
-        return self._client.acting_as(
-            lambda: header or self._pass(shown.certificate or b""), shown.acting_as
-        )
+        return self._client
 
     async def close(self) -> None:
         """End what is under way."""
@@ -80,5 +89,8 @@ class Leader:
         authority = dataclasses.replace(self._authority, clock=lambda: issued_at)
         end = min(now + PASS_S, own.not_after)
         pem = authority.issue_client(own.identity, self._key.public_key(), end - issued_at)
+        return self._asserted(pem, end)
+
+    def _asserted(self, pem: bytes, end: float) -> str:
         audience = self._authority.certificate.fingerprint()
         return assertion.make(certificates.from_pem(pem), self._key, audience, int(end))

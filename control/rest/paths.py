@@ -16,7 +16,6 @@ from typing import NamedTuple
 from holdfast.api import kinds
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import SUBRESOURCES, Kind
-from holdfast.control.rest.about.registered import REGISTERED
 
 _OF_NAMESPACES = ("status", "finalize")
 """What stands behind a namespace's name and is no resource in it."""
@@ -29,8 +28,6 @@ MEASURED = tuple(
     for kind, plural, namespaced in (("NodeMetrics", "nodes", False), ("PodMetrics", "pods", True))
 )
 """Kinds that are never stored, but made of what agents measure."""
-MADE = (*MEASURED, REGISTERED)
-"""Kinds of which nothing is stored."""
 PROXY = "proxy"
 _PROXIED = ("pods", "services")
 
@@ -92,7 +89,7 @@ def target(
     kind = _served().get((group, version, parts[0])) or find(group, version, parts[0])
     if kind is None or len(parts) > 3 or (namespace and not kind.namespaced):
         return None
-    if not kind.built and kind not in MADE:
+    if not kind.built and kind not in MEASURED:
         message = f"{kind.kind} ({kind.api_version}) is not supported yet"
         raise ApiError(Reason.NOT_FOUND, message, kind.resource)
     name, subresource = (*parts[1:], "", "")[:2]
@@ -111,5 +108,5 @@ def kind_of(target: Target) -> tuple[str, str]:
 
 @cache
 def _served() -> dict[tuple[str, str, str], Kind]:
-    found = (*kinds.all_kinds(), *MADE)
+    found = (*kinds.all_kinds(), *MEASURED)
     return {(kind.group, kind.version, kind.plural): kind for kind in found}

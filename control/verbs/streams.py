@@ -13,7 +13,7 @@ from holdfast.api import codec, kinds
 from holdfast.api.admission.request import PARTS
 from holdfast.api.admission.request import Request as Asked
 from holdfast.api.errors import ApiError, Reason, not_found
-from holdfast.api.identity import Identity
+from holdfast.api.identity import MEMBERS, Identity
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.control.access import allow
 from holdfast.control.audit import calls
@@ -46,8 +46,9 @@ class PodStreams:
         calls.about(*_asked(request))
         await self._require()
         node = self.find(request, identity)
-        if not isinstance(request, wire.LogsRequest) and self._admission is not None:
-            await self._admission.connect(self._question(request, identity))
+        admission = None if _is_own(request, identity) else self._admission
+        if not isinstance(request, wire.LogsRequest) and admission is not None:
+            await admission.connect(self._question(request, identity))
         room = self._turns.stay(identity)
         try:
             dialled = await self._streams.open(node, _ticket(request))
@@ -85,14 +86,21 @@ class PodStreams:
         if isinstance(request, wire.ExecRequest) and not request.command:
             raise ApiError(Reason.BAD_REQUEST, "command is missing: say what to run")
         namespace, name = request.namespace, request.pod
-        allow(
-            identity, verb, "pods", namespace=namespace, name=name, subresource=part,
-            view=self._cache,
-        )  # fmt: skip
+        if not _is_own(request, identity):
+            allow(
+                identity, verb, "pods", namespace=namespace, name=name, subresource=part,
+                view=self._cache,
+            )  # fmt: skip
         entry = self._cache.get("pods", namespace, name)
         if entry is None:
             raise not_found("pods", name)
         return targets.address(entry.message, request)
+
+
+def _is_own(request: targets.Request, identity: Identity) -> bool:
+    """Whether another control node calls a webhook or an aggregated API, as the leader does without
+    asking anybody."""
+    return isinstance(request, wire.PortForwardRequest) and MEMBERS in identity.groups
 
 
 def _connection(

@@ -81,10 +81,6 @@ class Verbs:
         """Raises ApiError Forbidden unless the caller may have what is at a path of no object."""
         allow(identity, verb, "", path=path, view=self._cache)
 
-    def allow(self, verb: str, resource: str, name: str, identity: Identity) -> None:
-        """Raises ApiError Forbidden unless the caller may do this with what is made for him."""
-        allow(identity, verb, resource, name=name, view=self._cache)
-
     def customs(self) -> tuple[CustomKind, ...]:
         """The kinds that people defined, in all versions that are served."""
         return tuple(kind for _, found in defined(self._cache) for kind in found.kinds.values())

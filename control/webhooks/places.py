@@ -1,4 +1,4 @@
-"""Where a webhook answers.
+"""Where a webhook or an aggregated API answers.
 
 A control node need not reach the addresses of pods, so the way to one is through its node.
 """
@@ -14,6 +14,14 @@ from holdfast.control.registry.admission.calling import CallError
 from holdfast.control.sessions import endpoints
 
 Item = TypeVar("Item")
+
+
+class NowhereError(CallError):
+    """A Service leads nowhere. reason: as the condition of an APIService names it."""
+
+    def __init__(self, reason: str, message: str) -> None:
+        super().__init__(message)
+        self.reason = reason
 
 
 class Choice(Protocol):
@@ -48,7 +56,7 @@ def target(client: Any) -> Target:
         host, port = split.hostname or "", split.port or clients.HTTPS
         return Target(host, port, split.path or "/", client.url)
     service = client.service
-    host, port = f"{service.name}.{service.namespace}.svc", service.port or clients.HTTPS
+    host, port = _host(service), service.port or clients.HTTPS
     path = "/" + service.path.lstrip("/")
     return Target(host, port, path, f"https://{host}:{port}{path}")
 
@@ -57,18 +65,28 @@ def find(client: Any, to: Target, cache: Cache, rng: Choice) -> Place:
     """One of the places that answer. Raises CallError when none does."""
     if client.HasField("url"):
         return Place(to.host, to.port, "", to.host)
-    name, namespace = client.service.name, client.service.namespace
+    return behind(client.service, cache, rng)
+
+
+def behind(reference: Any, cache: Cache, rng: Choice) -> Place:
+    """One of the places behind a ServiceReference. Raises NowhereError."""
+    name, namespace, port = reference.name, reference.namespace, reference.port or clients.HTTPS
     entry = cache.get("services", namespace, name)
     if entry is None:
-        raise CallError(f'service "{name}" not found')
+        raise NowhereError("ServiceNotFound", f'service "{name}" not found')
     service: Any = entry.message
+    host = _host(reference)
     if service.spec.type == "ExternalName":
-        return Place(service.spec.externalName, to.port, "", to.host)
-    ports = [each.name for each in service.spec.ports if each.port == to.port]
+        return Place(service.spec.externalName, port, "", host)
+    ports = [each.name for each in service.spec.ports if each.port == port]
     if not ports:
-        raise CallError(f'no service port {to.port} found for service "{name}"')
+        raise NowhereError("ServicePortError", f'no service port {port} found for service "{name}"')
     found = list(endpoints.ready(cache, service, ports[0]))
     if not found:
-        raise CallError(f'no endpoints available for service "{name}"')
+        raise NowhereError("MissingEndpoints", f'no endpoints available for service "{name}"')
     one = rng.choice(found)
-    return Place(one.address, one.port, f"{namespace}/{one.pod}" if one.pod else "", to.host)
+    return Place(one.address, one.port, f"{namespace}/{one.pod}" if one.pod else "", host)
+
+
+def _host(reference: Any) -> str:
+    return f"{reference.name}.{reference.namespace}.svc"

@@ -19,6 +19,7 @@ from holdfast.api.objects import metadata
 from holdfast.api.objects.admission import defaults as implied
 from holdfast.api.objects.admission import mutating, webhooks
 from holdfast.api.objects.admission import rules as admission
+from holdfast.api.objects.apiservices import rules as apiservices
 from holdfast.api.objects.autoscaling import rules as autoscaling
 from holdfast.api.objects.budgets import rules as budgets
 from holdfast.api.objects.certificates import rules as certificates
@@ -186,6 +187,9 @@ STRATEGIES: dict[str, Strategy] = {
         roles.validate_cluster_binding,
         roles.validate_binding_update,
         names.path_segment,
+    ),
+    apiservices.RESOURCE: Strategy(
+        apiservices.default, apiservices.validate, name_rule=names.path_segment
     ),
     certificates.RESOURCE: Strategy(validate=certificates.validate, name_rule=names.path_segment),
     "customresourcedefinitions.apiextensions.k8s.io": Strategy(

@@ -78,7 +78,7 @@ def allowed_by(caller: Identity, request: Request) -> tuple[Grant | None, str]:
     that are not there, or that no role can allow it, for it came without a view."""
     if request.view is None:
         return None, "only administrators may, those of the group " + ADMINS
-    plural, _, group = request.resource.partition(".")
+    plural, group = request.plural_and_group
     name = request.name or request.fields_required.get("metadata.name", "")
     missing = []
     for grant in grants(request.view, caller, request.namespace):

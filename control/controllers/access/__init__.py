@@ -3,7 +3,7 @@ that gather others' rules, and certificates for those who ask for one.
 """
 
 from holdfast.control.controllers.access.accounts import ServiceAccounts
-from holdfast.control.controllers.access.authority import RootCertificates
+from holdfast.control.controllers.access.authority import ExtensionTrust, RootCertificates
 from holdfast.control.controllers.access.certificates import (
     CertificateCleaning,
     CertificateSigning,
@@ -13,6 +13,7 @@ from holdfast.control.controllers.access.roles import RoleAggregation
 __all__ = [
     "CertificateCleaning",
     "CertificateSigning",
+    "ExtensionTrust",
     "RoleAggregation",
     "RootCertificates",
     "ServiceAccounts",

@@ -1,10 +1,13 @@
-"""The controller that gives every namespace the certificate by which the API is known, for pods
-that mount it themselves: the ConfigMap kube-root-ca.crt. Pure module.
+"""Controllers that publish whom to trust, in ConfigMaps: kube-root-ca.crt of every namespace has
+the certificate by which the API is known, for pods that mount it themselves;
+extension-apiserver-authentication tells the servers of aggregated APIs how to know who calls.
+
+Pure module.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
@@ -25,6 +28,7 @@ if TYPE_CHECKING:
 RESOURCE = "configmaps"
 NAME = "kube-root-ca.crt"
 FILE = "ca.crt"
+EXTENSIONS = Key("kube-system", "extension-apiserver-authentication")
 
 
 class RootCertificates:
@@ -43,18 +47,45 @@ class RootCertificates:
 
     def reconcile(self, view: View, key: Key, now: float) -> Decision:  # noqa: ARG002
         """Write what is missing, or was changed."""
-        entry = view.get(RESOURCE, key.name, NAME)
-        there = None if entry is None else entry.message
-        if not takes_new(view, key.name) or (there and dict(there.data) == self._data):
-            return NOTHING
-        wanted = core.ConfigMap()
-        if there is not None:
-            wanted.CopyFrom(there)
-            wanted.ClearField("data")
-        wanted.metadata.name, wanted.metadata.namespace = NAME, key.name
-        wanted.data.update(self._data)
-        verb = Verb.CREATE if there is None else Verb.UPDATE
-        return Decision([Order(Intent(verb, RESOURCE, key.name, NAME, wanted))])
+        return _published(view, Key(key.name, NAME), self._data)
+
+
+class ExtensionTrust:
+    """The controller of EXTENSIONS."""
+
+    name = "cluster-authentication-trust-controller"
+    interval_s = 0.0
+
+    def __init__(self, data: Callable[[Mapping[str, str]], dict[str, str]]) -> None:
+        """data: what it is to say, from what it says."""
+        self._data = data
+        self.triggers: Mapping[str, Trigger] = dict.fromkeys(("namespaces", RESOURCE), _of_trust)
+
+    def reconcile(self, view: View, key: Key, now: float) -> Decision:  # noqa: ARG002
+        """Write what is missing, or was changed."""
+        entry = view.get(RESOURCE, key.namespace, key.name)
+        return _published(view, key, self._data(entry.message.data if entry else {}))
+
+
+def _published(view: View, key: Key, data: dict[str, str]) -> Decision:
+    entry = view.get(RESOURCE, key.namespace, key.name)
+    there = None if entry is None else entry.message
+    if not takes_new(view, key.namespace) or (there and dict(there.data) == data):
+        return NOTHING
+    wanted = core.ConfigMap()
+    if there is not None:
+        wanted.CopyFrom(there)
+        wanted.ClearField("data")
+    wanted.metadata.name, wanted.metadata.namespace = key.name, key.namespace
+    wanted.data.update(data)
+    verb = Verb.CREATE if there is None else Verb.UPDATE
+    return Decision([Order(Intent(verb, RESOURCE, key.namespace, key.name, wanted))])
+
+
+def _of_trust(_view: View, update: Update) -> Iterable[Key]:
+    entry = update.new or update.old
+    is_meant = entry and entry.key.name in (EXTENSIONS.namespace, EXTENSIONS.name)
+    return (EXTENSIONS,) if is_meant else ()
 
 
 def _namespace_changed(_view: View, update: Update) -> Iterable[Key]:

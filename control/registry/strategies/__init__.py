@@ -8,8 +8,13 @@ from __future__ import annotations
 from holdfast.api.customs.definitions import DEFINITIONS
 from holdfast.api.customs.kind import CustomKind
 from holdfast.api.kinds import Kind
+from holdfast.api.objects.apiservices.rules import RESOURCE as API_SERVICES
 from holdfast.api.objects.certificates.rules import RESOURCE as CERTIFICATES
-from holdfast.control.registry.strategies.customs import CustomStrategy, DefinitionStrategy
+from holdfast.control.registry.strategies.customs import (
+    APIServiceStrategy,
+    CustomStrategy,
+    DefinitionStrategy,
+)
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.registry.strategies.ingresses import IngressStrategy
 from holdfast.control.registry.strategies.jobs import JobStrategy
@@ -39,6 +44,7 @@ _WORKLOAD = WorkloadStrategy()
 _POLICY = PolicyStrategy()
 _ADMISSION = "admissionregistration.k8s.io"
 _STRATEGIES: dict[str, Strategy] = {
+    API_SERVICES: APIServiceStrategy(),
     CERTIFICATES: CertificateStrategy(),
     "clusterrolebindings.rbac.authorization.k8s.io": _BINDING,
     "clusterroles.rbac.authorization.k8s.io": _ROLE,

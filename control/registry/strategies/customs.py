@@ -1,4 +1,5 @@
-"""CustomResourceDefinitions, and the objects of the kinds that they make. Pure module.
+"""What extends the API: APIServices, CustomResourceDefinitions, and the objects of the kinds that
+those make. Pure module.
 
 A definition that is deleted waits, by a finalizer, until its objects are gone; from then on none
 are made (`admit`), and while one is being made the definition stays (`check_removal`)."""
@@ -12,9 +13,25 @@ from holdfast.api.customs import definitions, rules
 from holdfast.api.customs.kind import CustomKind
 from holdfast.api.customs.objects import rest_of
 from holdfast.api.errors import ApiError, Cause, Reason, conflict
+from holdfast.api.objects.apiservices.rules import validate_status
+from holdfast.api.objects.apiservices.states import mark_local
 from holdfast.api.objects.findings import Findings
 from holdfast.control.registry.drafts import Situation
 from holdfast.control.registry.strategies.generic import Strategy
+
+
+class APIServiceStrategy(Strategy):
+    """One without a Service is available from the start."""
+
+    def before_create(self, new: Any, situation: Situation) -> None:
+        super().before_create(new, situation)
+        if not new.spec.HasField("service"):
+            mark_local(new, situation.now)
+
+    def status_causes(self, new: Any, _old: Any, _situation: Situation) -> list[Cause]:
+        found = Findings()
+        validate_status(new, found)
+        return found
 
 
 class DefinitionStrategy(Strategy):

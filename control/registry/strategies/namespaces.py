@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Any
 
 from holdfast.api.customs import served
-from holdfast.api.errors import ApiError, Reason, conflict
+from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, conflict
 from holdfast.control.registry.drafts import Situation
 from holdfast.control.registry.strategies.generic import Strategy
 
@@ -51,3 +51,14 @@ class NamespaceStrategy(Strategy):
                 break
         if left:
             raise conflict("namespaces", name, f"it still contains {left}")
+
+
+def terminating(resource: str, namespace: str, name: str) -> ApiError:
+    """The refusal of a new object in a namespace that is being deleted."""
+    message = (
+        f'{resource} "{name}" is forbidden: unable to create new content in namespace '
+        f'"{namespace}" because it is being terminated'
+    )
+    why = f'namespace "{namespace}" is being terminated'
+    cause = Cause(CauseReason.NAMESPACE_ENDS, "metadata.namespace", why)
+    return ApiError(Reason.FORBIDDEN, message, resource, name, (cause,))

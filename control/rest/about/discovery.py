@@ -8,6 +8,7 @@ Pure module.
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any
 
@@ -15,10 +16,13 @@ from holdfast.api import kinds
 from holdfast.api.customs.definitions import rank
 from holdfast.api.customs.kind import CustomKind
 from holdfast.api.kinds import SUBRESOURCES, Kind
-from holdfast.control.rest.paths import MADE
+from holdfast.control.rest.paths import MEASURED
 
 Customs = tuple[CustomKind, ...]
 """Kinds that people defined, in all versions that are served."""
+Apis = Mapping[tuple[str, str], Sequence[dict[str, Any]] | None]
+"""By group and version, what clients should prefer first: the resources as the one document has
+them, None = their server does not say."""
 _AGGREGATED = "apidiscovery.k8s.io"
 
 
@@ -27,17 +31,16 @@ def versions() -> dict[str, Any]:
     return {"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": []}
 
 
-@lru_cache(maxsize=2)
-def groups(customs: Customs = ()) -> dict[str, Any]:
+def groups(apis: Apis) -> dict[str, Any]:
     """/apis: every other group."""
-    names = dict.fromkeys(name for name, _ in offered(customs) if name)
-    found = [group(name, customs) for name in names]
+    names = dict.fromkeys(name for name, _ in apis if name)
+    found = [group(name, apis) for name in names]
     return {"kind": "APIGroupList", "apiVersion": "v1", "groups": found}
 
 
-def group(name: str, customs: Customs = ()) -> dict[str, Any] | None:
+def group(name: str, apis: Apis) -> dict[str, Any] | None:
     """/apis/GROUP, None = there is no such group."""
-    found = [version for one, version in offered(customs) if one == name]
+    found = [version for one, version in apis if one == name]
     if not name or not found:
         return None
     versions = [{"groupVersion": f"{name}/{version}", "version": version} for version in found]
@@ -58,18 +61,17 @@ def resources(group: str, version: str, customs: Customs = ()) -> dict[str, Any]
     }
 
 
-@lru_cache(maxsize=8)
-def aggregated(core: bool, version: str, customs: Customs = ()) -> dict[str, Any]:
+def aggregated(core: bool, version: str, apis: Apis) -> dict[str, Any]:
     """/api (core) or /apis as one document. version: of its form, "v2"."""
     items: dict[str, Any] = {}
-    for (name, served), found in offered(customs).items():
+    for (name, served), found in apis.items():
         if (not name) is not core:
             continue
         item = items.setdefault(name, {"metadata": {"name": name} if name else {}, "versions": []})
         whole = {
             "version": served,
-            "resources": list(map(_resource, found)),
-            "freshness": "Current",
+            "resources": found or (),
+            "freshness": "Stale" if found is None else "Current",
         }
         item["versions"].append(whole)
     head = {"kind": "APIGroupDiscoveryList", "apiVersion": f"{_AGGREGATED}/{version}"}
@@ -77,11 +79,17 @@ def aggregated(core: bool, version: str, customs: Customs = ()) -> dict[str, Any
 
 
 @lru_cache(maxsize=2)
+def own(customs: Customs = ()) -> Apis:
+    """Those that the control nodes serve."""
+    return {key: list(map(_resource, found)) for key, found in offered(customs).items()}
+
+
+@lru_cache(maxsize=2)
 def offered(customs: Customs) -> dict[tuple[str, str], list[Kind]]:
     """What there is, by group and version, in the order of the table; of what people defined the
     version that clients should prefer comes first."""
     found: dict[tuple[str, str], list[Kind]] = {}
-    for kind in (*kinds.served(), *MADE):
+    for kind in (*kinds.served(), *MEASURED):
         found.setdefault((kind.group, kind.version), []).append(kind)
     for custom in sorted(customs, key=lambda kind: rank(kind.version), reverse=True):
         found.setdefault((custom.group, custom.version), []).append(custom)

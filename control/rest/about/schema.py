@@ -11,13 +11,14 @@ from holdfast.api import openapi
 from holdfast.api.customs.kind import CustomKind
 from holdfast.control.rest import media
 from holdfast.control.rest.about.lasting import tagged, unknown
+from holdfast.control.rest.aggregated.listing import Listing
 from holdfast.control.rest.messages import Request, Response
 
 PACKED = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
 """Clients ask for it with an @ before its version, which they could not read in an answer."""
 
 
-async def answer(request: Request, customs: tuple[CustomKind, ...]) -> Response:
+async def answer(request: Request, customs: tuple[CustomKind, ...], listing: Listing) -> Response:
     """A document, or the list of them. Raises ApiError NotAcceptable: all are JSON, version 2 is
     protobuf as well."""
     path = request.path.removeprefix("/openapi/").rstrip("/")
@@ -30,7 +31,7 @@ async def answer(request: Request, customs: tuple[CustomKind, ...]) -> Response:
     if path == "v2":
         found = await asyncio.to_thread(openapi.version_2, customs)
     elif path == "v3":
-        found = openapi.index(customs)
+        found = openapi.index(customs, listing.schemas())
     else:
         document = documents.get(path.removeprefix("v3/"))
         if document is None or not path.startswith("v3/"):

@@ -95,6 +95,7 @@ class Reviews:
                 subject,
                 wanted.verb,
                 resource,
+                group=wanted.group,
                 namespace=wanted.namespace,
                 name=wanted.name,
                 subresource=wanted.subresource,

@@ -16,7 +16,7 @@ PROTO = Path(__file__).parents[3] / "proto" / "holdfast" / "api"
 # Messages with metadata that are no resource: parts of others, or asked through a subresource.
 NOT_RESOURCES = {
     "JobTemplateSpec", "PersistentVolumeClaimTemplate", "PodTemplateSpec", "PodStatusResult",
-    "APIService", "PartialObjectMetadata", "Eviction", "RangeAllocation", "Scale", "TokenRequest",
+    "PartialObjectMetadata", "Eviction", "RangeAllocation", "Scale", "TokenRequest",
 }  # fmt: skip
 
 

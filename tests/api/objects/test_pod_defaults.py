@@ -254,6 +254,16 @@ STABLE: dict[str, dict[str, Any]] = {
         }
     },
     "mutatingadmissionpolicybindings.admissionregistration.k8s.io": {"spec": {"policyName": "a"}},
+    "apiservices.apiregistration.k8s.io": {
+        "metadata": {"name": "v1.a.example"},
+        "spec": {
+            "group": "a.example",
+            "version": "v1",
+            "groupPriorityMinimum": 1,
+            "versionPriority": 1,
+            "service": {"namespace": "a", "name": "a"},
+        },
+    },
     "validatingwebhookconfigurations.admissionregistration.k8s.io": {"webhooks": [_WEBHOOK]},
     "mutatingwebhookconfigurations.admissionregistration.k8s.io": {"webhooks": [_WEBHOOK]},
     "events": {"involvedObject": {"namespace": "default"}},

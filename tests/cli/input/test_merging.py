@@ -197,6 +197,15 @@ BASES: dict[str, Tree] = {
         }
     },
     "mutatingadmissionpolicybindings.admissionregistration.k8s.io": {"spec": {"policyName": "a"}},
+    "apiservices.apiregistration.k8s.io": {
+        "spec": {
+            "group": "a.example",
+            "version": "v1",
+            "groupPriorityMinimum": 1,
+            "versionPriority": 1,
+            "service": {"namespace": "a", "name": "a"},
+        },
+    },
     "validatingwebhookconfigurations.admissionregistration.k8s.io": {"webhooks": [_WEBHOOK]},
     "mutatingwebhookconfigurations.admissionregistration.k8s.io": {"webhooks": [_WEBHOOK]},
     "events": {"involvedObject": {"namespace": "default"}},
@@ -245,6 +254,8 @@ def _object(kind: kinds.Kind, name: str, chance: random.Random) -> Manifest:
     tree = copy.deepcopy(BASES[kind.resource])
     if kind.kind == "CustomResourceDefinition":  # whose name says what it defines
         tree["spec"]["names"]["plural"], name = name, f"{name}.example.com"
+    if kind.kind == "APIService":
+        tree["spec"]["version"], name = name, f"{name}.a.example"
     tree["metadata"] = {"name": name, **({"namespace": "default"} if kind.namespaced else {})}
     places = list(_places(tree, kind.message.DESCRIPTOR))
     for where, field, empty in chance.sample(places, EMPTIES):

@@ -41,6 +41,9 @@ def _recipes() -> dict[str, Recipe]:
         ),
         # Debian's build of its shell, unlike the public one, drops variables with names like a-b.
         "busybox": Recipe(packages=("bash",), files=(Entry("bin/sh", link="bash"),)),
+        "etcd": Recipe(
+            packages=("etcd-server",), files=(Entry("usr/local/bin/etcd", link="/usr/bin/etcd"),)
+        ),
         "glibc-dns-testing": Recipe(packages=("bind9-dnsutils", "libc-bin")),
         "kitten": _site(agnhost, "kitten"),
         "nautilus": _site(agnhost, "nautilus"),
@@ -51,6 +54,11 @@ def _recipes() -> dict[str, Recipe]:
             command=(),
             user="65535:65535",
             files=(Entry("pause", _PAUSE, 0o755),),
+        ),
+        "sample-apiserver": Recipe(
+            entrypoint=("/sample-apiserver",),
+            command=(),
+            files=(_program("sample-apiserver", "k8s.io/sample-apiserver"),),
         ),
     }
 

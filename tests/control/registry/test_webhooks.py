@@ -10,7 +10,7 @@ import pytest
 
 from holdfast.api import codec, kinds
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.identity import Identity, of_controller
+from holdfast.api.identity import Identity, of_controller, of_member
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.control.registry import Done, Intent, Verb
 from holdfast.control.registry.admission import upkeep
@@ -18,6 +18,7 @@ from holdfast.control.verbs.streams import PodStreams
 from holdfast.control.webhooks.client import WebhookClient
 from tests.control.registry.webhooks import Answer, Server, never, patched, serving
 from tests.control.registry.world import ADMIN, World, config_map, deployment, node, pod
+from tests.control.webhooks.pods import behind
 
 JANE = Identity("jane", ("team-a",))
 MAPS = {
@@ -356,3 +357,21 @@ async def test_connections_to_pods_are_asked_about(there: World) -> None:
                 await streams.open(request, ADMIN)
         assert server.asked[0]["kind"]["kind"] == "PodExecOptions"
         assert server.asked[0]["options"] is None
+
+
+async def test_a_follower_reaches_ports_as_the_leader_does_and_nothing_else(there: World) -> None:
+    await behind(there, 443)
+    async with serving({"/judge": lambda _: {"allowed": False}}) as server:
+        rules = [{**MAPS, "operations": ["CONNECT"], "resources": ["pods/portforward"]}]
+        await configure(there, server, "Validating", "/judge", rules=rules)
+        nodes: Any = NoNodes()
+        streams = PodStreams(there.cache, nodes, admission=there.registry.admission)
+        port = wire.PortForwardRequest(namespace="default", pod="hook-1", port=443)
+        shell = wire.ExecRequest(namespace="default", pod="hook-1", command=["sh"])
+        for request, caller, why in (
+            (port, ADMIN, "denied the request"),
+            (port, of_member(2), "is not connected"),
+            (shell, of_member(2), "is forbidden"),
+        ):
+            with pytest.raises(ApiError, match=why):
+                await streams.open(request, caller)

@@ -9,7 +9,12 @@ import json
 import ssl
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    asynccontextmanager,
+    contextmanager,
+)
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -113,16 +118,24 @@ async def listening(handle: Handler, tls: ssl.SSLContext | None) -> AsyncIterato
     try:
         yield runner.addresses[0][1]
     finally:
+        assert runner.server is not None
+        for connection in runner.server.connections:  # an orderly end of TLS may outlast the loop
+            if connection.transport is not None:
+                connection.transport.abort()
         await runner.cleanup()
 
 
+def beside(answers: dict[str, Answer]) -> AbstractContextManager[Server]:
+    """A webhook for tests that know no loop."""
+    return in_thread(serving(answers))
+
+
 @contextmanager
-def beside(answers: dict[str, Answer]) -> Iterator[Server]:
-    """The same for tests that know no loop: in a thread."""
+def in_thread(serves: AbstractAsyncContextManager[Any]) -> Iterator[Any]:
+    """A server on a loop of its own."""
     loop = asyncio.new_event_loop()
     thread = threading.Thread(target=loop.run_forever)
     thread.start()
-    serves = serving(answers)
     try:
         yield asyncio.run_coroutine_threadsafe(serves.__aenter__(), loop).result()
     finally:

@@ -10,8 +10,7 @@ import orjson
 
 from holdfast.api import kinds
 from holdfast.control.rest.about import discovery
-from holdfast.control.rest.about.registered import REGISTERED
-from holdfast.control.rest.paths import MADE
+from holdfast.control.rest.paths import MEASURED
 
 PUBLISHED = Path(__file__).with_name("published.jsonl")
 
@@ -29,9 +28,6 @@ def test_what_is_built_is_described_as_kubernetes_does() -> None:
         if ours is None:
             continue
         for name, row in _by_name(ours["resources"]).items():
-            if name == REGISTERED.plural:  # nobody writes them here
-                assert row["verbs"] == ["get", "list"]
-                continue
             assert row == {"name": name, **theirs[name]}
             seen += "/" not in name
     assert seen == len(kinds.served())
@@ -39,8 +35,8 @@ def test_what_is_built_is_described_as_kubernetes_does() -> None:
 
 def test_both_forms_say_the_same() -> None:
     whole = [
-        *discovery.aggregated(True, "v2")["items"],
-        *discovery.aggregated(False, "v2")["items"],
+        *discovery.aggregated(True, "v2", discovery.own())["items"],
+        *discovery.aggregated(False, "v2", discovery.own())["items"],
     ]
     seen = 0
     for item in whole:
@@ -55,5 +51,5 @@ def test_both_forms_say_the_same() -> None:
                 ]
                 assert {row["resource"], *parts} <= names
                 seen += 1
-    assert seen == len(kinds.served()) + len(MADE)
+    assert seen == len(kinds.served()) + len(MEASURED)
     orjson.dumps(whole)

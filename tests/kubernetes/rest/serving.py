@@ -7,7 +7,7 @@ import contextlib
 import random
 import secrets
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qs, unquote, urlsplit
@@ -15,10 +15,16 @@ from urllib.parse import parse_qs, unquote, urlsplit
 import aiohttp
 from multidict import CIMultiDict
 
+from holdfast.api.identity import Identity, authenticated
 from holdfast.control.access import Proof
 from holdfast.control.access.accounts import AccountTokens
+from holdfast.control.access.ca import open_authority
+from holdfast.control.aggregation.backends import Backends
+from holdfast.control.aggregation.catalog import Catalog
+from holdfast.control.aggregation.frontproxy import FrontProxy
 from holdfast.control.cache.hub import Hub
 from holdfast.control.eventshare import EventShare
+from holdfast.control.rest.aggregated.forwarding import Aggregated
 from holdfast.control.rest.gateway import Gateway, Parts
 from holdfast.control.rest.messages import Request, Response
 from holdfast.control.rest.server import Server
@@ -35,26 +41,42 @@ QUIET_S = 0.05
 """A watch that says nothing for so long has said what there is."""
 
 
-async def _admin(_shown: Proof) -> Any:
-    return ADMIN
+async def _who(shown: Proof) -> Identity:
+    """A token is its bearer's name."""
+    if shown.authorization is None:
+        return ADMIN
+    return authenticated(Identity(shown.authorization.removeprefix("Bearer ")))
 
 
 @contextlib.asynccontextmanager
 async def gateway(path: Path, nodes: Any = None) -> AsyncIterator[tuple[Gateway, World]]:
-    """One of a new cluster, whose every caller may do everything. nodes: who opens streams."""
+    """One of a new cluster, whose callers without a token may do everything. nodes: who opens
+    streams."""
     async with world(path, now=time.time()) as there:
-        engine, cache = there.engine, there.cache
-        hub = Hub(cache)
-        accounts = AccountTokens(engine, cache, time.time, random.Random(1))
-        share = EventShare(lambda: engine.revision, time.monotonic)
-        verbs = Verbs(engine, cache, hub, there.registry, share, accounts=accounts)
-        sessions = Sessions(cache, there.registry, time.time)
-        pods = PodStreams(cache, nodes or Streams(sessions, secrets.token_bytes))
-        to, usage = Destinations(cache, random.Random(1)), Usage(cache, sessions)
-        leader: Any = None  # this one leads
-        parts = Parts(verbs, pods, to, usage, leader, _admin, lambda: None, time.time)
-        yield Gateway(parts), there
-        hub.close()
+        with gateway_of(there, path, nodes) as (made, _):
+            yield made, there
+
+
+@contextlib.contextmanager
+def gateway_of(there: World, path: Path, nodes: Any) -> Iterator[tuple[Gateway, Catalog]]:
+    """The same of a cluster that is there, and its catalog, which does not run yet."""
+    engine, cache = there.engine, there.cache
+    hub = Hub(cache)
+    accounts = AccountTokens(engine, cache, time.time, random.Random(1))
+    share = EventShare(lambda: engine.revision, time.monotonic)
+    verbs = Verbs(engine, cache, hub, there.registry, share, accounts=accounts)
+    sessions = Sessions(cache, there.registry, time.time)
+    nodes = nodes or Streams(sessions, secrets.token_bytes)
+    to, usage = Destinations(cache, random.Random(1)), Usage(cache, sessions)
+    front = FrontProxy(open_authority(path, time.time, random.Random(1)))
+    catalog = Catalog(cache, Backends(cache, nodes, front, random.Random(1)))
+    leader: Any = None  # this one leads
+    parts = Parts(
+        verbs, PodStreams(cache, nodes), to, usage, leader, _who, lambda: None, time.time,
+        Aggregated(cache, catalog, verbs.turns),
+    )  # fmt: skip
+    yield Gateway(parts), catalog
+    hub.close()
 
 
 @contextlib.asynccontextmanager
@@ -63,7 +85,8 @@ async def over_http(gateway: Gateway) -> AsyncIterator[aiohttp.ClientSession]:
     server = Server(gateway)
     await server.listen([("127.0.0.1", 0)], None)
     try:
-        async with aiohttp.ClientSession(f"http://127.0.0.1:{server.ports[0]}") as session:
+        url, unlimited = f"http://127.0.0.1:{server.ports[0]}", aiohttp.TCPConnector(limit=0)
+        async with aiohttp.ClientSession(url, connector=unlimited) as session:
             yield session
     finally:
         await server.stop()

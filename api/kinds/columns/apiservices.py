@@ -1,0 +1,28 @@
+"""The columns of APIServices. Pure module."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from holdfast.api.kinds.kind import AGE, NAME, Column
+
+
+def _service(item: Any, _now: float) -> str:
+    service = item.spec.service
+    return f"{service.namespace}/{service.name}" if item.spec.HasField("service") else "Local"
+
+
+def _available(item: Any, _now: float) -> str:
+    for each in item.status.conditions:
+        if each.type == "Available":
+            why = f" ({each.reason})" if each.reason and each.status != "True" else ""
+            return f"{each.status}{why}"
+    return "Unknown"
+
+
+COLUMNS = (
+    NAME,
+    Column("Service", "string", 0, _service),
+    Column("Available", "string", 0, _available),
+    AGE,
+)

@@ -1,0 +1,71 @@
+"""Defaults and checks of an APIService. Source: kube-aggregator's pkg/apis/apiregistration.
+
+Pure module.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from holdfast.api import kinds, names
+from holdfast.api.objects.admission.clients import HTTPS
+
+if TYPE_CHECKING:
+    from holdfast.api.apiregistration.v1.apiregistration_pb2 import APIService, APIServiceSpec
+    from holdfast.api.objects.findings import Findings
+
+RESOURCE = "apiservices.apiregistration.k8s.io"
+_PRIORITIES_MAX = {"groupPriorityMinimum": 20000, "versionPriority": 1000}
+_STATUSES = ("True", "False", "Unknown")
+
+
+def name_of(group: str, version: str) -> str:
+    """What the APIService of a group's version must be called."""
+    return f"{version}.{group}"
+
+
+def default(item: APIService) -> None:
+    """The port of a Service that nobody named."""
+    if item.spec.HasField("service") and not item.spec.service.HasField("port"):
+        item.spec.service.port = HTTPS
+
+
+def validate(item: APIService, found: Findings) -> None:
+    """All but its status."""
+    spec = item.spec
+    if item.metadata.name != (name := name_of(spec.group, spec.version)):
+        why = f'must be spec.version, a dot and spec.group: "{name}"'
+        found.invalid("metadata.name", item.metadata.name, why)
+    if spec.group or spec.version != "v1":
+        found.name("spec.group", spec.group, names.subdomain(spec.group))
+    found.rule("spec.version", spec.version, names.label_1035(spec.version))
+    for field, most in _PRIORITIES_MAX.items():
+        if not 0 < (value := getattr(spec, field)) <= most:
+            found.invalid(f"spec.{field}", value, f"must be between 1 and {most}")
+    if spec.HasField("service"):
+        _validate_aggregated(spec, found)
+        return
+    if spec.caBundle:
+        found.invalid("spec.caBundle", f"{len(spec.caBundle)} bytes", "needs spec.service")
+    if spec.insecureSkipTLSVerify:
+        found.invalid("spec.insecureSkipTLSVerify", True, "needs spec.service")
+
+
+def validate_status(item: APIService, found: Findings) -> None:
+    """Its conditions."""
+    for at, condition in enumerate(item.status.conditions):
+        if condition.status not in _STATUSES:
+            found.unsupported(f"status.conditions[{at}].status", condition.status, _STATUSES)
+
+
+def _validate_aggregated(spec: APIServiceSpec, found: Findings) -> None:
+    for field in ("namespace", "name"):
+        if not getattr(spec.service, field):
+            found.required(f"spec.service.{field}")
+    if broken := names.port(spec.service.port):
+        found.invalid("spec.service.port", spec.service.port, f"port is not valid: {broken}")
+    if spec.insecureSkipTLSVerify and spec.caBundle:
+        found.invalid("spec.insecureSkipTLSVerify", True, "cannot be set beside spec.caBundle")
+    # Controllers, agents and gRPC would go on with the stored objects, kubectl with others.
+    if any((kind.group, kind.version) == (spec.group, spec.version) for kind in kinds.served()):
+        found.forbidden("spec.service", "the control nodes serve this API themselves")

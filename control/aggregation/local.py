@@ -1,0 +1,117 @@
+"""The controller that gives every API of the control nodes an APIService without a Service.
+
+It keeps those that have its label. One that names a Service is somebody else's, label or not.
+Pure module.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from functools import cache
+from typing import TYPE_CHECKING
+
+from holdfast.api import kinds
+from holdfast.api.apiregistration.v1.apiregistration_pb2 import APIService
+from holdfast.api.customs.definitions import DEFINITIONS
+from holdfast.api.customs.served import defined
+from holdfast.api.objects.apiservices import states
+from holdfast.api.objects.apiservices.rules import RESOURCE, name_of
+from holdfast.control.controllers.decisions import WRITES_MAX, Decision, Key, Order, Trigger, View
+from holdfast.control.registry.intents import Intent, Verb
+
+if TYPE_CHECKING:
+    from holdfast.control.cache import Entry, Update
+
+MANAGED = "kube-aggregator.kubernetes.io/automanaged"
+_METRICS = ("metrics.k8s.io", "v1beta1")
+"""Not registered again in the term in which it was deleted: a chart may bring its own."""
+_DEFINED = (1000, 100)
+"""The priorities of what CustomResourceDefinitions bring, as in Kubernetes."""
+_ALL = Key("", "")
+
+
+def priorities(group: str, version: str) -> tuple[int, int]:
+    """Those of a group and its version, unless an APIService says others."""
+    return _built().get((group, version), _DEFINED)
+
+
+@cache
+def _built() -> dict[tuple[str, str], tuple[int, int]]:
+    """In the order of the table of kinds."""
+    groups: dict[str, dict[str, None]] = {}
+    for group, version in (*((kind.group, kind.version) for kind in kinds.served()), _METRICS):
+        groups.setdefault(group, {})[version] = None
+    return {
+        (group, version): (18000 - 100 * place, 15 - rank)
+        for place, (group, versions) in enumerate(groups.items())
+        for rank, version in enumerate(versions)
+    }
+
+
+class LocalServices:
+    """The controller. All are looked at together; its interval joins a chart's definitions."""
+
+    name = "autoregister"
+    interval_s = 0.1
+
+    def __init__(self) -> None:
+        self._metrics_deleted = False
+        self.triggers: Mapping[str, Trigger] = {
+            RESOURCE: self._changed,
+            DEFINITIONS: self._changed,
+            "namespaces": _begun,
+        }
+
+    def reconcile(self, view: View, key: Key, now: float) -> Decision:  # noqa: ARG002
+        """Make, mend and delete them."""
+        customs = (kind for _, found in defined(view) for kind in found.kinds.values())
+        served = dict.fromkeys((*_built(), *((kind.group, kind.version) for kind in customs)))
+        wanted = {name_of(*each): _registration(*each) for each in served}
+        intents: list[Intent] = []
+        for entry in view.list(RESOURCE):
+            intents += _mended(entry, wanted.pop(entry.key.name, None), now)
+        if self._metrics_deleted:
+            wanted.pop(name_of(*_METRICS), None)
+        intents += [Intent(Verb.CREATE, RESOURCE, "", name, new) for name, new in wanted.items()]
+        return Decision([Order(intent) for intent in intents[:WRITES_MAX]])
+
+    def _changed(self, _view: View, update: Update) -> Iterable[Key]:
+        if (
+            update.new is None
+            and update.old
+            and update.old.key == (RESOURCE, "", name_of(*_METRICS))
+        ):
+            self._metrics_deleted = not update.old.message.spec.HasField("service")
+        return (_ALL,)
+
+
+def _begun(_view: View, update: Update) -> Iterable[Key]:
+    """The first look in a cluster that has no APIService yet."""
+    return (_ALL,) if update.new and update.new.key.name == "kube-system" else ()
+
+
+def _registration(group: str, version: str) -> APIService:
+    made = APIService()
+    made.metadata.name = name_of(group, version)
+    made.metadata.labels[MANAGED] = "onstart" if (group, version) in _built() else "true"
+    if group:
+        made.spec.group = group
+    made.spec.version = version
+    made.spec.groupPriorityMinimum, made.spec.versionPriority = priorities(group, version)
+    return made
+
+
+def _mended(entry: Entry, wanted: APIService | None, now: float) -> Iterator[Intent]:
+    there: APIService = entry.message
+    if there.spec.HasField("service") or there.metadata.HasField("deletionTimestamp"):
+        return
+    new = APIService()
+    new.CopyFrom(there)
+    is_ours = there.metadata.labels.get(MANAGED) in ("onstart", "true")
+    if is_ours and wanted is None:
+        yield Intent(Verb.DELETE, *entry.key, expect_revision=entry.revision)
+    elif is_ours and wanted is not None and there.spec != wanted.spec:
+        new.spec.CopyFrom(wanted.spec)
+        yield Intent(Verb.UPDATE, *entry.key, new, expect_revision=entry.revision)
+    elif states.mark_local(new, now):
+        yield Intent(Verb.UPDATE, *entry.key, new, "status", expect_revision=entry.revision)

@@ -1,0 +1,136 @@
+"""The leader's part: the status of aggregated APIServices, and their share in a namespace's end.
+
+These are no controllers, as they follow from other servers' answers and not from the cache alone.
+Every write names the revision that it was decided on.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
+
+import structlog
+
+from holdfast.api.apiregistration.v1.apiregistration_pb2 import APIService
+from holdfast.api.core.v1.core_pb2 import Namespace
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.identity import of_controller
+from holdfast.api.objects.apiservices import states
+from holdfast.api.objects.apiservices.rules import RESOURCE
+from holdfast.api.objects.conditions import set_condition
+from holdfast.control.aggregation import offers
+from holdfast.control.aggregation.catalog import PASSED, Catalog, Finding
+from holdfast.control.aggregation.emptying import empty
+from holdfast.control.cache import Cache, Entry
+from holdfast.control.registry import Intent, Registry, Verb
+from holdfast.control.together import together
+
+AGAIN_S = 1.0
+"""After a refused write, and between passes over namespaces that wait."""
+PAUSE_S = 0.1
+"""Least time between such passes, however often namespaces change."""
+NAMESPACES_MAX = 8
+"""Emptied at a time."""
+MESSAGE_CHARACTERS_MAX = 1024
+_IDENTITY = of_controller("aggregator")
+
+log = structlog.get_logger()
+
+
+class Upkeep:
+    """Of one term. clock: Unix seconds."""
+
+    def __init__(
+        self, cache: Cache, registry: Registry, catalog: Catalog, clock: Callable[[], float],
+        term: int,
+    ) -> None:  # fmt: skip
+        self._cache = cache
+        self._registry = registry
+        self._catalog = catalog
+        self._clock = clock
+        self._term = term
+
+    async def run(self) -> None:
+        """Until cancelled."""
+        await together(self._tell_findings(), self._empty_namespaces())
+
+    async def _tell_findings(self) -> None:
+        checked = self._catalog.checked
+        while True:
+            checked.clear()
+            await _wait(checked, is_done=await self._write(list(self._statuses())))
+
+    def _statuses(self) -> Iterator[Intent]:
+        for entry in self._cache.list(RESOURCE):
+            if (finding := self._catalog.finding(entry.message)) is not None:
+                new = APIService(status=entry.message.status)
+                if _note(new.status.conditions, finding, self._clock()):
+                    yield _status(entry, new)
+
+    async def _empty_namespaces(self) -> None:
+        changed = asyncio.Event()
+        with contextlib.ExitStack() as ending:
+            for resource in ("namespaces", RESOURCE):
+                ending.callback(self._cache.subscribe(resource, lambda _: changed.set()))
+            while True:
+                changed.clear()
+                going = self._going() if states.with_content(self._cache) else []
+                for at in range(0, len(going), NAMESPACES_MAX):
+                    await asyncio.gather(*map(self._empty, going[at : at + NAMESPACES_MAX]))
+                await asyncio.sleep(PAUSE_S)
+                await _wait(changed, is_done=not going)
+
+    def _going(self) -> list[Entry]:
+        return [
+            entry
+            for entry in self._cache.list("namespaces")
+            if entry.message.metadata.HasField("deletionTimestamp")
+            and not states.is_emptied(entry.message)
+        ]
+
+    async def _empty(self, entry: Entry) -> None:
+        name = entry.key.name
+        # Pods go first: they may rely on the rest. And while others had their turn, the name may
+        # have become that of a new namespace.
+        if self._cache.count("pods", name) or self._cache.get(*entry.key) is not entry:
+            return
+        passes = (empty(self._catalog, item, name) for item in states.with_content(self._cache))
+        left = "; ".join(filter(None, await asyncio.gather(*passes)))[:MESSAGE_CHARACTERS_MAX]
+        status, reason = ("True", "SomeResourcesRemain") if left else ("False", "ContentRemoved")
+        new = Namespace(status=entry.message.status)
+        conditions = new.status.conditions
+        if set_condition(conditions, states.REMAINING, status, self._clock(), reason, left):
+            await self._write([_status(entry, new)])
+
+    async def _write(self, intents: Sequence[Intent]) -> bool:
+        """Whether all were done."""
+        if not intents:
+            return True
+        answers = await self._registry.commit(intents, _IDENTITY, term=self._term)
+        refusals = [answer for answer in answers if isinstance(answer, ApiError)]
+        for refusal in refusals:
+            if refusal.reason not in (Reason.CONFLICT, Reason.NOT_FOUND):
+                log.warning("write refused", controller="aggregator", error=refusal.message)
+        return not refusals
+
+
+def _note(conditions: Any, finding: Finding, now: float) -> bool:
+    """Write a finding into conditions; whether it is news."""
+    passed, message = finding.reason == PASSED, finding.message[:MESSAGE_CHARACTERS_MAX]
+    changed = set_condition(conditions, states.AVAILABLE, str(passed), now, finding.reason, message)
+    if passed:
+        has_content = bool(offers.contents(finding.resources))
+        changed |= set_condition(conditions, states.CONTENT, str(has_content), now, "Discovered")
+    return changed
+
+
+def _status(entry: Entry, new: Any) -> Intent:
+    return Intent(Verb.UPDATE, *entry.key, new, "status", expect_revision=entry.revision)
+
+
+async def _wait(news: asyncio.Event, *, is_done: bool) -> None:
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(None if is_done else AGAIN_S):
+            await news.wait()

@@ -1,0 +1,50 @@
+"""Aggregated APIs among our own in discovery, and all in the order that APIServices give them."""
+
+from __future__ import annotations
+
+from urllib.parse import quote
+
+from holdfast.api.customs.definitions import rank
+from holdfast.api.objects.apiservices import states
+from holdfast.api.objects.apiservices.rules import RESOURCE
+from holdfast.control.aggregation import local
+from holdfast.control.aggregation.backends import root_of
+from holdfast.control.aggregation.catalog import Catalog
+from holdfast.control.cache import Cache
+from holdfast.control.rest.about import discovery
+
+
+class Listing:
+    """Read off the cache and the catalog; no server is asked."""
+
+    def __init__(self, cache: Cache, catalog: Catalog) -> None:
+        self._cache = cache
+        self._catalog = catalog
+
+    def apis(self, customs: discovery.Customs) -> discovery.Apis:
+        """All that there are."""
+        found = dict(discovery.own(customs))
+        priorities = {key: local.priorities(*key) for key in found}
+        for entry in self._cache.list(RESOURCE):
+            spec = entry.message.spec
+            key = (spec.group, spec.version)
+            priorities[key] = (spec.groupPriorityMinimum, spec.versionPriority)
+            if spec.HasField("service"):
+                offer = self._catalog.offer(entry.message)
+                found[key] = None if offer is None else offer.resources
+        groups: dict[str, int] = {}
+        for (group, _), (priority, _) in priorities.items():
+            groups[group] = max(priority, groups.get(group, 0))
+        order = sorted(found, key=lambda key: (priorities[key][1], rank(key[1])), reverse=True)
+        order.sort(key=lambda key: (-groups[key[0]], key[0]))
+        return {key: found[key] for key in order}
+
+    def schemas(self) -> tuple[tuple[str, str | None], ...]:
+        """Of each aggregated API its path below /openapi/v3/ and the hash of its document, None =
+        there is none to be had."""
+        found = []
+        for item in states.aggregated(self._cache):
+            offer = self._catalog.offer(item)
+            said = None if offer is None or offer.schema is None else quote(offer.schema, safe="")
+            found.append((root_of(item.spec).removeprefix("/"), said))
+        return tuple(found)

@@ -1,0 +1,67 @@
+"""An aggregated API with kubectl and `holdfast`, and the front proxy at a control node's doors."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import random
+import time
+
+import pytest
+
+from holdfast.api.client import Client, Endpoint
+from holdfast.api.errors import ApiError
+from holdfast.api.tls import assertion, certificates, keys
+from holdfast.api.transport import security
+from holdfast.control.access.ca import open_authority
+from holdfast.control.aggregation.frontproxy import FrontProxy
+from tests.cli.running import Cluster
+from tests.clients.conftest import Kubectl
+from tests.control.aggregation.shop import NAME, ROOT, Shop, registration, tls
+from tests.control.registry.webhooks import in_thread, listening
+
+
+def test_from_registration_to_a_server_that_is_gone(kubectl: Kubectl) -> None:
+    trusted = kubectl(
+        "get", "-n", "kube-system", "configmap/extension-apiserver-authentication",
+        "-o", "jsonpath={.data.requestheader-client-ca-file}",
+    )  # fmt: skip
+    shop, holdfast = Shop(carts={f"{ROOT}/namespaces/default/carts/mine"}), kubectl.cluster
+    kubectl("create", "service", "externalname", "hook", "--external-name=localhost")
+    with in_thread(listening(shop.handle, tls(trusted))) as port:
+        holdfast.run("apply", "-f", "-", stdin=json.dumps(registration(port)))
+        try:
+            holdfast.eventually("True", "get", "apiservice", NAME)
+            assert kubectl("get", "carts", "-o", "name") == "cart.shop.example/mine\n"
+            assert "(shop.example/v1), use kubectl" in holdfast.refused("get", "carts")
+            cart = "{apiVersion: shop.example/v1, kind: Cart, metadata: {name: a}}"
+            assert "use kubectl" in holdfast.refused("apply", "-f", "-", stdin=f"---\n{cart}")
+            holdfast.run("delete", "service", "hook")
+            holdfast.eventually("False (ServiceNotFound)", "get", "apiservice", NAME)
+            assert "deployments" in kubectl.attempt("api-resources").out
+        finally:
+            holdfast.run("delete", "apiservice", NAME)
+
+
+async def test_the_front_proxy_is_nobody_here(started: Cluster) -> None:
+    authority = open_authority(started.kubeconfig.with_name("control"), time.time, random.Random())
+    shown = FrontProxy(authority).shown()
+    context = security.client(authority.pem, *shown)
+    context.set_alpn_protocols([security.HTTP_1])
+    rest = http.client.HTTPSConnection("127.0.0.1", started.port - 1, context=context)
+
+    def ask() -> None:
+        rest.request("GET", "/version")
+        rest.getresponse()
+
+    with pytest.raises(OSError) as refused:  # an alert or a reset, whichever is first
+        ask()
+    rest.close()
+    assert not isinstance(refused.value, ConnectionRefusedError)
+    certificate = certificates.from_pem(shown[0])
+    audience, end = authority.certificate.fingerprint(), int(time.time()) + 60
+    header = assertion.make(certificate, keys.from_pem(shown[1]), audience, end)
+    client = Client.connect(Endpoint((f"127.0.0.1:{started.port + 1}",), authority.pem))
+    with pytest.raises(ApiError, match="from another cluster"):
+        await client.acting_as(lambda: header).status()
+    await client.close()

@@ -1,0 +1,84 @@
+"""An extension API server as small as they come: it keeps carts, and knows callers by headers."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import ssl
+from dataclasses import dataclass, field
+from typing import Any
+
+from aiohttp import web
+
+from tests.control.registry.webhooks import certificate, showing
+
+NAME = "v1.shop.example"
+ROOT = "/apis/shop.example/v1"
+CARTS = {"name": "carts", "kind": "Cart", "namespaced": True, "verbs": ["list", "delete"]}
+AUTHORITY, _KEY = certificate("hook.default.svc")
+
+
+def registration(port: int = 443, **spec: Any) -> dict[str, Any]:
+    """Its APIService, behind the Service "hook"."""
+    return {
+        "apiVersion": "apiregistration.k8s.io/v1",
+        "kind": "APIService",
+        "metadata": {"name": NAME},
+        "spec": {
+            "group": "shop.example",
+            "version": "v1",
+            "groupPriorityMinimum": 19000,
+            "versionPriority": 1,
+            "service": {"namespace": "default", "name": "hook", "port": port},
+            "caBundle": base64.b64encode(AUTHORITY).decode(),
+            **spec,
+        },
+    }
+
+
+def tls(front_proxy_pem: str) -> ssl.SSLContext:
+    """Lets in the front proxy alone."""
+    context = showing(AUTHORITY, _KEY)
+    context.load_verify_locations(cadata=front_proxy_pem)
+    context.verify_mode = ssl.CERT_REQUIRED
+    return context
+
+
+@dataclass
+class Shop:
+    """carts: their paths. events: what a watch says, b"" ends it. hanging: for each request that
+    hangs, what lets it go on."""
+
+    resources: list[Any] = field(default_factory=lambda: [CARTS])
+    carts: set[str] = field(default_factory=set)
+    events: asyncio.Queue[bytes] = field(default_factory=asyncio.Queue)
+    hanging: asyncio.Queue[asyncio.Event] = field(default_factory=asyncio.Queue)
+
+    async def handle(self, http: web.Request) -> web.StreamResponse:
+        if "watch" in http.query:
+            response = web.StreamResponse()
+            await response.prepare(http)
+            while event := await self.events.get():
+                await response.write(event)
+            return response
+        if http.path.endswith("/moved"):
+            return web.Response(status=302, headers={"Location": "/api/v1/secrets"})
+        if http.path.endswith("/hangs"):
+            self.hanging.put_nowait(goes_on := asyncio.Event())
+            await goes_on.wait()
+        if http.method == "DELETE":
+            self.carts.discard(http.path)
+        return web.json_response(await self._tree(http))
+
+    async def _tree(self, http: web.Request) -> Any:
+        if http.path == ROOT:
+            return {"groupVersion": "shop.example/v1", "resources": self.resources}
+        if http.path == "/openapi/v3":
+            address = {"serverRelativeURL": f"/openapi/v3{ROOT}?hash=AB"}
+            return {"paths": {ROOT[1:]: address, "apis/apps/v1": address}}
+        if http.path.endswith("/carts") and http.method == "GET":
+            names = [path.rpartition("/")[2] for path in self.carts if path.startswith(http.path)]
+            items = [{"metadata": {"name": name}} for name in names]
+            return {"apiVersion": "shop.example/v1", "kind": "CartList", "items": items}
+        headers = [f"{name}: {value}" for name, value in http.headers.items()]
+        return {"target": http.path_qs, "headers": headers, "body": await http.text()}
