@@ -42,6 +42,18 @@ def _age(message: Any, now: float) -> str:
     return cells.age(message.metadata.creationTimestamp, now)
 
 
+def field_column(name: str, path: str) -> Column:
+    """The column that shows one field as it is. path: "spec.pool.name"."""
+    *owners, own = path.split(".")
+
+    def cell(message: Any, _now: float) -> str:
+        for owner in owners:
+            message = getattr(message, owner)
+        return str(getattr(message, own)) if message.HasField(own) else cells.NONE
+
+    return Column(name, "string", 0, cell)
+
+
 NAME = Column("Name", "string", 0, _name)
 AGE = Column("Age", "date", 0, _age)
 

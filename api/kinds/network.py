@@ -32,10 +32,17 @@ KINDS = (
         built=True,
     ),
     Kind(_GROUP, "v1", "NetworkPolicy", "networkpolicies", _MODULE, ("netpol",)),
-    Kind(_GROUP, "v1", "IPAddress", "ipaddresses", _MODULE, ("ip",), namespaced=False),
+    Kind(
+        _GROUP, "v1", "IPAddress", "ipaddresses", _MODULE, ("ip",),
+        namespaced=False,
+        columns=services.ADDRESSES,
+        built=True,
+    ),
     Kind(
         _GROUP, "v1", "ServiceCIDR", "servicecidrs", _MODULE,
         namespaced=False,
         subresources=("status",),
+        columns=services.CIDRS,
+        built=True,
     ),
 )  # fmt: skip

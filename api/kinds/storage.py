@@ -41,7 +41,11 @@ KINDS = (
         columns=drivers.NODES,
         built=True,
     ),
-    Kind(_GROUP, "v1", "CSIStorageCapacity", "csistoragecapacities", _MODULE),
+    Kind(
+        _GROUP, "v1", "CSIStorageCapacity", "csistoragecapacities", _MODULE,
+        columns=drivers.CAPACITIES,
+        built=True,
+    ),
     Kind(
         "node.k8s.io", "v1", "RuntimeClass", "runtimeclasses", "node.v1.node_pb2",
         namespaced=False,

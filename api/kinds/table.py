@@ -13,7 +13,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.kinds import core, network, security, storage, workloads
+from holdfast.api.kinds import core, network, security, sharing, storage, workloads
 from holdfast.api.kinds.kind import Kind
 from holdfast.api.kinds.subresources import SUBRESOURCES
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from google.protobuf.message import Message
 
 _ALL: tuple[Kind, ...] = (
-    core.KINDS + workloads.KINDS + network.KINDS + security.KINDS + storage.KINDS
+    core.KINDS + workloads.KINDS + network.KINDS + security.KINDS + storage.KINDS + sharing.KINDS
 )
 _BY_RESOURCE = {kind.resource: kind for kind in _ALL}
 _BY_KIND = {(kind.api_version, kind.kind): kind for kind in _ALL}

@@ -82,7 +82,20 @@ BUILT: Mapping[str, str] = {
         allowVolumeExpansion allowedTopologies metadata mountOptions parameters provisioner
         reclaimPolicy volumeBindingMode""",
     "storage.v1.CSIDriverSpec": """
-        attachRequired fsGroupPolicy podInfoOnMount volumeLifecycleModes""",
+        attachRequired fsGroupPolicy podInfoOnMount storageCapacity volumeLifecycleModes""",
+    "flowcontrol.v1.ExemptPriorityLevelConfiguration": "nominalConcurrencyShares",
+    "flowcontrol.v1.LimitedPriorityLevelConfiguration": """
+        borrowingLimitPercent limitResponse nominalConcurrencyShares""",
+    "resource.v1.DeviceClassSpec": "config selectors",
+    "resource.v1.ExactDeviceRequest": "allocationMode count deviceClassName selectors",
+    "resource.v1.DeviceSubRequest": "allocationMode count deviceClassName name selectors",
+    "resource.v1.ResourceClaimStatus": "allocation reservedFor",
+    "resource.v1.DeviceRequestAllocationResult": "device driver pool request",
+    "resource.v1.ResourceSliceSpec": """
+        allNodes devices driver nodeName nodeSelector perDeviceNodeSelection pool""",
+    "resource.v1.Device": "allNodes attributes capacity name nodeName nodeSelector",
+    "resource.v1.DeviceAttribute": "bool int string version",
+    "resource.v1.DeviceCapacity": "value",
     "core.v1.Secret": "data immutable metadata stringData",
     "discovery.v1.EndpointSlice": "endpoints metadata ports",
     "discovery.v1.Endpoint": "addresses conditions hostname nodeName targetRef zone",
@@ -181,11 +194,11 @@ class _Rules(NamedTuple):
     numbered: Mapping[int, _Act] = MappingProxyType({})
 
 
-def check(message: Any, found: Findings) -> None:
-    """Name every field of an object that is set and not built."""
+def check(message: Any, found: Findings, path: str = "") -> None:
+    """Name every field of an object, or of its part at a path, that is set and not built."""
     rules = _rules(message.DESCRIPTOR)
     if rules is not None:
-        _walk(message, rules, None, found)
+        _walk(message, rules, (None, path, None), found)
 
 
 def _walk(message: Any, rules: _Rules, trail: _Trail, found: Findings) -> None:

@@ -11,6 +11,8 @@ from holdfast.control.controllers.access import (
     RoleAggregation,
     ServiceAccounts,
 )
+from holdfast.control.controllers.access.flows import DanglingSchemas
+from holdfast.control.controllers.addresses import CidrRetirement, ShownAddresses
 from holdfast.control.controllers.autoscaling import Autoscalers
 from holdfast.control.controllers.budgets import DisruptionBudgets
 from holdfast.control.controllers.claims import (
@@ -21,6 +23,7 @@ from holdfast.control.controllers.claims import (
 from holdfast.control.controllers.csi import (
     Attachments,
     NodePlaces,
+    StorageCapacities,
     VolumeChanges,
     VolumeGrowth,
     VolumeMaking,
@@ -73,6 +76,9 @@ def every(figures: Figures = unknown) -> list[Controller]:
         RoleAggregation(),
         CertificateCleaning(),
         LoadBalancers(),
+        ShownAddresses(),
+        CidrRetirement(),
+        DanglingSchemas(),
         ClaimBinding(),
         EphemeralClaims(),
         VolumeLifecycle(),
@@ -82,5 +88,6 @@ def every(figures: Figures = unknown) -> list[Controller]:
         VolumeGrowth(),
         VolumeChanges(),
         NodePlaces(),
+        StorageCapacities(),
         EventExpiry(),
     ]

@@ -2,8 +2,8 @@
 own service addresses, Kubernetes' roles, and a default storage class.
 
 Called by the control node each time it begins to lead; what is there already stays as it is, but
-roles get back what they lack. The storage class is made once in a cluster's life, also in one that
-an earlier release began: who deletes or changes it meant to.
+roles get back what they lack. The storage class and the ServiceCIDR are made once in a cluster's
+life, also in one that an earlier release began: who deletes or changes them meant to.
 """
 
 from __future__ import annotations
@@ -17,8 +17,10 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import of_controller
 from holdfast.api.kinds.columns.storage import DEFAULT_CLASS
 from holdfast.api.meta.v1 import meta_pb2
+from holdfast.api.networking.v1 import networking_pb2
 from holdfast.api.objects.roles.subjects import BINDINGS, CLUSTER_BINDINGS, CLUSTER_ROLES, ROLES
 from holdfast.api.objects.storage import claims
+from holdfast.api.objects.strategies.addresses import CIDRS
 from holdfast.api.objects.strategies.classes import SYSTEM_CLASSES
 from holdfast.api.scheduling.v1 import scheduling_pb2
 from holdfast.api.storage.v1 import storage_pb2
@@ -65,6 +67,9 @@ async def bootstrap(registry: Registry) -> None:
             raise answer
     found = Intent(Verb.CREATE, claims.CLASSES, "", STORAGE_CLASS, _storage_class())
     await registry.make_once(found, IDENTITY)
+    cidr = networking_pb2.ServiceCIDR()
+    cidr.spec.cidrs.append(str(registry.ranges.services))
+    await registry.make_once(Intent(Verb.CREATE, CIDRS, "", "kubernetes", cidr), IDENTITY)
     if registry.ranges.dns_ip:
         await registry.reserve_service_ip(registry.ranges.dns_ip, "the cluster DNS")
 

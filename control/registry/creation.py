@@ -110,7 +110,14 @@ class Creation:
         if not name:
             key = Key(kind.resource, namespace, meta.name)
         write = Write(key, data, ABSENT)
-        return Draft(key, (write, *taken), data, pinned=True, generated=not name)
+        return Draft(
+            key,
+            (write, *taken),
+            data,
+            pinned=True,
+            generated=not name,
+            warnings=self._strategy.warnings,
+        )
 
     def shown(self, intent: Intent, key: Key) -> Draft:
         """The object with what is implied, for who may change it before it is checked. Raises

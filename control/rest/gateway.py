@@ -93,7 +93,9 @@ class Gateway:
             if request.path in _LIVE or request.path in _VERSION:
                 return self._about_this_one(request)
             identity = await self._parts.authenticate(request.proof)
-            turn = await self._parts.verbs.turns.take(identity, self._seats(request))
+            turn = await self._parts.verbs.turns.take(
+                identity, self._seats(request), paths.about, request
+            )
             try:
                 if body := await read():
                     request = dataclasses.replace(request, body=body)

@@ -11,12 +11,18 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import cache
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import kinds
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import SUBRESOURCES, Kind
+from holdfast.control.access.request import Request as Access
 
+if TYPE_CHECKING:
+    from holdfast.control.rest.messages import Request
+
+_VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
+_OF_MANY = {"get": "list", "delete": "deletecollection"}
 _OF_NAMESPACES = ("status", "finalize")
 """What stands behind a namespace's name and is no resource in it."""
 
@@ -64,6 +70,22 @@ def collection(path: str) -> tuple[str, str] | None:
     if len(parts) != 1:
         return None
     return f"{parts[0]}.{group}" if group else parts[0], namespace
+
+
+def about(request: Request) -> Access:
+    """What a request asks for by its method and path, whether or not there is such a thing."""
+    group, _, parts = group_of(request.path) or ("", "", [])
+    if not parts:
+        return Access(request.method.lower(), "", path=request.path)
+    namespace = parts[1] if parts[0] == "namespaces" and len(parts) > 1 else ""
+    if namespace and len(parts) > 2 and parts[2] not in _OF_NAMESPACES:
+        parts = parts[2:]
+    plural, name, subresource = (*parts, "", "")[:3]
+    verb = _VERBS.get(request.method, "get")
+    if not name:
+        verb = "watch" if verb == "get" and request.flag("watch") else _OF_MANY.get(verb, verb)
+    resource = f"{plural}.{group}" if group else plural
+    return Access(verb, resource, namespace, name, subresource)
 
 
 Find = Callable[[str, str, str], Kind | None]

@@ -21,7 +21,7 @@ from holdfast.api.tls.assertion import METADATA_KEY
 from holdfast.control.access import Proof
 from holdfast.control.access.impersonation import PREFIX
 from holdfast.control.audit import calls
-from holdfast.control.verbs.fairness.turns import Turns
+from holdfast.control.verbs.fairness.turns import About, Turns, no_resource
 from holdfast.control.verbs.refusals import refusal
 from holdfast.control.verbs.verbs import Require
 
@@ -142,12 +142,12 @@ def one(_request: Any) -> int:
 
 def in_turn(
     turns: Turns, method: Callable[[Any, Identity], Awaitable[Reply]],
-    seats: Callable[[Any], int] = one,
+    seats: Callable[[Any], int] = one, about: About = no_resource,
 ) -> Callable[[Any, Identity], Awaitable[Reply]]:  # fmt: skip
     """The method, done when it is the caller's turn. seats: what a request counts."""
 
     async def done(request: Any, identity: Identity) -> Reply:
-        with await turns.take(identity, seats(request)):
+        with await turns.take(identity, seats(request), about, request):
             return await method(request, identity)
 
     return done

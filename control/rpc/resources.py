@@ -13,11 +13,13 @@ import grpc
 from holdfast.api import kinds
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import resources_pb2
+from holdfast.control.access.request import Request
 from holdfast.control.rpc.doors import Authenticate, in_turn, one, streaming, unary
 from holdfast.control.verbs.fairness import costs
 from holdfast.control.verbs.verbs import Verbs
 
 NAME = "holdfast.api.rpc.v1.Resources"
+_WRITES = {number: name for name, number in resources_pb2.WriteVerb.items()}
 
 
 class ResourcesService:
@@ -33,7 +35,12 @@ class ResourcesService:
         who, verbs = self._authenticate, self._verbs
         listed = partial(_listed, verbs)
         handlers = {
-            name: unary(f"Resources/{name}", who, request, in_turn(verbs.turns, method, seats))
+            name: unary(
+                f"Resources/{name}",
+                who,
+                request,
+                in_turn(verbs.turns, method, seats, partial(_about, name)),
+            )
             for name, request, method, seats in (
                 ("Get", resources_pb2.GetRequest, verbs.get, one),
                 ("List", resources_pb2.ListRequest, verbs.list, listed),
@@ -55,6 +62,17 @@ class ResourcesService:
             "Resources/Watch", who, resources_pb2.WatchRequest, verbs.watch
         )
         return grpc.method_handlers_generic_handler(NAME, handlers)
+
+
+def _about(method: str, request: Any) -> Request:
+    """What a call asks for. A batch goes by its first write."""
+    if method == "Batch" and request.writes:
+        request = request.writes[0]
+        method = _WRITES.get(request.verb, "")
+    elif method in ("Batch", "Kinds"):
+        return Request("get", "", path="/apis")
+    part = getattr(request, "subresource", "")
+    return Request(method.lower(), request.resource, request.namespace, subresource=part)
 
 
 def _listed(verbs: Verbs, request: Any) -> int:

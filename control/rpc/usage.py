@@ -5,6 +5,7 @@ from __future__ import annotations
 import grpc
 
 from holdfast.api.rpc.v1 import usage_pb2 as wire
+from holdfast.control.access.request import Request
 from holdfast.control.rpc.doors import Authenticate, in_turn, unary
 from holdfast.control.verbs.fairness.turns import Turns
 from holdfast.control.verbs.usage import Usage
@@ -25,6 +26,10 @@ class UsageService:
 
     def handler(self) -> grpc.GenericRpcHandler:
         """For `server.add_generic_rpc_handlers`."""
-        method = in_turn(self._turns, self._usage.list)
+        method = in_turn(self._turns, self._usage.list, about=_about)
         handler = unary("Usage/List", self._authenticate, wire.UsageRequest, method)
         return grpc.method_handlers_generic_handler(NAME, {"List": handler})
+
+
+def _about(request: wire.UsageRequest) -> Request:
+    return Request("list", f"{request.resource}.metrics.k8s.io", request.namespace)

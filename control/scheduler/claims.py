@@ -14,6 +14,7 @@ from enum import Enum
 from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
+from holdfast.api import quantity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects.pods import features
@@ -23,12 +24,14 @@ from holdfast.control.registry.intents import Intent, Verb
 from holdfast.control.scheduler.filters import OLD_AGENT
 
 if TYPE_CHECKING:
+    from holdfast.api.meta.v1 import meta_pb2 as meta
     from holdfast.control.cache import Entry
     from holdfast.control.scheduler.placement import Binding
     from holdfast.control.scheduler.shapes import ClaimKey, Shape
     from holdfast.control.scheduler.table import PodKey
 
-RESOURCES = (claims.CLAIMS, claims.VOLUMES, claims.CLASSES, csi.NODES)
+RESOURCES = (claims.CLAIMS, claims.VOLUMES, claims.CLASSES, csi.NODES, csi.DRIVERS, csi.CAPACITIES)
+NO_ROOM = "node(s) did not have enough free storage"
 NO_VOLUMES = "node(s) didn't find available persistent volumes to bind"
 ELSEWHERE = "node(s) didn't match PersistentVolume's node affinity"
 UNBOUND = "pod has unbound immediate PersistentVolumeClaims"
@@ -95,7 +98,7 @@ def demand(view: View, shape: Shape, used: Mapping[ClaimKey, Mapping[PodKey, str
             source = volume.spec.persistentVolumeSource.csi
             drivers.setdefault(source.driver, set()).add(volume.metadata.name)
         elif _is_made(view, claim):
-            places += _topologies(view, claim)
+            places += [*_topologies(view, claim), *_room(view, claim)]
             drivers.setdefault(_provisioner(view, claim), set()).add(claims.made_for(claim))
         else:
             free.append(claim)
@@ -212,6 +215,35 @@ def _topologies(view: View, claim: core.PersistentVolumeClaim) -> Iterable[Place
         terms.append(term)
     if terms:
         yield Place(tuple(terms), NO_VOLUMES)
+
+
+def _room(view: View, claim: core.PersistentVolumeClaim) -> Iterable[Place]:
+    """Where a driver that tells its capacity can make the claim's volume, or one is there."""
+    driver = view.get(csi.DRIVERS, "", _provisioner(view, claim))
+    if driver is None or not driver.message.spec.storageCapacity:
+        return
+    free = list(_free(view, [claim]))
+    if not free:
+        return  # one is there that every node reaches
+    terms, name, size = list(free[0].terms), class_of(claim), matching.requested(claim)
+    for entry in view.list(csi.CAPACITIES):
+        told = entry.message
+        if told.storageClassName != name or not told.HasField("nodeTopology"):
+            continue
+        if quantity.parse(told.maximumVolumeSize.string or told.capacity.string or "0") >= size:
+            terms.append(_selected(told.nodeTopology))
+            if not terms[-1].matchExpressions:
+                return  # an empty selector is every node, an empty term none
+    yield Place(tuple(terms), NO_ROOM)
+
+
+def _selected(selector: meta.LabelSelector) -> core.NodeSelectorTerm:
+    term = core.NodeSelectorTerm()
+    for key, value in sorted(selector.matchLabels.items()):
+        term.matchExpressions.add(key=key, operator="In", values=[value])
+    for each in selector.matchExpressions:
+        term.matchExpressions.add(key=each.key, operator=each.operator, values=each.values)
+    return term
 
 
 def _free(view: View, wanted: list[core.PersistentVolumeClaim]) -> Iterable[Place]:

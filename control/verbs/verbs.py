@@ -50,6 +50,7 @@ class Verbs:
     ) -> None:  # fmt: skip
         """accounts: issues the tokens of service accounts, None = there are none."""
         self.turns = Turns()
+        self.turns.follow(cache)
         self._engine = engine
         self._registry = registry
         self._accounts = accounts

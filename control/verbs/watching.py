@@ -8,6 +8,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import resources_pb2
+from holdfast.control.access.request import Request
 from holdfast.control.cache.hub import Hub
 from holdfast.control.verbs.fairness.turns import Turn, Turns
 from holdfast.control.verbs.reading import Reader
@@ -82,6 +83,11 @@ class Watches:
         if request.after_revision:
             return Turn()
         resource, fields = selection.kind.resource, request.field_selector
-        turn = await self._turns.take(identity, self._seats(resource, selection.namespace, fields))
+        seats = self._seats(resource, selection.namespace, fields)
+        turn = await self._turns.take(identity, seats, _about, selection)
         asyncio.get_running_loop().call_later(WHOLE_S, turn.end)
         return turn
+
+
+def _about(selection: Selection) -> Request:
+    return Request("watch", selection.kind.resource, selection.namespace)

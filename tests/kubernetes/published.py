@@ -18,8 +18,7 @@ from typing import Any
 
 LEFT_OUT = re.compile(
     r"(?<!scheduling[./])(?<!scheduling.k8s.io/)v\d+(alpha|beta)\d+|/watch/"
-    r"|resource.v1|apiextensions.*Conversion(Review|Request|Response)|flowcontrol"
-    r"|resource.k8s"
+    r"|apiextensions.*Conversion(Review|Request|Response)"
 )
 ABOUT = "x-kubernetes-group-version-kind"
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api.kinds.kind import AGE, NAME, Column
+from holdfast.api.kinds.kind import AGE, NAME, Column, field_column
 
 if TYPE_CHECKING:
     from holdfast.api.storage.v1 import storage_pb2 as storage
@@ -49,4 +49,10 @@ ATTACHMENTS = (
     Column("Node", "string", 0, lambda found, _now: found.spec.nodeName),
     Column("Attached", "boolean", 0, lambda found, _now: str(found.status.attached).lower()),
     AGE,
+)
+
+CAPACITIES = (
+    NAME,
+    field_column("StorageClassName", "storageClassName"),
+    field_column("Capacity", "capacity.string"),
 )

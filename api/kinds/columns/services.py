@@ -11,6 +11,7 @@ from holdfast.api.kinds.kind import AGE, NAME, Column
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.api.discovery.v1 import discovery_pb2 as discovery
+    from holdfast.api.networking.v1 import networking_pb2 as networking
 
 _SHOWN_MAX = 3
 
@@ -80,3 +81,13 @@ ENDPOINTS = (
     Column("Endpoints", "string", 0, lambda e, _now: cells.joined(_pairs(e), _SHOWN_MAX)),
     AGE,
 )
+
+
+def _parent(address: networking.IPAddress, _now: float) -> str:
+    parent = address.spec.parentRef
+    resource = f"{parent.resource}.{parent.group}".removesuffix(".").lower()
+    return "/".join(filter(None, (resource, parent.namespace, parent.name)))
+
+
+ADDRESSES = (NAME, Column("ParentRef", "string", 0, _parent))
+CIDRS = (NAME, Column("CIDRs", "string", 0, lambda item, _now: ",".join(item.spec.cidrs)), AGE)

@@ -17,6 +17,7 @@ LIMITS_PREFIX = "limits."
 COMPUTED = ("cpu", "memory", "ephemeral-storage")
 OF_CLASS = ".storageclass.storage.k8s.io/"
 """Behind the name of a storage class, before one of OF_CLAIMS."""
+DEVICE_CLAIMS = "resourceclaims.resource.k8s.io"
 OF_DEVICES = ".deviceclass.resource.k8s.io/devices"
 CLAIMS, CLAIMED = "persistentvolumeclaims", "requests.storage"
 OF_CLAIMS = (CLAIMS, CLAIMED)
@@ -85,7 +86,7 @@ def resource_of(name: str) -> str:
     if name == CLAIMED or name.endswith(tuple(OF_CLASS + what for what in OF_CLAIMS)):
         return CLAIMS
     if name.endswith(OF_DEVICES):
-        return "resourceclaims.resource.k8s.io"
+        return DEVICE_CLAIMS
     if name.startswith(QUOTA_PREFIX) and is_extended(name):
         return "pods"
     return COUNTED.get(name, "")

@@ -6,6 +6,7 @@ Pure module. Source: the evaluators of pkg/quota/v1/evaluator/core.
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Collection, Mapping
 from functools import lru_cache
 from types import MappingProxyType
@@ -24,6 +25,8 @@ Amounts = Mapping[str, int]
 """By the names that quotas use."""
 EVENTS = ("events", "events.events.k8s.io")
 """Never counted."""
+_ALL_DEVICES = 32
+"""What a request for all devices counts: as many as a claim can be given."""
 _STORAGE = "storage"
 _BYTES = ("memory", "ephemeral-storage", _STORAGE)
 
@@ -47,6 +50,8 @@ def of(resource: str, message: Any) -> Usage:
         amounts |= _of_service(message.spec)
     elif resource == names.CLAIMS:
         amounts |= _of_claim(message)
+    elif resource == names.DEVICE_CLAIMS:
+        amounts |= _of_devices(message)
     return Usage(amounts)
 
 
@@ -96,6 +101,17 @@ def _of_claim(claim: core.PersistentVolumeClaim) -> Amounts:
     if name:
         own = {names.CLAIMS: 1, **amounts}
         amounts |= {name + names.OF_CLASS + what: count for what, count in own.items()}
+    return amounts
+
+
+def _of_devices(claim: Any) -> Amounts:
+    """Of a request with alternatives, the most that any of them takes of a class."""
+    amounts: Counter[str] = Counter()
+    for request in claim.spec.devices.requests:
+        most: Counter[str] = Counter()
+        for way in request.firstAvailable or [request.exactly]:
+            most |= Counter({way.deviceClassName + names.OF_DEVICES: way.count or _ALL_DEVICES})
+        amounts += most
     return amounts
 
 

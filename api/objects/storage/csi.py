@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 DRIVERS = "csidrivers.storage.k8s.io"
 NODES = "csinodes.storage.k8s.io"
 ATTACHMENTS = "volumeattachments.storage.k8s.io"
+CAPACITIES = "csistoragecapacities.storage.k8s.io"
 ATTRIBUTES = "volumeattributesclasses.storage.k8s.io"
 
 ABILITIES = "csi.holdfast.dev/"
@@ -28,12 +29,13 @@ ABILITIES = "csi.holdfast.dev/"
 ON_NODE = "holdfast.dev/on-node"
 """A finalizer of VolumeAttachments: the node may have the volume mounted."""
 
-CREATE, PUBLISH, EXPAND, CLONE, MODIFY, SINGLE_WRITERS = (
+CREATE, PUBLISH, EXPAND, CLONE, MODIFY, MEASURE, SINGLE_WRITERS = (
     "CREATE_DELETE_VOLUME",
     "PUBLISH_UNPUBLISH_VOLUME",
     "EXPAND_VOLUME",
     "CLONE_VOLUME",
     "MODIFY_VOLUME",
+    "GET_CAPACITY",
     "SINGLE_NODE_MULTI_WRITER",
 )
 

@@ -8,7 +8,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api import names
+from holdfast.api.objects import labels
 from holdfast.api.objects.findings import IMMUTABLE
+from holdfast.api.objects.pods import resources
 from holdfast.api.objects.storage import spec as spec_rules
 
 if TYPE_CHECKING:
@@ -124,3 +126,24 @@ def validate_attachment_update(
     """Another volume or node is another attachment."""
     if old.spec != new.spec:
         found.forbidden("spec", IMMUTABLE)
+
+
+def validate_capacity(item: storage.CSIStorageCapacity, found: Findings) -> None:
+    """Room for volumes of one class, at the nodes that it selects."""
+    labels.validate_selector(item.nodeTopology, "nodeTopology", found)
+    found.rule("storageClassName", item.storageClassName, names.subdomain(item.storageClassName))
+    if item.HasField("capacity"):
+        resources.amount(item.capacity.string, "capacity", found)
+    if item.HasField("maximumVolumeSize"):
+        resources.amount(item.maximumVolumeSize.string, "maximumVolumeSize", found)
+
+
+def validate_capacity_update(
+    old: storage.CSIStorageCapacity, new: storage.CSIStorageCapacity, found: Findings
+) -> None:
+    """Only its figures change."""
+    came_or_went = old.HasField("nodeTopology") != new.HasField("nodeTopology")
+    if came_or_went or old.nodeTopology != new.nodeTopology:
+        found.refused("nodeTopology", IMMUTABLE)
+    if old.storageClassName != new.storageClassName:
+        found.invalid("storageClassName", new.storageClassName, IMMUTABLE)

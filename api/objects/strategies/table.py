@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from importlib import import_module
 from typing import Any, NamedTuple
 
 from holdfast.api import names
@@ -76,6 +77,16 @@ def _validate_pod(pod: Any, found: Findings) -> None:
         )
 
 
+def _later(module: str, **rules: str) -> Strategy:
+    """Rules by their names in a module below `objects`, which is loaded when one is first used:
+    node agents import this table, and most clusters have no object of these kinds."""
+
+    def call(name: str, *arguments: Any) -> Any:
+        return getattr(import_module(f"holdfast.api.objects.{module}"), name)(*arguments)
+
+    return Strategy(**{rule: partial(call, name) for rule, name in rules.items()})
+
+
 STRATEGIES: dict[str, Strategy] = {
     "pods": Strategy(defaults.default_pod, _validate_pod, updates.validate),
     "deployments.apps": Strategy(
@@ -123,6 +134,34 @@ STRATEGIES: dict[str, Strategy] = {
     "ingressclasses.networking.k8s.io": Strategy(
         ingresses.default_class, ingresses.validate_class, ingresses.validate_class_update
     ),
+    "servicecidrs.networking.k8s.io": _later(
+        "strategies.addresses", validate="validate_cidr", validate_update="validate_cidr_update"
+    ),
+    "ipaddresses.networking.k8s.io": _later(
+        "strategies.addresses",
+        validate="validate_address",
+        validate_update="validate_address_update",
+        name_rule="address_name",
+    ),
+    "flowschemas.flowcontrol.apiserver.k8s.io": _later(
+        "flows.schemas", default="default", validate="validate"
+    ),
+    "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io": _later(
+        "flows.levels", default="default", validate="validate"
+    ),
+    "deviceclasses.resource.k8s.io": _later("devices.claims", validate="validate_class"),
+    "resourceclaims.resource.k8s.io": _later(
+        "devices.claims", default="default", validate="validate", validate_update="validate_update"
+    ),
+    "resourceclaimtemplates.resource.k8s.io": _later(
+        "devices.claims",
+        default="default_template",
+        validate="validate_template",
+        validate_update="validate_update",
+    ),
+    "resourceslices.resource.k8s.io": _later(
+        "devices.slices", validate="validate", validate_update="validate_update"
+    ),
     "endpoints": Strategy(endpoints.default_endpoints, endpoints.validate_endpoints),
     "endpointslices.discovery.k8s.io": Strategy(
         endpoints.default, endpoints.validate, endpoints.validate_update
@@ -153,6 +192,9 @@ STRATEGIES: dict[str, Strategy] = {
     ),
     "csidrivers.storage.k8s.io": Strategy(
         drivers.default_driver, drivers.validate_driver, drivers.validate_driver_update
+    ),
+    "csistoragecapacities.storage.k8s.io": Strategy(
+        validate=drivers.validate_capacity, validate_update=drivers.validate_capacity_update
     ),
     "csinodes.storage.k8s.io": Strategy(validate=drivers.validate_node),
     "volumeattachments.storage.k8s.io": Strategy(

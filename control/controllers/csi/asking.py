@@ -55,8 +55,7 @@ def creation(
     for mode in claim.spec.accessModes:
         wanted = csi.capability([mode], mount, single_writers=False)
         request.volume_capabilities.append(wanted)
-    theirs = {key: value for key, value in found.parameters.items() if not key.startswith(OURS)}
-    request.parameters.update(theirs)
+    request.parameters.update(parameters(found))
     request.secrets.update(secret(view, *reference(found.parameters, "provisioner", claim)))
     if claim.spec.volumeAttributesClassName:
         name = claim.spec.volumeAttributesClassName
@@ -72,6 +71,11 @@ def creation(
     if not request.accessibility_requirements.requisite:
         request.ClearField("accessibility_requirements")
     return request
+
+
+def parameters(found: storage.StorageClass) -> dict[str, str]:
+    """What a class tells the driver."""
+    return {key: value for key, value in found.parameters.items() if not key.startswith(OURS)}
 
 
 def attributes(view: View, name: str, driver: str) -> dict[str, str]:

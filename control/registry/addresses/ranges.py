@@ -3,10 +3,20 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from ipaddress import IPv4Address, IPv4Network, ip_address
+from ipaddress import IPv4Address, IPv4Network
 
+PREFIX_MAX = 28
+"""Of a range of Services."""
 _SERVICES = IPv4Network("10.96.0.0/16")
 _PODS = IPv4Network("10.244.0.0/16")
+
+
+def holds(network: IPv4Network, text: str) -> bool:
+    """Whether this is an address of the range, and neither its first nor its last."""
+    try:
+        return network.network_address < IPv4Address(text) < network.broadcast_address
+    except ValueError:
+        return False
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,8 +35,8 @@ class Ranges:
 
     def __post_init__(self) -> None:
         """Raises ValueError naming the range that cannot work."""
-        if self.services.prefixlen > 28:
-            raise ValueError(f"service range {self.services} is too small: /28 at least")
+        if self.services.prefixlen > PREFIX_MAX:
+            raise ValueError(f"service range {self.services} is too small: /{PREFIX_MAX} at least")
         if not self.pods.prefixlen <= self.node_prefix <= 30:
             raise ValueError(f"pod range {self.pods} cannot be cut into /{self.node_prefix} blocks")
         if self.services.overlaps(self.pods):
@@ -55,15 +65,7 @@ class Ranges:
 
     def holds_service(self, text: str) -> bool:
         """Whether this is an address that a Service may have."""
-        try:
-            address = ip_address(text)
-        except ValueError:
-            return False
-        return (
-            isinstance(address, IPv4Address)
-            and address in self.services
-            and address not in (self.services.network_address, self.services.broadcast_address)
-        )
+        return holds(self.services, text)
 
     def block_of(self, text: str) -> str:
         """The block that an address lies in, "" when it is none of the pod range."""

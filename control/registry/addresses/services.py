@@ -11,6 +11,7 @@ from typing import Any
 
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, invalid
 from holdfast.api.objects.strategies.services import needs_health_check
+from holdfast.control.registry.addresses import cidrs
 from holdfast.control.registry.addresses.pools import Pool
 from holdfast.control.registry.addresses.ranges import Ranges
 from holdfast.control.registry.drafts import Situation
@@ -78,7 +79,7 @@ def _claim_ip(new: Any, old: Any, situation: Situation, owner: str) -> list[Writ
     if before:
         spec.clusterIP = before
     elif not spec.clusterIP:
-        spec.clusterIP = _chosen(pool, situation, "service range", str(situation.ranges.services))
+        spec.clusterIP = _chosen_ip(situation)
         writes = [pool.take(situation, spec.clusterIP, owner)]
     elif spec.clusterIP != HEADLESS:
         writes = [_take_named_ip(new, pool, situation, owner)]
@@ -88,12 +89,22 @@ def _claim_ip(new: Any, old: Any, situation: Situation, owner: str) -> list[Writ
     return writes
 
 
+def _chosen_ip(situation: Situation) -> str:
+    offered = cidrs.offered(situation)
+    return _chosen(map(ip_pool, offered), situation, "service range", _listed(offered))
+
+
+def _listed(offered: Iterable[Ranges]) -> str:
+    return " and ".join(str(each.services) for each in offered)
+
+
 def _take_named_ip(new: Any, pool: Pool, situation: Situation, owner: str) -> Write:
     address = new.spec.clusterIP
-    if not situation.ranges.holds_service(address):
-        why = (
-            f'"{address}" is not in the valid range, the service range {situation.ranges.services}'
-        )
+    offered = cidrs.offered(situation)
+    held = any(each.holds_service(address) for each in offered)
+    # The API's own Service is made again when it is missing, whatever became of the ServiceCIDRs.
+    if not held and address != situation.ranges.first_service_ip:
+        why = f'"{address}" is not in the valid range, the service range {_listed(offered)}'
         raise _refused(new, "spec.clusterIP", why)
     taken_by = pool.rival(situation, address, owner)
     if taken_by:
@@ -144,7 +155,7 @@ def _claim_health_port(new: Any, old: Any, situation: Situation, owner: str) -> 
 def _chosen_port(situation: Situation) -> str:
     low, high = situation.ranges.node_ports
     pool = port_pool(situation.ranges)
-    return _chosen(pool, situation, "range of node ports", f"{low}-{high}")
+    return _chosen([pool], situation, "range of node ports", f"{low}-{high}")
 
 
 def _gets_node_ports(service: Any) -> bool:
@@ -208,11 +219,11 @@ def _free_ports(ports: Iterable[int], situation: Situation) -> list[Write]:
     return [write for port in ports for write in pool.free(situation, str(port))]
 
 
-def _chosen(pool: Pool, situation: Situation, what: str, bounds: str) -> str:
-    address = pool.choose(situation)
-    if address is None:
-        raise ApiError(Reason.UNAVAILABLE, f"the {what} {bounds} is full")
-    return address
+def _chosen(pools: Iterable[Pool], situation: Situation, what: str, bounds: str) -> str:
+    for pool in pools:
+        if address := pool.choose(situation):
+            return address
+    raise ApiError(Reason.UNAVAILABLE, f"the {what} {bounds} is full")
 
 
 def _refused(service: Any, field: str, why: str) -> ApiError:

@@ -45,7 +45,7 @@ class Changed(NamedTuple):
             why = "it kept changing while webhooks were asked"
             draft = refused(draft.key, conflict(resource, name, why))
             draft.passing, draft.writes = True, (probe(draft.key),)
-        draft.warnings = self.warnings
+        draft.warnings += self.warnings
         return draft
 
 

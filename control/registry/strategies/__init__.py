@@ -8,8 +8,10 @@ from __future__ import annotations
 from holdfast.api.customs.definitions import DEFINITIONS
 from holdfast.api.customs.kind import CustomKind
 from holdfast.api.kinds import Kind
+from holdfast.api.objects import flows
 from holdfast.api.objects.apiservices.rules import RESOURCE as API_SERVICES
 from holdfast.api.objects.certificates.rules import RESOURCE as CERTIFICATES
+from holdfast.api.objects.strategies.addresses import ADDRESSES, CIDRS
 from holdfast.control.registry.strategies.customs import (
     APIServiceStrategy,
     CustomStrategy,
@@ -33,6 +35,9 @@ from holdfast.control.registry.strategies.rights.roles import (
 )
 from holdfast.control.registry.strategies.secrets import SecretStrategy
 from holdfast.control.registry.strategies.services import ServiceStrategy
+from holdfast.control.registry.strategies.sharing.addresses import AddressStrategy, CidrStrategy
+from holdfast.control.registry.strategies.sharing.devices import DeviceStrategy
+from holdfast.control.registry.strategies.sharing.flows import FlowStrategy
 from holdfast.control.registry.strategies.storage import ClaimStrategy, VolumeStrategy
 from holdfast.control.registry.strategies.workloads import PodTemplateStrategy, WorkloadStrategy
 
@@ -49,6 +54,19 @@ _STRATEGIES: dict[str, Strategy] = {
     "clusterrolebindings.rbac.authorization.k8s.io": _BINDING,
     "clusterroles.rbac.authorization.k8s.io": _ROLE,
     DEFINITIONS: DefinitionStrategy(),
+    ADDRESSES: AddressStrategy(),
+    CIDRS: CidrStrategy(),
+    flows.LEVELS: FlowStrategy(),
+    flows.SCHEMAS: FlowStrategy(),
+    **{
+        f"{plural}.resource.k8s.io": DeviceStrategy()
+        for plural in (
+            "deviceclasses",
+            "resourceclaims",
+            "resourceclaimtemplates",
+            "resourceslices",
+        )
+    },
     "daemonsets.apps": _WORKLOAD,
     "deployments.apps": _WORKLOAD,
     "ingresses.networking.k8s.io": IngressStrategy(),

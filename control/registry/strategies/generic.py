@@ -18,10 +18,11 @@ class Strategy:
     """Hooks around the generic way of a write; `new` is the registry's own copy throughout.
 
     has_addresses: its creates, updates and deletes may take or free addresses, so each is a
-    commit of its own.
+    commit of its own. warnings: for whoever creates an object.
     """
 
     has_addresses = False
+    warnings: tuple[str, ...] = ()
 
     def before_create(self, new: Any, _situation: Situation) -> None:
         """Set what the system owns. A status that a client sends is dropped."""

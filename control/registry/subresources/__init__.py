@@ -33,7 +33,9 @@ _STATUS_ALONE = frozenset(
     (
         "customresourcedefinitions.apiextensions.k8s.io", "podgroups.scheduling.k8s.io",
         "validatingadmissionpolicies.admissionregistration.k8s.io",
-        "volumeattachments.storage.k8s.io",
+        "volumeattachments.storage.k8s.io", "resourceclaims.resource.k8s.io",
+        "servicecidrs.networking.k8s.io", "flowschemas.flowcontrol.apiserver.k8s.io",
+        "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io",
     )
 )  # fmt: skip
 """Kinds of which a write of the status takes nothing else."""

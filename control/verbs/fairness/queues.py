@@ -6,7 +6,7 @@ user has a mark that grows by the seats he is given, and the lowest mark is next
 queueing, Goyal and others, 1996). Who was away begins at the mark of who was served last, so nobody
 saves up. A request that needs several seats holds the others back until they are free.
 
-Pure module.
+Where FlowSchemas sort requests, a flow stands in the place of a user. Pure module.
 """
 
 from __future__ import annotations
@@ -44,10 +44,10 @@ class _User(Generic[Ticket]):
 
 
 class Queues(Generic[Ticket]):
-    """All queues of a control node. taken: seats that are given out; waiting: requests."""
+    """All queues of a priority level. taken: seats that are given out; waiting: requests."""
 
     def __init__(self, limits: Limits) -> None:
-        self._limits = limits
+        self.limits = limits
         self._users: dict[str, _User[Ticket]] = {}
         self._line: list[tuple[int, int, _User[Ticket]]] = []  # a heap, lowest mark first
         self._mark = 0
@@ -60,7 +60,7 @@ class Queues(Generic[Ticket]):
         user = self._users.get(name)
         if user is None:
             user = self._known(name)
-        limits = self._limits
+        limits = self.limits
         if user.waiting or self._line or self.taken + seats > limits.seats:
             return False
         if user.taken + seats > limits.seats_of_one:
@@ -70,7 +70,7 @@ class Queues(Generic[Ticket]):
 
     def wait(self, name: str, seats: int, ticket: Ticket) -> bool:
         """Put a request in line that could not enter. False: too many wait."""
-        user, limits = self._users[name], self._limits
+        user, limits = self._users[name], self.limits
         if self.waiting >= limits.waiting or len(user.waiting) >= limits.waiting_of_one:
             return False
         user.waiting[ticket] = seats
@@ -102,7 +102,7 @@ class Queues(Generic[Ticket]):
             _, _, user = self._line[0]
             if self._fits(user):
                 ticket, seats = next(iter(user.waiting.items()))
-                if self.taken + seats > self._limits.seats:
+                if self.taken + seats > self.limits.seats:
                     break
                 del user.waiting[ticket]
                 self.waiting -= 1
@@ -123,7 +123,7 @@ class Queues(Generic[Ticket]):
         """Whether his first request is within what one user may have."""
         if not user.waiting:
             return False
-        return user.taken + next(iter(user.waiting.values())) <= self._limits.seats_of_one
+        return user.taken + next(iter(user.waiting.values())) <= self.limits.seats_of_one
 
     def _line_up(self, user: _User[Ticket]) -> None:
         if not user.in_line and self._fits(user):

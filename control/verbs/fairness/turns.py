@@ -10,9 +10,14 @@ import asyncio
 from collections.abc import Callable, Iterable
 from functools import partial
 from types import TracebackType
+from typing import Any
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import ADMINS, MEMBERS, NODES, Identity
+from holdfast.api.objects.flows import LEVELS, SCHEMAS
+from holdfast.control.access.request import Request
+from holdfast.control.cache import Cache
+from holdfast.control.verbs.fairness import flows
 from holdfast.control.verbs.fairness.queues import Limits, Queues
 
 WAIT_S = 15.0
@@ -50,6 +55,14 @@ class Turn:
 
 
 _FREE = Turn()
+_Level = Queues[asyncio.Future[None]]
+About = Callable[[Any], Request]
+"""Says what a request, as its door has it, asks for."""
+
+
+def no_resource(_request: Any) -> Request:
+    """The About of calls that are not about objects of one kind."""
+    return Request("get", "", path="/")
 
 
 class Turns:
@@ -57,29 +70,58 @@ class Turns:
     away."""
 
     def __init__(self, limits: Limits | None = None) -> None:
-        self._queues: Queues[asyncio.Future[None]] = Queues(limits or Limits())
+        self._limits = limits or Limits()
+        self._levels: dict[str, _Level] = {flows.OTHERS: Queues(self._limits)}
+        self._draining: list[_Level] = []  # of limits that have changed, with requests left
+        self._schemas: list[Any] = []
         self._lasting: dict[str, int] = {}
         self.lasting = 0
         self.refused = 0
 
+    def follow(self, cache: Cache) -> None:
+        """Go by the cluster's FlowSchemas and priority levels from now on."""
+        for resource in (LEVELS, SCHEMAS):
+            cache.subscribe(resource, lambda _: self._configure(cache))
+        self._configure(cache)
+
+    def _configure(self, cache: Cache) -> None:
+        """Requests that have come already end under the limits that they came to."""
+        levels = {entry.key.name: entry.message for entry in cache.list(LEVELS)}
+        self._schemas = flows.in_force((entry.message for entry in cache.list(SCHEMAS)), levels)
+        before, self._levels = self._levels, {}
+        for name, limits in flows.limits([*levels.values()], self._limits).items():
+            same = name in before and before[name].limits == limits
+            self._levels[name] = before.pop(name) if same else Queues(limits)
+        self._draining = [each for each in (*self._draining, *before.values()) if each.taken]
+
     @property
     def taken(self) -> int:
         """Seats of requests under way."""
-        return self._queues.taken
+        return sum(each.taken for each in (*self._levels.values(), *self._draining))
 
     @property
     def waiting(self) -> int:
         """Requests that wait."""
-        return self._queues.waiting
+        return sum(each.waiting for each in (*self._levels.values(), *self._draining))
 
-    async def take(self, identity: Identity, seats: int = 1) -> Turn:
-        """A turn, at once or when it comes. Raises ApiError TooManyRequests."""
+    async def take(
+        self, identity: Identity, seats: int = 1, about: About = no_resource, request: Any = None
+    ) -> Turn:
+        """A turn, at once or when it comes. about: asked of `request` only where there are
+        FlowSchemas. Raises ApiError TooManyRequests."""
         if not _AT_ONCE.isdisjoint(identity.groups):
             return _FREE
-        name = identity.name
-        if not self._queues.enter(name, seats):
-            await self._wait(name, seats)
-        return Turn(partial(self._done, name, seats))
+        level, name = flows.OTHERS, identity.name
+        if self._schemas:
+            level, name = flows.classify(self._schemas, identity, about(request))
+        queues = self._levels.get(level)
+        if queues is None:
+            return _FREE  # the level is exempt
+        if seats > 1:  # in a small level a large request has all seats, or it would never go on
+            seats = min(seats, queues.limits.seats_of_one)
+        if not queues.enter(name, seats):
+            await self._wait(queues, name, seats)
+        return Turn(partial(_done, queues, name, seats))
 
     def stay(self, identity: Identity) -> Turn:
         """Room for a watch or a stream, as long as it lasts. Raises ApiError TooManyRequests."""
@@ -94,26 +136,24 @@ class Turns:
         self.lasting += 1
         return Turn(partial(self._left, name))
 
-    async def _wait(self, name: str, seats: int) -> None:
+    async def _wait(self, queues: _Level, name: str, seats: int) -> None:
         loop = asyncio.get_running_loop()
         turn: asyncio.Future[None] = loop.create_future()  # settled by _wake
-        if not self._queues.wait(name, seats, turn):
+        if not queues.wait(name, seats, turn):
             raise self._refusal(f'"{name}" asks for too much at once')
         try:
             async with asyncio.timeout(WAIT_S):
-                await turn
+                # Its turn may come between a cancellation and the lines below.
+                await asyncio.shield(turn)
         except BaseException as error:
-            if turn.done() and not turn.cancelled():  # it came in this very moment
-                self._done(name, seats)
+            if turn.done():  # it came in this very moment
+                _done(queues, name, seats)
             else:
-                _wake(self._queues.leave(name, turn))
+                _wake(queues.leave(name, turn))
             if isinstance(error, TimeoutError):
                 why = f"this control node has more to do than it can in {WAIT_S:g} s"
                 raise self._refusal(why) from None
             raise
-
-    def _done(self, name: str, seats: int) -> None:
-        _wake(self._queues.done(name, seats))
 
     def _left(self, name: str) -> None:
         self.lasting -= 1
@@ -125,6 +165,10 @@ class Turns:
         self.refused += 1
         message = f"{why}: try again in {RETRY_S} s"
         return ApiError(Reason.TOO_MANY_REQUESTS, message, retry_after_s=RETRY_S)
+
+
+def _done(queues: _Level, name: str, seats: int) -> None:
+    _wake(queues.done(name, seats))
 
 
 def _wake(turns: Iterable[asyncio.Future[None]]) -> None:

@@ -17,6 +17,7 @@ PROTO = Path(__file__).parents[3] / "proto" / "holdfast" / "api"
 NOT_RESOURCES = {
     "JobTemplateSpec", "PersistentVolumeClaimTemplate", "PodTemplateSpec", "PodStatusResult",
     "PartialObjectMetadata", "Eviction", "RangeAllocation", "Scale", "TokenRequest",
+    "ResourceClaimTemplateSpec",
 }  # fmt: skip
 
 

@@ -131,6 +131,8 @@ def test_the_table_names_fields_that_exist() -> None:
         "core.v1": core_pb2.DESCRIPTOR,
         "meta.v1": meta_pb2.DESCRIPTOR,
         "discovery.v1": kinds.by_word("endpointslices").message.DESCRIPTOR.file,
+        "flowcontrol.v1": kinds.by_word("flowschemas").message.DESCRIPTOR.file,
+        "resource.v1": kinds.by_word("deviceclasses").message.DESCRIPTOR.file,
         "node.v1": kinds.by_word("runtimeclasses").message.DESCRIPTOR.file,
         "coordination.v1": kinds.by_word("leases").message.DESCRIPTOR.file,
         "scheduling.v1alpha2": kinds.by_word("podgroups").message.DESCRIPTOR.file,

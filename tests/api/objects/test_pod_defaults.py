@@ -9,6 +9,7 @@ import pytest
 
 from holdfast.api import codec, kinds, objects
 from holdfast.api.objects.pods.defaults import pull_policy
+from tests.api.objects.sharing import SHARING
 
 
 def test_a_plain_pod(judge: Any, pod: Callable[..., Any]) -> None:
@@ -266,6 +267,7 @@ STABLE: dict[str, dict[str, Any]] = {
     },
     "validatingwebhookconfigurations.admissionregistration.k8s.io": {"webhooks": [_WEBHOOK]},
     "mutatingwebhookconfigurations.admissionregistration.k8s.io": {"webhooks": [_WEBHOOK]},
+    **SHARING,
     "events": {"involvedObject": {"namespace": "default"}},
 }
 

@@ -18,6 +18,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.objects.applied import LAST_APPLIED
 from holdfast.cli.input import merging
 from holdfast.cli.input.manifests import Manifest
+from tests.api.objects.sharing import SHARING
 from tests.certificates import certificate_request
 from tests.control.rpc.serving import Site, site
 
@@ -208,6 +209,7 @@ BASES: dict[str, Tree] = {
     },
     "validatingwebhookconfigurations.admissionregistration.k8s.io": {"webhooks": [_WEBHOOK]},
     "mutatingwebhookconfigurations.admissionregistration.k8s.io": {"webhooks": [_WEBHOOK]},
+    **SHARING,
     "events": {"involvedObject": {"namespace": "default"}},
 }
 
@@ -256,6 +258,8 @@ def _object(kind: kinds.Kind, name: str, chance: random.Random) -> Manifest:
         tree["spec"]["names"]["plural"], name = name, f"{name}.example.com"
     if kind.kind == "APIService":
         tree["spec"]["version"], name = name, f"{name}.a.example"
+    if kind.kind == "IPAddress":
+        name = f"10.96.1.{name[1:]}"
     tree["metadata"] = {"name": name, **({"namespace": "default"} if kind.namespaced else {})}
     places = list(_places(tree, kind.message.DESCRIPTOR))
     for where, field, empty in chance.sample(places, EMPTIES):

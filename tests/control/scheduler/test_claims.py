@@ -8,10 +8,11 @@ from typing import Any
 
 from holdfast.api.objects import readiness
 from holdfast.api.objects.pods import features
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, csi
 from holdfast.control.controllers.claims import ClaimBinding, VolumeLifecycle
+from holdfast.control.controllers.csi import NodePlaces, StorageCapacities
 from tests.control.controllers.claims.storage import claim, mounting, storage_class, volume
-from tests.control.controllers.csi.disks import NAME, register
+from tests.control.controllers.csi.disks import NAME, Disks, register
 from tests.control.controllers.world import World
 from tests.control.scheduler.test_loop import asking, node_of, scheduling, sized
 
@@ -191,3 +192,60 @@ async def test_a_volume_without_a_claim_takes_its_pod_to_the_driver() -> None:
         await until(world, lambda: text in said(world, "alone"))
         await register(world, "n2")
         await until(world, lambda: node_of(world, "alone") == "n2")
+
+
+async def _measured(room: dict[str, int]) -> World:
+    """A node in each rack, whose driver tells what is free there."""
+    world = await _world(*(f"n{rack}" for rack in room))
+    world.drivers = disks = Disks()
+    disks.room = room
+    world.start(ClaimBinding(), VolumeLifecycle(), NodePlaces(), StorageCapacities())
+    for rack in room:
+        await register(world, f"n{rack}", csi.CREATE, csi.MEASURE, topology=rack)
+    await world.create(csi.DRIVERS, {"metadata": {"name": NAME}, "spec": {"storageCapacity": True}})
+    await world.create(CLASSES, storage_class("disks", NAME))
+    await world.create(CLAIMS, claim(size="2Gi", storageClassName="disks"))
+    await world.settle(agents=False)
+    await world.create("pods", asking("db", "1", **mounting("data")))
+    return world
+
+
+def _chosen(world: World) -> str:
+    return str(world.get(CLAIMS, "data").metadata.annotations.get(claims.SELECTED_NODE, ""))
+
+
+async def test_a_volume_is_made_where_its_driver_says_there_is_room() -> None:
+    room = {"1": 1 << 30, "2": 0}
+    world = await _measured(room)
+    assert {each.capacity.string for each in world.all(csi.CAPACITIES, "")} == {"1Gi", "0"}
+    async with scheduling(world):
+        await until(world, lambda: "2 node(s) did not have enough free" in said(world, "db"))
+        room["2"] = 2 << 30
+        await world.wait(60, agents=False)
+        await until(world, lambda: _chosen(world) == "n2")
+    await world.delete(csi.NODES, "n1")
+    await until(world, lambda: world.cache.count(csi.CAPACITIES) == 1)
+    await world.delete(csi.DRIVERS, NAME)
+    await until(world, lambda: world.cache.count(csi.CAPACITIES) == 0)
+
+
+async def test_a_driver_without_places_has_its_room_at_every_node() -> None:
+    world = await _measured({"": 2 << 30})
+    async with scheduling(world):
+        await until(world, lambda: _chosen(world) == "n")
+
+
+async def test_a_volume_that_is_there_needs_no_room() -> None:
+    world = await _measured({"1": 0})
+    told = {"metadata": {"generateName": "c", "namespace": "default"}, "capacity": "9Gi"}
+    for useless in (
+        {"storageClassName": "disks"},
+        {"storageClassName": "other", "nodeTopology": {}},
+        {"storageClassName": "disks", "nodeTopology": {}, "maximumVolumeSize": "1Gi"},
+    ):
+        await world.create(csi.CAPACITIES, told | useless)
+    async with scheduling(world):
+        await until(world, lambda: "enough free storage" in said(world, "db"))
+        await world.create(VOLUMES, volume(size="2Gi", storageClassName="disks"))
+        await until(world, lambda: node_of(world, "db"))
+    assert len(world.all(csi.CAPACITIES)) == 3, "those of others stay"

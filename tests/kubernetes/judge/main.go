@@ -40,9 +40,12 @@ import (
 	_ "k8s.io/kubernetes/pkg/apis/core/install"
 	_ "k8s.io/kubernetes/pkg/apis/discovery/install"
 	_ "k8s.io/kubernetes/pkg/apis/events/install"
+	_ "k8s.io/kubernetes/pkg/apis/flowcontrol/install"
+	_ "k8s.io/kubernetes/pkg/apis/networking/install"
 	_ "k8s.io/kubernetes/pkg/apis/node/install"
 	_ "k8s.io/kubernetes/pkg/apis/policy/install"
 	_ "k8s.io/kubernetes/pkg/apis/rbac/install"
+	_ "k8s.io/kubernetes/pkg/apis/resource/install"
 	_ "k8s.io/kubernetes/pkg/apis/scheduling/install"
 	_ "k8s.io/kubernetes/pkg/apis/storage/install"
 	"k8s.io/kubernetes/pkg/capabilities"
@@ -76,15 +79,23 @@ import (
 	"k8s.io/kubernetes/pkg/registry/core/service"
 	"k8s.io/kubernetes/pkg/registry/core/serviceaccount"
 	"k8s.io/kubernetes/pkg/registry/discovery/endpointslice"
+	"k8s.io/kubernetes/pkg/registry/flowcontrol/flowschema"
+	"k8s.io/kubernetes/pkg/registry/flowcontrol/prioritylevelconfiguration"
+	"k8s.io/kubernetes/pkg/registry/networking/ipaddress"
 	"k8s.io/kubernetes/pkg/registry/node/runtimeclass"
 	"k8s.io/kubernetes/pkg/registry/policy/poddisruptionbudget"
 	"k8s.io/kubernetes/pkg/registry/rbac/clusterrole"
 	"k8s.io/kubernetes/pkg/registry/rbac/clusterrolebinding"
 	"k8s.io/kubernetes/pkg/registry/rbac/role"
 	"k8s.io/kubernetes/pkg/registry/rbac/rolebinding"
+	"k8s.io/kubernetes/pkg/registry/resource/deviceclass"
+	"k8s.io/kubernetes/pkg/registry/resource/resourceclaim"
+	"k8s.io/kubernetes/pkg/registry/resource/resourceclaimtemplate"
+	"k8s.io/kubernetes/pkg/registry/resource/resourceslice"
 	"k8s.io/kubernetes/pkg/registry/scheduling/priorityclass"
 	"k8s.io/kubernetes/pkg/registry/storage/csidriver"
 	"k8s.io/kubernetes/pkg/registry/storage/csinode"
+	"k8s.io/kubernetes/pkg/registry/storage/csistoragecapacity"
 	"k8s.io/kubernetes/pkg/registry/storage/storageclass"
 	"k8s.io/kubernetes/pkg/registry/storage/volumeattachment"
 	"k8s.io/kubernetes/pkg/registry/storage/volumeattributesclass"
@@ -94,6 +105,7 @@ import (
 var strategies = map[string]rest.RESTCreateStrategy{
 	"CSIDriver":                        csidriver.Strategy,
 	"CSINode":                          csinode.Strategy,
+	"CSIStorageCapacity":               csistoragecapacity.Strategy,
 	"CertificateSigningRequest":        certificates.Strategy,
 	"ClusterRole":                      clusterrole.Strategy,
 	"ClusterRoleBinding":               clusterrolebinding.Strategy,
@@ -102,9 +114,12 @@ var strategies = map[string]rest.RESTCreateStrategy{
 	"CronJob":                          cronjob.Strategy,
 	"DaemonSet":                        daemonset.Strategy,
 	"Deployment":                       deployment.Strategy,
+	"DeviceClass":                      deviceclass.Strategy,
 	"EndpointSlice":                    endpointslice.Strategy,
 	"Event":                            event.Strategy,
+	"FlowSchema":                       flowschema.Strategy,
 	"HorizontalPodAutoscaler":          horizontalpodautoscaler.Strategy,
+	"IPAddress":                        ipaddress.Strategy,
 	"Job":                              job.Strategy,
 	"Lease":                            lease.Strategy,
 	"LimitRange":                       limitrange.Strategy,
@@ -118,9 +133,13 @@ var strategies = map[string]rest.RESTCreateStrategy{
 	"Pod":                              pod.Strategy,
 	"PodDisruptionBudget":              poddisruptionbudget.Strategy,
 	"PriorityClass":                    priorityclass.Strategy,
+	"PriorityLevelConfiguration":       prioritylevelconfiguration.Strategy,
 	"ReplicaSet":                       replicaset.Strategy,
 	"ReplicationController":            replicationcontroller.Strategy,
+	"ResourceClaim":                    resourceclaim.NewStrategy(nil, nil),
+	"ResourceClaimTemplate":            resourceclaimtemplate.NewStrategy(nil),
 	"ResourceQuota":                    resourcequota.Strategy,
+	"ResourceSlice":                    resourceslice.Strategy,
 	"Role":                             role.Strategy,
 	"RoleBinding":                      rolebinding.Strategy,
 	"RuntimeClass":                     runtimeclass.Strategy,

@@ -25,6 +25,7 @@ class Disks:
         self.volumes: dict[str, tuple[str, int]] = {}
         self.attached: set[tuple[str, str]] = set()
         self.asked: list[tuple[str, str, Any]] = []
+        self.room: dict[str, int] = {}  # free bytes by rack
         self.faults = 0.0
         self.refusal: DriverError | None = None
         self._rng = random.Random(seed)
@@ -52,6 +53,10 @@ class Disks:
             raise DriverError(EXISTS, "it is there, and smaller")
         volume = wire.Volume(volume_id=found, capacity_bytes=size)
         return wire.CreateVolumeResponse(volume=volume)
+
+    def _GetCapacity(self, request: wire.GetCapacityRequest) -> Any:  # noqa: N802
+        rack = request.accessible_topology.segments.get(f"{self.name}/rack", "")
+        return wire.GetCapacityResponse(available_capacity=self.room[rack])
 
     def _DeleteVolume(self, request: wire.DeleteVolumeRequest) -> Any:  # noqa: N802
         if any(volume == request.volume_id for volume, _ in self.attached):

@@ -56,3 +56,13 @@ async def test_who_gives_up_leaves_nothing_behind(monkeypatch: pytest.MonkeyPatc
     late.cancel()  # in the moment in which it was given the turn
     await asyncio.gather(late, return_exceptions=True)
     assert turns.taken == 0
+
+
+async def test_a_turn_that_comes_just_after_its_request_gave_up_is_passed_on() -> None:
+    turns = Turns(ONE)
+    with await turns.take(ANN):
+        gone = asyncio.create_task(turns.take(ANN))
+        await asyncio.sleep(0)
+        gone.cancel()
+    await asyncio.gather(gone, return_exceptions=True)
+    assert (turns.taken, turns.waiting) == (0, 0)

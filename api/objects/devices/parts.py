@@ -1,0 +1,105 @@
+"""What classes, claims and slices of devices have in common. Pure module."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Sequence
+from typing import TYPE_CHECKING, TypeVar
+
+import orjson
+
+from holdfast.api import cel, names
+from holdfast.api.cel import types
+from holdfast.api.objects.storage.spec import driver_name
+
+if TYPE_CHECKING:
+    from holdfast.api.objects.findings import Findings
+    from holdfast.api.resource.v1 import resource_pb2 as resource
+
+Item = TypeVar("Item")
+ITEMS_MAX = 32
+TEXT_BYTES_MAX = 10 * 1024
+IDENTIFIER_BYTES_MAX = 32
+_IDENTIFIER = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_DEVICE = types.object_of(
+    "kubernetes.DRADevice",
+    {
+        "driver": types.STRING,
+        "allowMultipleAllocations": types.BOOL,
+        "attributes": types.map_of(types.map_of()),
+        "capacity": types.map_of(types.map_of(types.Type("kubernetes.Quantity"))),
+    },
+)
+
+
+def each(
+    items: Sequence[Item], at: str, found: Findings, most: int = ITEMS_MAX,
+    key: Callable[[Item], str] | None = None,
+) -> Iterator[tuple[Item, str]]:  # fmt: skip
+    """The items of a list with their paths; none of one that is too long. key: what no two may
+    share."""
+    if len(items) > most:
+        found.too_many(at, len(items), most)
+        return
+    seen: set[str] = set()
+    for index, item in enumerate(items):
+        if key is not None:
+            if key(item) in seen:
+                found.duplicate(f"{at}[{index}]", key(item))
+            seen.add(key(item))
+        yield item, f"{at}[{index}]"
+
+
+def selectors(items: Sequence[resource.DeviceSelector], path: str, found: Findings) -> None:
+    """Expressions that say yes or no to a device."""
+    for selector, at in each(items, path, found):
+        source = selector.cel.expression
+        if not selector.HasField("cel"):
+            found.required(f"{at}.cel")
+        elif len(source.encode()) > TEXT_BYTES_MAX:
+            found.too_long(f"{at}.cel.expression", TEXT_BYTES_MAX)
+        else:
+            try:
+                cel.compile(source, {"device": _DEVICE}, types.BOOL)
+            except cel.CompileError as error:
+                found.invalid(f"{at}.cel.expression", source, f"compilation failed: {error}")
+
+
+def configuration(item: resource.DeviceConfiguration, at: str, found: Findings) -> None:
+    """A JSON object for a driver."""
+    if not item.HasField("opaque"):
+        found.required(f"{at}.opaque")
+        return
+    driver_name(item.opaque.driver, f"{at}.opaque.driver", found)
+    data, at = item.opaque.parameters.raw, f"{at}.opaque.parameters"
+    if not data:
+        found.required(at)
+    elif len(data) > TEXT_BYTES_MAX:
+        found.too_long(at, TEXT_BYTES_MAX)
+    elif not _is_object(data):
+        found.refused(at, "must be a JSON object")
+
+
+def _is_object(data: bytes) -> bool:
+    try:
+        return isinstance(orjson.loads(data), dict)
+    except orjson.JSONDecodeError:
+        return False
+
+
+def pool_name(name: str, at: str, found: Findings) -> None:
+    """DNS subdomains with slashes between them."""
+    if len(name) > names.SUBDOMAIN_BYTES_MAX:
+        found.too_long(at, names.SUBDOMAIN_BYTES_MAX)
+    found.name(at, name, next(filter(None, map(names.subdomain, name.split("/"))), ""))
+
+
+def attribute_name(name: str, at: str, found: Findings) -> None:
+    """An identifier as in C, perhaps behind a domain and a slash."""
+    domain, slash, own = name.rpartition("/")
+    if slash:
+        driver_name(domain, at, found)
+    if len(own) > IDENTIFIER_BYTES_MAX:
+        found.too_long(at, IDENTIFIER_BYTES_MAX)
+    rule = "must consist of letters, digits and '_', and not begin with a digit"
+    found.name(at, own, "" if _IDENTIFIER.fullmatch(own) else rule)

@@ -1,0 +1,65 @@
+"""An IPAddress for the address of every Service, as long as it has it. Pure module."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING
+
+from holdfast.api.networking.v1 import networking_pb2 as networking
+from holdfast.api.objects.strategies.addresses import ADDRESSES, ALLOCATOR, MANAGED_BY, is_shown
+from holdfast.control.controllers.decisions import (
+    NOTHING,
+    Decision,
+    Key,
+    Order,
+    Trigger,
+    View,
+    own_key,
+)
+from holdfast.control.registry.addresses.services import HEADLESS, SERVICE_IPS
+from holdfast.control.registry.intents import Intent, Verb
+
+if TYPE_CHECKING:
+    from holdfast.control.cache import Update
+
+_LABELS = {MANAGED_BY: ALLOCATOR, "ipaddress.kubernetes.io/ip-family": "IPv4"}
+
+
+class ShownAddresses:
+    """The controller. A key's name is an address."""
+
+    name = "ipaddress-controller"
+    interval_s = 0.0
+
+    def __init__(self) -> None:
+        self.triggers: Mapping[str, Trigger] = {"services": _service_changed, ADDRESSES: own_key}
+
+    def reconcile(self, view: View, key: Key, now: float) -> Decision:  # noqa: ARG002
+        """Make the one that is missing; delete one of ours that is wrong."""
+        entry, wanted = view.get(ADDRESSES, "", key.name), _wanted(view, key.name)
+        if entry is None:
+            create = Intent(Verb.CREATE, ADDRESSES, "", key.name, wanted)
+            return NOTHING if wanted is None else Decision([Order(create)])
+        there = entry.message
+        if not is_shown(there) or (wanted is not None and wanted.spec == there.spec):
+            return NOTHING
+        return Decision([Order(Intent(Verb.DELETE, *entry.key, uid=there.metadata.uid))])
+
+
+def _wanted(view: View, address: str) -> networking.IPAddress | None:
+    taken = view.get(SERVICE_IPS, "", address)
+    resource, _, owner = (taken.data.decode() if taken else "").partition(" ")
+    if resource != "services":
+        return None
+    found = networking.IPAddress()
+    found.metadata.name = address
+    found.metadata.labels.update(_LABELS)
+    parent = found.spec.parentRef
+    parent.resource = resource
+    parent.namespace, parent.name = owner.split("/")
+    return found
+
+
+def _service_changed(_view: View, update: Update) -> Iterable[Key]:
+    addresses = [entry.message.spec.clusterIP for entry in (update.old, update.new) if entry]
+    return [Key("", address) for address in addresses if address not in ("", HEADLESS)]

@@ -1,0 +1,167 @@
+"""How much room a driver has, for the scheduler: a CSIStorageCapacity for each of its places and
+each class that waits for pods, where its CSIDriver says `storageCapacity`.
+
+The driver is asked every minute, and when a volume of the class comes or goes. What it said last
+stays while it does not answer. Objects that others made are left alone. Pure module.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from holdfast.api.csi.v1 import csi_pb2 as wire
+from holdfast.api.objects.storage import claims, cloud, csi
+from holdfast.api.storage.v1 import storage_pb2 as storage
+from holdfast.control.controllers.claims import steps
+from holdfast.control.controllers.csi import asking, services
+from holdfast.control.controllers.decisions import (
+    NOTHING,
+    Decision,
+    Key,
+    Order,
+    Question,
+    Trigger,
+    View,
+)
+from holdfast.control.registry.intents import Intent, Verb
+
+if TYPE_CHECKING:
+    from holdfast.control.cache import Entry, Update
+
+AGAIN_S = 60.0
+NAMESPACE = "kube-system"
+
+
+class StorageCapacities:
+    """The controller. A key's name is a class's, its uid a place in the driver's terms, as JSON."""
+
+    name = "csi-capacity"
+    interval_s = 1.0
+
+    def __init__(self) -> None:
+        self._nodes: dict[str, dict[str, dict[str, None]]] = {}  # by driver and place
+        self.triggers: Mapping[str, Trigger] = {
+            csi.NODES: self._node_changed,
+            csi.DRIVERS: self._everything,
+            claims.CLASSES: self._everything,
+            claims.VOLUMES: self._volume_changed,
+            csi.CAPACITIES: _came_or_went,
+        }
+
+    def reconcile(self, view: View, key: Key, now: float) -> Decision:
+        """Ask the driver, or delete what is measured no more."""
+        entry = view.get(claims.CLASSES, "", key.name)
+        driver = _driver(view, entry)
+        nodes = self._nodes.get(driver, {}).get(key.uid)
+        if entry is None or not nodes:
+            there = view.get(csi.CAPACITIES, NAMESPACE, _name(key))
+            return NOTHING if there is None else Decision([Order(Intent(Verb.DELETE, *there.key))])
+        service = services.find(view, driver, near=min(nodes))
+        if service is None or csi.MEASURE not in service.abilities:
+            told = _failed(entry, f'no controller service of "{driver}" tells its capacity')
+            return replace(told, again_at=now + AGAIN_S)
+        request = wire.GetCapacityRequest(
+            parameters=asking.parameters(cloud.storage_class(entry.message))
+        )
+        if place := json.loads(key.uid):
+            request.accessible_topology.segments.update(place)
+        question = Question(
+            service.node, driver, "GetCapacity", request, partial(_measured, key),
+            lambda _view, error, _now: _failed(entry, str(error)),
+        )  # fmt: skip
+        return Decision(question=question)
+
+    def _node_changed(self, view: View, update: Update) -> Iterable[Key]:
+        before, after = _places(update.old), _places(update.new)
+        for driver, place, node in before:
+            places = self._nodes[driver]
+            del places[place][node]
+            if not places[place]:
+                del places[place]
+        for driver, place, node in after:
+            self._nodes.setdefault(driver, {}).setdefault(place, {})[node] = None
+        return [
+            Key("", entry.key.name, place)
+            for driver, place, _ in (*before, *after)
+            for entry in view.list(claims.CLASSES)
+            if _driver(view, entry) == driver
+        ]
+
+    def _everything(self, view: View, _update: Update) -> Iterable[Key]:
+        yield from map(_key_of, view.list(csi.CAPACITIES, NAMESPACE))
+        for entry in view.list(claims.CLASSES):
+            yield from self._of_class(view, entry.key.name)
+
+    def _volume_changed(self, view: View, update: Update) -> Iterable[Key]:
+        entry = update.new or update.old
+        if entry is None or (update.old and update.new):
+            return ()
+        return self._of_class(view, entry.message.spec.storageClassName)
+
+    def _of_class(self, view: View, name: str) -> list[Key]:
+        driver = _driver(view, view.get(claims.CLASSES, "", name))
+        return [Key("", name, place) for place in self._nodes.get(driver, ())]
+
+
+def _driver(view: View, entry: Entry | None) -> str:
+    """Who is asked about a class, "" = nobody."""
+    if entry is None or entry.message.volumeBindingMode != claims.WAIT:
+        return ""
+    found = view.get(csi.DRIVERS, "", cloud.storage_class(entry.message).provisioner)
+    return found.key.name if found is not None and found.message.spec.storageCapacity else ""
+
+
+def _places(entry: Entry | None) -> list[tuple[str, str, str]]:
+    """Of a CSINode: each driver, the node's place in its terms, and the node."""
+    if entry is None:
+        return []
+    return [
+        (driver.name, _text(known.topology), entry.key.name)
+        for driver in entry.message.spec.drivers
+        if (known := csi.abilities(entry.message, driver.name)) is not None
+    ]
+
+
+def _text(place: Mapping[str, str]) -> str:
+    return json.dumps(dict(place), sort_keys=True)
+
+
+def _name(key: Key) -> str:
+    return "csisc-" + hashlib.sha256(f"{key.name} {key.uid}".encode()).hexdigest()[:20]
+
+
+def _key_of(entry: Entry) -> Key:
+    return Key("", entry.message.storageClassName, _text(entry.message.nodeTopology.matchLabels))
+
+
+def _came_or_went(_view: View, update: Update) -> Iterable[Key]:
+    """Not each change: a driver whose figure never rests would be asked without end."""
+    entry = update.new or update.old
+    return () if entry is None or (update.old and update.new) else (_key_of(entry),)
+
+
+def _measured(key: Key, view: View, reply: wire.GetCapacityResponse, now: float) -> Decision:
+    def fill(item: Any) -> None:
+        item.capacity.string = asking.size(max(0, reply.available_capacity))
+        item.ClearField("maximumVolumeSize")
+        if reply.HasField("maximum_volume_size"):
+            item.maximumVolumeSize.string = asking.size(max(0, reply.maximum_volume_size.value))
+
+    entry = view.get(csi.CAPACITIES, NAMESPACE, _name(key))
+    if entry is not None:
+        return Decision(steps.changed(entry, fill).orders, now + AGAIN_S)
+    made = storage.CSIStorageCapacity(storageClassName=key.name)
+    made.nodeTopology.SetInParent()  # an empty one is every node, none is no node
+    made.nodeTopology.matchLabels.update(json.loads(key.uid))
+    fill(made)
+    intent = Intent(Verb.CREATE, csi.CAPACITIES, NAMESPACE, _name(key), made)
+    return Decision([Order(intent)], now + AGAIN_S)
+
+
+def _failed(entry: Entry, why: str) -> Decision:
+    return steps.told(entry, "CapacityUnknown", why, warning=True)

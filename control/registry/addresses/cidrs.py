@@ -1,0 +1,34 @@
+"""The ranges that Services get their addresses from: those of the ServiceCIDRs. Pure module."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+from ipaddress import IPv4Network
+from typing import TYPE_CHECKING
+
+from holdfast.api.objects.strategies.addresses import CIDRS
+
+if TYPE_CHECKING:
+    from holdfast.control.cache import Entry
+    from holdfast.control.registry.addresses.ranges import Ranges
+    from holdfast.control.registry.drafts import Situation
+
+
+def network_of(entry: Entry) -> IPv4Network:
+    """The range of a ServiceCIDR."""
+    return IPv4Network(entry.message.spec.cidrs[0])
+
+
+def staying(entries: Iterable[Entry]) -> list[IPv4Network]:
+    """The ranges of the ServiceCIDRs that are not being deleted, oldest first."""
+    found = [each for each in entries if not each.message.metadata.HasField("deletionTimestamp")]
+    return [network_of(each) for each in sorted(found, key=lambda each: each.created)]
+
+
+def offered(situation: Situation) -> list[Ranges]:
+    """Where new addresses come from, in order; the configured range if no ServiceCIDR gives any. A
+    restored backup may have those of a cluster that was configured otherwise."""
+    whole = situation.ranges
+    found = [each for each in staying(situation.view.list(CIDRS)) if each.subnet_of(whole.services)]
+    return [replace(whole, services=each) for each in found] or [whole]

@@ -1,0 +1,58 @@
+"""ServiceCIDRs give ranges to the Services, IPAddresses keep single ones from them. Pure module."""
+
+from __future__ import annotations
+
+from ipaddress import IPv4Network
+from typing import Any
+
+from holdfast.api.errors import invalid
+from holdfast.api.objects import Findings
+from holdfast.api.objects.conditions import set_condition
+from holdfast.api.objects.strategies.addresses import IN_USE, is_shown
+from holdfast.control.registry.addresses.ranges import PREFIX_MAX
+from holdfast.control.registry.addresses.services import ip_pool
+from holdfast.control.registry.drafts import Situation
+from holdfast.control.registry.strategies.generic import Strategy
+from holdfast.control.store.commands import Write
+
+_RESERVED = "an IPAddress"
+
+
+class CidrStrategy(Strategy):
+    """Addresses are taken from it from its first moment, so it is born ready and held."""
+
+    def before_create(self, new: Any, situation: Situation) -> None:
+        super().before_create(new, situation)
+        set_condition(new.status.conditions, "Ready", "True", situation.now, "Ready")
+        if IN_USE not in new.metadata.finalizers:
+            new.metadata.finalizers.append(IN_USE)
+
+    def admit(self, new: Any, old: Any, situation: Situation) -> None:
+        if old is not None:
+            return
+        network, at, found = IPv4Network(new.spec.cidrs[0]), "spec.cidrs[0]", Findings()
+        if network.prefixlen > PREFIX_MAX:
+            found.invalid(at, network, f"is too small: /{PREFIX_MAX} at least")
+        if not network.subnet_of(whole := situation.ranges.services):
+            found.not_built(at, f"proxies forward only what is within {whole} (--service-cidr)")
+        if found:
+            raise invalid("ServiceCIDR", new.metadata.name, found)
+
+
+class AddressStrategy(Strategy):
+    """One that reserves takes the key that a Service would, so only one of the two gets it."""
+
+    has_addresses = True
+
+    def claims(self, new: Any, old: Any, situation: Situation) -> list[Write]:
+        if old is not None or is_shown(new):
+            return []
+        pool, address = ip_pool(situation.ranges), new.metadata.name
+        if taken_by := pool.rival(situation, address, _RESERVED):
+            found = Findings()
+            found.invalid("metadata.name", address, f"is already allocated to {taken_by}")
+            raise invalid("IPAddress", address, found)
+        return [pool.take(situation, address, _RESERVED)]
+
+    def releases(self, old: Any, situation: Situation) -> list[Write]:
+        return [] if is_shown(old) else ip_pool(situation.ranges).free(situation, old.metadata.name)

@@ -1,0 +1,26 @@
+"""The kinds of resource.k8s.io: stored, with a warning. Pure module."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from holdfast.api.errors import Cause
+from holdfast.api.objects import Findings
+from holdfast.control.registry.drafts import Situation
+from holdfast.control.registry.strategies.generic import Strategy
+
+
+class DeviceStrategy(Strategy):
+    """Classes, slices, claims and their templates; only claims have a status."""
+
+    warnings = (
+        "objects of resource.k8s.io are stored, but no device is allocated and pods cannot name"
+        " claims: use a device plugin",
+    )
+
+    def status_causes(self, new: Any, old: Any, _situation: Situation) -> list[Cause]:
+        from holdfast.api.objects.devices import claims
+
+        found = Findings()
+        claims.validate_status(old, new, found)
+        return found

@@ -1,0 +1,109 @@
+"""What FlowSchemas and priority levels mean for the queues: the limits of each level, and the level
+and flow of a request. Schemas match as in Kubernetes (apiserver/pkg/util/flowcontrol/rule.go).
+
+A flow has a queue of its own, as long as the hand of queues that Kubernetes would deal it.
+Pure module.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterable, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from holdfast.api.identity import ACCOUNT_PREFIX, ANONYMOUS, AUTHENTICATED, Identity
+from holdfast.api.objects.flows import ALL
+from holdfast.control.verbs.fairness.queues import Limits
+
+if TYPE_CHECKING:
+    from holdfast.api.flowcontrol.v1 import flowcontrol_pb2 as flowcontrol
+    from holdfast.control.access.request import Request
+
+OTHERS = ""
+"""The level of the requests that no schema matches."""
+SHARES_OF_OTHERS = 245
+"""Those of the levels that Kubernetes comes with, together: a new one gets the same part here."""
+
+
+def limits(
+    levels: Sequence[flowcontrol.PriorityLevelConfiguration], whole: Limits
+) -> dict[str, Limits]:
+    """Those of OTHERS and of each level that has any. whole: of the control node."""
+    total = SHARES_OF_OTHERS + sum(
+        each.spec.limited.nominalConcurrencyShares + each.spec.exempt.nominalConcurrencyShares
+        for each in levels
+    )
+
+    def part(shares: int) -> int:
+        return max(1, -(-whole.seats * shares // total))
+
+    seats = part(SHARES_OF_OTHERS)
+    found = {OTHERS: replace(whole, seats=seats, seats_of_one=min(seats, whole.seats_of_one))}
+    for level in levels:
+        if level.spec.HasField("limited"):
+            seats = part(level.spec.limited.nominalConcurrencyShares)
+            queuing = level.spec.limited.limitResponse.queuing  # all 0 where it rejects
+            waiting = min(whole.waiting, queuing.queues * queuing.queueLengthLimit)
+            of_one = queuing.handSize * queuing.queueLengthLimit
+            found[level.metadata.name] = Limits(seats, seats, waiting, of_one)
+    return found
+
+
+def in_force(
+    schemas: Iterable[flowcontrol.FlowSchema], levels: Container[str]
+) -> list[flowcontrol.FlowSchema]:
+    """Those whose level is there, in the order in which they are tried."""
+    found = [each for each in schemas if each.spec.priorityLevelConfiguration.name in levels]
+    return sorted(found, key=lambda each: (each.spec.matchingPrecedence, each.metadata.name))
+
+
+def classify(
+    schemas: Iterable[flowcontrol.FlowSchema], who: Identity, request: Request
+) -> tuple[str, str]:
+    """The level of a request, and its flow there. schemas: `in_force`."""
+    for schema in schemas:
+        if any(_matches(rule, who, request) for rule in schema.spec.rules):
+            ways = {"ByUser": f"/{who.name}", "ByNamespace": f"/{request.namespace}"}
+            flow = schema.metadata.name + ways.get(schema.spec.distinguisherMethod.type, "")
+            return schema.spec.priorityLevelConfiguration.name, flow
+    return OTHERS, who.name
+
+
+def _matches(rule: flowcontrol.PolicyRulesWithSubjects, who: Identity, request: Request) -> bool:
+    if not any(_names(subject, who) for subject in rule.subjects):
+        return False
+    if request.resource:
+        return any(_has_resource(each, request) for each in rule.resourceRules)
+    return any(_has_path(each, request) for each in rule.nonResourceRules)
+
+
+def _names(subject: flowcontrol.Subject, who: Identity) -> bool:
+    if subject.kind == "User":
+        return subject.user.name in (ALL, who.name)
+    if subject.kind == "Group":
+        name = subject.group.name
+        return name in (ALL, *who.groups) or (name == AUTHENTICATED and who.name != ANONYMOUS)
+    account = subject.serviceAccount
+    home, _, name = who.name.rpartition(":")
+    return home == ACCOUNT_PREFIX + account.namespace and account.name in (ALL, name)
+
+
+def _has_resource(rule: flowcontrol.ResourcePolicyRule, request: Request) -> bool:
+    plural, _, group = request.resource.partition(".")
+    return (
+        _has(rule.verbs, request.verb)
+        and _has(rule.apiGroups, group)
+        and _has(rule.resources, f"{plural}/{request.subresource}".removesuffix("/"))
+        and (_has(rule.namespaces, request.namespace) if request.namespace else rule.clusterScope)
+    )
+
+
+def _has_path(rule: flowcontrol.NonResourcePolicyRule, request: Request) -> bool:
+    return _has(rule.verbs, request.verb) and any(
+        path in (ALL, request.path) or request.path.startswith(path.rstrip("/*") + "/")
+        for path in rule.nonResourceURLs
+    )
+
+
+def _has(words: Sequence[str], word: str) -> bool:
+    return word in words or ALL in words

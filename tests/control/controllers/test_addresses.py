@@ -1,0 +1,83 @@
+"""ServiceCIDRs give Services their addresses; IPAddresses show and reserve them."""
+
+from __future__ import annotations
+
+import pytest
+
+from holdfast.api.errors import ApiError
+from holdfast.api.objects.strategies.addresses import ADDRESSES, CIDRS
+from holdfast.control.controllers.addresses import CidrRetirement, ShownAddresses
+from tests.api.objects.sharing import SHARING
+from tests.control.controllers.world import World
+
+
+@pytest.fixture
+async def world() -> World:
+    made = await World().boot()
+    made.start(CidrRetirement(), ShownAddresses())
+    return made
+
+
+async def _service(world: World, name: str, address: str = "") -> str:
+    spec = {"clusterIP": address, "ports": [{"port": 80}]}
+    tree = {"metadata": {"name": name, "namespace": "default"}, "spec": spec}
+    return str((await world.create("services", tree)).spec.clusterIP)
+
+
+async def _cidr(world: World, name: str, text: str) -> None:
+    await world.create(CIDRS, {"metadata": {"name": name}, "spec": {"cidrs": [text]}})
+
+
+async def _shown(world: World) -> dict[str, str]:
+    await world.settle()
+    return {each.metadata.name: each.spec.parentRef.name for each in world.all(ADDRESSES, "")}
+
+
+async def test_an_address_is_shown_with_the_service_that_has_it(world: World) -> None:
+    address = await _service(world, "web")
+    await _service(world, "headless", "None")
+    assert await _shown(world) == {"10.96.0.1": "kubernetes", address: "web"}
+    await world.delete(ADDRESSES, address)
+    with pytest.raises(ApiError, match="already allocated"):
+        await _service(world, "next", address)
+    assert (await _shown(world))[address] == "web"
+    await world.delete("services", "web")
+    await _service(world, "next", address)
+    assert (await _shown(world))[address] == "next"
+    await world.delete("services", "next")
+    assert address not in await _shown(world)
+
+
+async def test_no_service_gets_an_address_while_it_is_reserved(world: World) -> None:
+    reserved = {"metadata": {"name": "10.96.0.7"}, **SHARING[ADDRESSES]}
+    await world.create(ADDRESSES, reserved)
+    await world.settle()
+    with pytest.raises(ApiError, match="already exists"):
+        await world.create(ADDRESSES, reserved)
+    with pytest.raises(ApiError, match="already allocated to an IPAddress"):
+        await _service(world, "web", "10.96.0.7")
+    await world.delete(ADDRESSES, "10.96.0.7")
+    await _service(world, "web", "10.96.0.7")
+
+
+async def test_addresses_come_from_the_ranges_that_there_are(world: World) -> None:
+    await _cidr(world, "small", "10.96.0.0/28")
+    await world.delete(CIDRS, "kubernetes")
+    await world.settle()
+    await world.boot()
+    assert world.get(CIDRS, "kubernetes") is None
+    for number in range(12):  # the API and the DNS have the other two
+        await _service(world, f"a{number}")
+    with pytest.raises(ApiError, match="/28 is full"):
+        await _service(world, "b")
+    await _cidr(world, "more", "10.96.7.0/24")
+    assert (await _service(world, "b")).startswith("10.96.7.")
+
+    await world.delete(CIDRS, "more")
+    await world.settle()
+    assert "default/b" in world.get(CIDRS, "more").status.conditions[0].message
+    with pytest.raises(ApiError, match="not in the valid range"):
+        await _service(world, "c", "10.96.7.3")
+    await world.delete("services", "b")
+    await world.settle()
+    assert world.get(CIDRS, "more") is None
