@@ -27,18 +27,7 @@ from holdfast.control.registry.drafts import Draft, Situation, unchanged
 from holdfast.control.registry.intents import Intent
 from holdfast.control.registry.ownership import settling
 from holdfast.control.registry.strategies import limits
-from holdfast.control.registry.subresources import certificates, customs
-
-_STATUS_ALONE = frozenset(
-    (
-        "customresourcedefinitions.apiextensions.k8s.io", "podgroups.scheduling.k8s.io",
-        "validatingadmissionpolicies.admissionregistration.k8s.io",
-        "volumeattachments.storage.k8s.io", "resourceclaims.resource.k8s.io",
-        "servicecidrs.networking.k8s.io", "flowschemas.flowcontrol.apiserver.k8s.io",
-        "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io",
-    )
-)  # fmt: skip
-"""Kinds of which a write of the status takes nothing else."""
+from holdfast.control.registry.subresources import certificates, customs, notes
 
 Update = Callable[[Intent, Kind, Situation], Draft]
 
@@ -65,7 +54,7 @@ def _status(intent: Intent, kind: Kind, situation: Situation) -> Draft:
     strategy.complete_status(new)
     if situation.caller.node:
         strategy.keep_foreign(new, target.old)
-    noted = not situation.caller.is_of_cluster and _note(new, intent.message, kind)
+    noted = not situation.caller.is_of_cluster and notes.take(new, intent.message, kind)
     if not noted and new.status == target.old.status and not settling.is_moved(intent, target.old):
         return unchanged(target.entry)
     causes = strategy.status_causes(new, target.old, situation)
@@ -75,22 +64,6 @@ def _status(intent: Intent, kind: Kind, situation: Situation) -> Draft:
         raise invalid(kind.kind, target.key.name, causes)
     settling.settle(new, target.old, intent, kind, situation)
     return target.draft(new, kind, [])
-
-
-def _note(new: Any, sent: Any, kind: Kind) -> bool:
-    """Take the labels and annotations that came with a status, as Kubernetes does for most kinds;
-    returns whether they change anything. Who sends no uid has made up the object for its status."""
-    if not sent.metadata.uid or kind.resource in _STATUS_ALONE:
-        return False
-    changed = False
-    for field in ("labels", "annotations"):
-        mine, theirs = getattr(new.metadata, field), getattr(sent.metadata, field)
-        kept = field == "labels" and kind.resource == "deployments.apps"
-        if not kept and dict(mine) != dict(theirs):
-            new.metadata.ClearField(field)
-            getattr(new.metadata, field).update(theirs)
-            changed = True
-    return changed
 
 
 def _scale(intent: Intent, kind: Kind, situation: Situation) -> Draft:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from holdfast.api import codec
+from holdfast.api import codec, objects
 from holdfast.api.errors import ApiError, Reason, invalid
 from holdfast.api.kinds import Kind
 from holdfast.api.objects.certificates import rules, signers
@@ -17,10 +17,11 @@ from holdfast.control.registry.changes import Target
 from holdfast.control.registry.drafts import Draft, Situation, unchanged
 from holdfast.control.registry.intents import Intent
 from holdfast.control.registry.ownership import settling
+from holdfast.control.registry.subresources import notes
 
 
 def approve(intent: Intent, kind: Kind, situation: Situation) -> Draft:
-    """Its conditions alone. Raises ApiError."""
+    """Of the status, its conditions alone. Raises ApiError."""
     target = Target(intent, kind, situation)
     new = target.copy()
     del new.status.conditions[:]
@@ -56,7 +57,10 @@ def _written(target: Target, new: Any, intent: Intent, kind: Kind, situation: Si
         if found:
             raise invalid(kind.kind, target.key.name, found)
         _check_right("approve" if decides else "sign", old, situation)
-    if not changes and not settling.is_moved(intent, old):
+    noted = not situation.caller.is_of_cluster and notes.take(new, intent.message, kind)
+    if noted and (causes := objects.validate_metadata(kind, old, new)):
+        raise invalid(kind.kind, target.key.name, causes)
+    if not changes and not noted and not settling.is_moved(intent, old):
         return unchanged(target.entry)
     settling.settle(new, old, intent, kind, situation)
     return target.draft(new, kind, [])

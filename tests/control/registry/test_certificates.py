@@ -112,3 +112,14 @@ async def test_who_signs_does_not_approve_and_signs_once(there: World) -> None:
     nonsense.status.certificate = b"x"
     with pytest.raises(ApiError, match="at least one CERTIFICATE PEM block"):
         await there.update(RESOURCE, nonsense, "status")
+
+
+@pytest.mark.parametrize("part", ["approval", "status"])
+async def test_annotations_come_along_with_a_part(there: World, part: str) -> None:
+    await there.create(RESOURCE, request())
+    sent = there.copy(RESOURCE, "jane", "")
+    sent.metadata.annotations["by"] = "ann"
+    assert (await there.update(RESOURCE, sent, part)).message.metadata.annotations == {"by": "ann"}
+    sent.metadata.annotations["no name"] = ""
+    with pytest.raises(ApiError, match=r"metadata\.annotations"):
+        await there.update(RESOURCE, sent, part)

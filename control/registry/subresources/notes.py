@@ -1,0 +1,34 @@
+"""The labels and annotations that are sent along with a status. Pure module."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from holdfast.api.kinds import Kind
+
+_STATUS_ALONE = frozenset(
+    (
+        "customresourcedefinitions.apiextensions.k8s.io", "podgroups.scheduling.k8s.io",
+        "validatingadmissionpolicies.admissionregistration.k8s.io",
+        "volumeattachments.storage.k8s.io", "resourceclaims.resource.k8s.io",
+        "servicecidrs.networking.k8s.io", "flowschemas.flowcontrol.apiserver.k8s.io",
+        "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io",
+    )
+)  # fmt: skip
+"""Kinds of which a write of the status takes nothing else."""
+
+
+def take(new: Any, sent: Any, kind: Kind) -> bool:
+    """Take the labels and annotations that came with a status, as Kubernetes does for most kinds;
+    returns whether they change anything. Who sends no uid has made up the object for its status."""
+    if not sent.metadata.uid or kind.resource in _STATUS_ALONE:
+        return False
+    changed = False
+    for field in ("labels", "annotations"):
+        mine, theirs = getattr(new.metadata, field), getattr(sent.metadata, field)
+        kept = field == "labels" and kind.resource == "deployments.apps"
+        if not kept and dict(mine) != dict(theirs):
+            new.metadata.ClearField(field)
+            getattr(new.metadata, field).update(theirs)
+            changed = True
+    return changed
