@@ -9,6 +9,7 @@ from typing import Any
 
 from holdfast.api.customs.kind import CustomKind
 from holdfast.api.meta.v1 import meta_pb2
+from holdfast.api.openapi.descriptions import METADATA, OWN
 from holdfast.api.openapi.paths import name_of_custom
 from holdfast.api.openapi.schemas import REFERENCE, Schema, definitions, reference
 
@@ -20,9 +21,8 @@ def described(kind: CustomKind) -> Schema:
     """The schema of whole objects."""
     tree = kind.schema.tree
     known = {
-        "apiVersion": {"type": "string"},
-        "kind": {"type": "string"},
-        "metadata": {"allOf": [reference(_METADATA)]},
+        **{name: {"type": "string", "description": text} for name, text in OWN.items()},
+        "metadata": {"allOf": [reference(_METADATA)], "description": METADATA},
     }
     return {**tree, "properties": {**(tree.get("properties") or {}), **known}}
 

@@ -12,7 +12,13 @@ from importlib import import_module
 
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 
-OWN = {"apiVersion": "The group and version of the kind.", "kind": "The object's kind."}
+# Kubernetes' conformance tests look for the first words of apiVersion's, of METADATA and of
+# ObjectMeta.creationTimestamp's in what `kubectl explain` prints.
+METADATA = "Standard object's metadata, the same for every kind."
+OWN = {
+    "apiVersion": "APIVersion defines the kind's group and version.",
+    "kind": "The object's kind.",
+}
 """Of every object, though no field of its message."""
 _LIKE = {"EphemeralContainerCommon": "Container"}
 """Types whose fields are also those of another one."""

@@ -10,7 +10,7 @@ from holdfast.api import kinds, openapi
 from holdfast.api.codec.fields import json_fields
 from holdfast.api.codec.forms import FORMS
 from holdfast.api.objects import built
-from holdfast.api.openapi import descriptions
+from holdfast.api.openapi import customs, descriptions
 from tests.api.customs.definition import kind_of
 
 DOCUMENTS = {root: json.loads(each.data) for root, each in openapi.documents().items()}
@@ -124,3 +124,8 @@ def _untold(message, seen):
             yield f"{short}.{field.name}"
         if field.message is not None:
             yield from _untold(field.message, seen)
+
+
+def test_what_every_object_has_is_explained_of_defined_kinds_too():
+    told = customs.described(kind_of({"type": "object"}))["properties"]
+    assert all(told[name]["description"] for name in ("apiVersion", "kind", "metadata"))
