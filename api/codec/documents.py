@@ -76,13 +76,17 @@ def decode_text(text: str | bytes) -> str:
         except UnicodeEncodeError as error:
             line = text.count("\n", 0, error.start) + 1
             raise _refused(line, "half of a surrogate pair is not valid text") from None
-        return _MARK.sub("", text)
+        return _unmarked(text)
     encoding = _encoding(text)
     try:
-        return _MARK.sub("", text.decode(encoding))
+        return _unmarked(text.decode(encoding))
     except UnicodeDecodeError as error:
         line = text[: error.start].decode(encoding, "replace").count("\n") + 1
         raise _refused(line, f"this is not {encoding.upper()} text") from None
+
+
+def _unmarked(text: str) -> str:
+    return _MARK.sub("", text) if "\ufeff" in text else text
 
 
 def _encoding(data: bytes) -> str:
@@ -292,7 +296,7 @@ def load_json(data: str | bytes, twice: list[str] | None = None) -> Any:
         raise _refused(error.lineno, f"not JSON: {error.msg} at column {error.colno}") from None
     except ValueError as error:
         raise _refused(0, f"not JSON: {error}") from None
-    if _depth(tree) > DEPTH_MAX:
+    if text.count("{") + text.count("[") > DEPTH_MAX and _depth(tree) > DEPTH_MAX:
         raise _refused(0, f"nested deeper than {DEPTH_MAX}")
     if twice is not None and doubled:
         keys = {

@@ -3,7 +3,8 @@
 The function's text is written from the descriptor and its field rules as straight-line reads of
 the set fields, and compiled when a message of that type is first met (a program meets few of the
 schema's types, and compiling one costs about a millisecond). Objects come out as Kubernetes
-writes them; a tree shares nothing with its message.
+writes them; a tree shares nothing with its message. Where only the text is wanted, that of parts
+which many objects have in common is kept by their bytes.
 
 Pure module.
 """
@@ -13,6 +14,7 @@ from __future__ import annotations
 import base64
 import keyword
 from collections.abc import Callable
+from functools import cache, lru_cache, partial
 from typing import TYPE_CHECKING, Any
 
 import orjson
@@ -26,6 +28,19 @@ from holdfast.api.codec.forms import FORMS, number
 if TYPE_CHECKING:
     from holdfast.api.kinds import Kind
 
+RECURRING = frozenset(
+    (
+        "Container", "ManagedFieldsEntry", "OwnerReference", "PodCondition", "PodSpec",
+        "Toleration", "Volume",
+    )
+)  # fmt: skip
+"""Types whose messages are equal in the pods of a workload, or from one state of a pod to the next.
+None may be the type of a field that is left out when it is empty: texts are not compared."""
+KEPT_MAX = 256
+"""Texts of each such type."""
+KEPT_BYTES_MAX = 4 << 10
+"""Of a message whose text is kept."""
+
 
 def to_json(message: Message, kind: Kind | None = None) -> dict[str, Any]:
     """The JSON tree of a message, of plain dict, list, str, int, bool and None.
@@ -33,15 +48,23 @@ def to_json(message: Message, kind: Kind | None = None) -> dict[str, Any]:
     kind: when given, apiVersion and kind lead the tree. Keys follow the schema's order, those of
     a map are sorted.
     """
-    tree: dict[str, Any] = _function(message.DESCRIPTOR)(message)
-    if kind is None:
-        return tree
-    return {"apiVersion": kind.api_version, "kind": kind.kind, **tree}
+    return _tree(message, kind, _TREES)
 
 
 def to_json_bytes(message: Message, kind: Kind | None = None) -> bytes:
     """The same as UTF-8 JSON text without spaces."""
-    return orjson.dumps(to_json(message, kind))
+    return _text(_tree(message, kind, _TEXTS))
+
+
+def _text(tree: Any) -> bytes:
+    return orjson.dumps(tree)
+
+
+def _tree(message: Message, kind: Kind | None, scope: dict[str, Any]) -> dict[str, Any]:
+    tree: dict[str, Any] = scope[_declared(message.DESCRIPTOR)](message)
+    if kind is None:
+        return tree
+    return {"apiVersion": kind.api_version, "kind": kind.kind, **tree}
 
 
 def _base64(data: bytes) -> str:
@@ -50,26 +73,42 @@ def _base64(data: bytes) -> str:
 
 # The globals of the compiled functions: they call each other by name, so that a name may first
 # hold a function that compiles the real one. One entry a message type.
-_SCOPE: dict[str, Any] = {"base64_text": _base64, "number": number}
+_TREES: dict[str, Any] = {"base64_text": _base64, "number": number}
+_TEXTS = dict(_TREES)  # the same functions, but those of RECURRING give finished text
 
 
-def _name(descriptor: Any) -> str:
-    return f"json_of_{descriptor.full_name}".replace(".", "_")
+@cache  # one a message type of the schema
+def _declared(descriptor: Any) -> str:
+    """The name of the function that writes messages of this type, which is in both scopes from now
+    on: compiled, or about to compile itself."""
+    name = f"json_of_{descriptor.full_name}".replace(".", "_")
+    special = FORMS.get(descriptor.full_name)
+    write = special.write if special else _OTHER.get(descriptor.full_name)
+    for scope in (_TREES, _TEXTS):
+        scope[name] = write or partial(_compile_first, scope)
+    return name
 
 
-def _function(descriptor: Any) -> Any:
-    """The function that writes messages of this type: compiled, or about to compile itself."""
-    name = _name(descriptor)
-    if name not in _SCOPE:
-        special = FORMS.get(descriptor.full_name)
-        write = special.write if special else _OTHER.get(descriptor.full_name)
+def _compile_first(scope: dict[str, Any], message: Any) -> Any:
+    descriptor, made = message.DESCRIPTOR, dict[str, Any]()
+    exec(_source(descriptor), scope, made)  # noqa: S102 (the text is ours, see _source)
+    name, write = made.popitem()
+    if scope is _TEXTS and descriptor.name in RECURRING:
+        write = _keeping(write, type(message))
+    scope[name] = write
+    return write(message)
 
-        def compile_first(message: Message) -> Any:
-            exec(_source(descriptor), _SCOPE)  # noqa: S102 (the text is ours, see _source)
-            return _SCOPE[name](message)
 
-        _SCOPE[name] = write or compile_first
-    return _SCOPE[name]
+def _keeping(write: Callable[[Any], Any], message_type: type[Message]) -> Callable[[Any], Any]:
+    @lru_cache(maxsize=KEPT_MAX)
+    def text(data: bytes) -> orjson.Fragment:
+        return orjson.Fragment(_text(write(message_type.FromString(data))))
+
+    def kept(message: Message) -> Any:
+        data = message.SerializeToString()
+        return text(data) if len(data) <= KEPT_BYTES_MAX else write(message)
+
+    return kept
 
 
 def _alternatives(message: Any) -> Any:
@@ -98,7 +137,7 @@ _OTHER: dict[str, Callable[[Any], Any]] = {
 
 
 def _source(descriptor: Descriptor) -> str:
-    lines = [f"def {_name(descriptor)}(m):", "    out = {}"]
+    lines = [f"def {_declared(descriptor)}(m):", "    out = {}"]
     lines += ["    " + line for line in _lines(descriptor, "m")]
     return "\n".join([*lines, "    return out"])
 
@@ -153,8 +192,7 @@ def _many(owner: str, field: Field) -> list[str]:
 
 def _value(field: Field, expression: str) -> str:
     if field.message is not None:
-        _function(field.message)
-        return f"{_name(field.message)}({expression})"
+        return f"{_declared(field.message)}({expression})"
     if field.form is Form.NUMBER:
         return f"number({expression})"
     return f"base64_text({expression})" if field.form is Form.BYTES else expression
@@ -168,4 +206,4 @@ def _get(owner: str, field: Field) -> str:
 
 def _empty(field: Field) -> Any:
     assert field.message is not None
-    return _function(field.message)(GetMessageClass(field.message)())
+    return to_json(GetMessageClass(field.message)())
