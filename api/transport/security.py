@@ -45,6 +45,9 @@ def server(
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     _settle(context, ca_pem, protocol)
+    # Neither our clients nor Kubernetes' resume a session, and for each ticket OpenSSL parses the
+    # caller's certificate once more.
+    context.num_tickets = 0
     if client_certificate is not False:
         context.verify_mode = ssl.CERT_REQUIRED if client_certificate else ssl.CERT_OPTIONAL
 

@@ -7,8 +7,8 @@ Long lists are written in slices, so that others are served meanwhile.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Sequence
-from typing import Any
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from functools import partial
 
 import orjson
 from google.protobuf.message import Message
@@ -20,10 +20,10 @@ from holdfast.api.rpc.v1 import resources_pb2 as wire
 from holdfast.control.aside import LARGE_BYTES
 from holdfast.control.rest import bodies, documents, media, tables
 from holdfast.control.rest.media import Encoding, Form
-from holdfast.control.rest.messages import JSON, Request, Response
+from holdfast.control.rest.messages import Request, Response
 from holdfast.control.rest.paths import Target, kind_of
 
-SLICE_S = 0.004
+SLICE_S = 0.003
 """Longest time that writing a list holds the loop."""
 PARTIAL = "PartialObjectMetadata"
 _ONE = ("", "Table", PARTIAL)
@@ -42,8 +42,7 @@ class Answers:
     def form(self, request: Request, target: Target) -> Form:
         """That of an answer about one object. Raises ApiError NotAcceptable."""
         kind, accept = target.kind, request.headers.get("Accept", "")
-        part = kinds.subresource_message(kind, target.subresource) is not kind.message
-        if part or "get" not in kind.verbs:  # reviews are nobody's objects: they have no metadata
+        if _is_other(target) or "get" not in kind.verbs:  # reviews have no metadata
             return media.wanted(accept, protobuf=True)
         compact = not isinstance(kind, CustomKind)  # whose messages are our own
         return media.wanted(accept, _ONE, protobuf=compact)
@@ -54,9 +53,8 @@ class Answers:
     ) -> Response:  # fmt: skip
         """An object, or the part of one that the target names."""
         kind, form = target.kind, self.form(request, target)
-        message_type = kinds.subresource_message(kind, target.subresource)
-        if message_type is not kind.message:
-            message = message_type.FromString(reply.object)
+        if _is_other(target):
+            message = kinds.part_message(target.subresource).FromString(reply.object)
             return self._other(request, form, message, kind_of(target), status, warnings)
         warnings = (*warnings, *_deprecated(kind))
         if form.encoding is Encoding.PROTOBUF:
@@ -70,8 +68,7 @@ class Answers:
             head["columnDefinitions"] = tables.columns(kind)
             data = documents.with_items(head, rows, "rows")
         else:
-            whole: Any = kind.message.FromString(reply.object)
-            data = orjson.dumps(documents.partial(whole.metadata, form.version))
+            data = documents.metadata_text(kind, form.version, reply.object)
         return self._written(request, form, data, status, warnings)
 
     async def many(self, request: Request, target: Target, reply: wire.ListReply) -> Response:
@@ -86,17 +83,20 @@ class Answers:
             api_version, word, reply.revision, reply.continue_token, reply.remaining
         )
         if form.encoding is Encoding.PROTOBUF:
-            return Response(documents.protobuf_list(kind, head, objects), Encoding.PROTOBUF)
+            items = await _each(objects, documents.protobuf_item)
+            return Response(documents.protobuf_list(kind, head, items), Encoding.PROTOBUF)
+        key, pretty = "items", _is_pretty(request)
         if form.as_ == "Table":
-            head["columnDefinitions"] = tables.columns(kind)
-            rows = await _each(objects, lambda data: self.row(request, target, data))
-            data = documents.with_items(head, rows, "rows")
+            key, head["columnDefinitions"] = "rows", tables.columns(kind)
+            items = await _each(objects, partial(self.row, request, target))
+        elif form.as_:
+            items = await _each(objects, partial(documents.metadata_text, kind, form.version))
         else:
-            if not form.as_:
-                await prepare(kind, objects)
-            write = self._writer(target, form)
-            data = documents.with_items(head, await _each(objects, write))
-        return self._written(request, form, data, warnings=warnings)
+            items = await texts(kind, objects)
+        if pretty or form.encoding is Encoding.YAML:
+            items = await _each(items, partial(documents.indented, form.encoding))
+        pieces = documents.listed(head, key, items, form.encoding, pretty=pretty)
+        return Response(pieces, form.encoding, warnings=warnings)
 
     def _other(
         self, request: Request, form: Form, message: Message, kind: tuple[str, str], status: int,
@@ -116,35 +116,36 @@ class Answers:
         message = target.kind.message.FromString(data)
         return orjson.dumps(tables.row(target.kind, message, include, self._clock()))
 
-    def _writer(self, target: Target, form: Form) -> Callable[[bytes], bytes]:
-        kind = target.kind
-        if not form.as_:
-            return lambda data: documents.text(kind, data)
-
-        def partial(data: bytes) -> bytes:
-            message: Any = kind.message.FromString(data)
-            return orjson.dumps(documents.partial(message.metadata, form.version))
-
-        return partial
-
     def _written(
         self, request: Request, form: Form, data: bytes, status: int = 200,
         warnings: Sequence[str] = (),
     ) -> Response:  # fmt: skip
-        for_people = request.headers.get("User-Agent", "").startswith(_FOR_PEOPLE)
-        pretty = request.flag("pretty") if "pretty" in request.query else for_people
-        content_type = JSON if form.encoding is Encoding.JSON else str(form.encoding)
-        data = documents.written(data, form.encoding, pretty=pretty)
-        return Response(data, content_type, status, warnings=warnings)
+        data = documents.written(data, form.encoding, pretty=_is_pretty(request))
+        return Response(data, form.encoding, status, warnings=warnings)
 
 
-async def prepare(kind: Kind, objects: Iterable[bytes]) -> None:
-    """Have the JSON of large objects made beside the loop."""
-    for data in objects:
-        if len(data) > LARGE_BYTES and not documents.is_kept(kind, data):
+async def texts(kind: Kind, objects: Iterable[bytes]) -> list[bytes]:
+    """The JSON of objects, which is kept. That of large ones is made beside the loop."""
+
+    async def large(data: bytes) -> None:
+        if not documents.is_kept(kind, data):
             text = await asyncio.to_thread(documents.made, kind, data)
             if not documents.is_kept(kind, data):  # somebody else may have asked meanwhile
                 documents.keep(kind, data, text)
+
+    return await _each(objects, partial(documents.text, kind), large)
+
+
+def _is_other(target: Target) -> bool:
+    """Whether it is a part that has a kind of its own."""
+    kind, _, _, part = target
+    return bool(part) and kinds.subresource_message(kind, part) is not kind.message
+
+
+def _is_pretty(request: Request) -> bool:
+    if "pretty" in request.query:
+        return request.flag("pretty")
+    return request.headers.get("User-Agent", "").startswith(_FOR_PEOPLE)
 
 
 def _deprecated(kind: Kind) -> tuple[str, ...]:
@@ -152,12 +153,18 @@ def _deprecated(kind: Kind) -> tuple[str, ...]:
     return (kind.warning,) if isinstance(kind, CustomKind) and kind.warning else ()
 
 
-async def _each(objects: Sequence[bytes], write: Callable[[bytes], bytes]) -> list[bytes]:
-    """Every object written, giving way to others every few milliseconds."""
+async def _each(
+    objects: Iterable[bytes], write: Callable[[bytes], bytes],
+    large: Callable[[bytes], Awaitable[None]] | None = None,
+) -> list[bytes]:  # fmt: skip
+    """Every object written, giving way to others every few milliseconds. large: awaited before
+    each such one."""
     loop = asyncio.get_running_loop()
     slice_ends_at = loop.time() + SLICE_S
     written = []
     for data in objects:
+        if large is not None and len(data) > LARGE_BYTES:
+            await large(data)
         written.append(write(data))
         if loop.time() > slice_ends_at:
             await asyncio.sleep(0)

@@ -16,11 +16,13 @@ from holdfast.api import codec, objects
 from holdfast.api.customs.kind import CustomKind
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason
 from holdfast.api.meta.v1 import meta_pb2
+from holdfast.api.protowire import tag, varint
 from holdfast.control.rest import media
 from holdfast.control.rest.media import Encoding
 
 MAGIC = b"k8s\0"
 """Before every protobuf document."""
+_RAW = tag(meta_pb2.Unknown, "raw")
 
 
 class Validation(StrEnum):
@@ -61,6 +63,8 @@ def read(
         message, causes = objects.read(message_type, tree)
     else:
         message, causes = codec.from_json(message_type, tree)
+    if not causes and not twice:
+        return Sent(message.SerializeToString())
     wrong = [cause for cause in causes if not codec.is_unknown(cause)]
     if wrong:
         raise codec.refusal(wrong, kind[1], _name(tree))
@@ -83,9 +87,14 @@ def load(body: bytes, encoding: Encoding, twice: list[str] | None = None) -> Any
 
 def sealed(data: bytes, api_version: str, kind: str) -> bytes:
     """A protobuf document: the reverse of what is read here."""
-    unknown = meta_pb2.Unknown(raw=data)
+    return seal(len(data), api_version, kind) + data
+
+
+def seal(size: int, api_version: str, kind: str) -> bytes:
+    """What stands in such a document before a message of so many bytes."""
+    unknown = meta_pb2.Unknown()
     unknown.typeMeta.apiVersion, unknown.typeMeta.kind = api_version, kind
-    return MAGIC + unknown.SerializeToString()
+    return MAGIC + unknown.SerializeToString() + _RAW + varint(size)
 
 
 def _opened(body: bytes, kind: tuple[str, str]) -> bytes:

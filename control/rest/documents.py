@@ -18,7 +18,7 @@ from holdfast.api.customs.kind import CustomKind
 from holdfast.api.kinds import Kind
 from holdfast.api.meta.v1 import meta_pb2
 from holdfast.api.protowire import LENGTH, varint
-from holdfast.control.rest.bodies import sealed
+from holdfast.control.rest.bodies import seal
 from holdfast.control.rest.media import Encoding
 
 KEPT_BYTES_MAX = 64 << 20
@@ -65,6 +65,12 @@ def partial(metadata: Any, version: str = "v1") -> dict[str, Any]:
     return {**head, "metadata": codec.to_json(metadata)}
 
 
+def metadata_text(kind: Kind, version: str, data: bytes) -> bytes:
+    """The JSON of an object's PartialObjectMetadata, in that version of it."""
+    message: Any = kind.message.FromString(data)
+    return orjson.dumps(partial(message.metadata, version))
+
+
 def list_head(
     api_version: str, kind: str, revision: int, token: str = "", remaining: int | None = None
 ) -> dict[str, Any]:
@@ -82,14 +88,41 @@ def with_items(head: dict[str, Any], items: Iterable[bytes], key: str = "items")
     return b'%s,"%s":[%s]}' % (orjson.dumps(head)[:-1], key.encode(), b",".join(items))
 
 
-def protobuf_list(kind: Kind, head: dict[str, Any], items: Iterable[bytes]) -> bytes:
-    """A list as a protobuf document. items: the bytes of their messages."""
+def indented(encoding: Encoding, data: bytes) -> bytes:
+    """The JSON of an item as it stands in a list of YAML, or of JSON for people."""
+    if encoding is Encoding.YAML:
+        item = written(b"[%s]" % data, encoding)
+        return item[:-4] if item.endswith(b"\n...\n") else item  # that would end the document
+    return (b"\n" + written(data, encoding, pretty=True)[:-1]).replace(b"\n", b"\n    ")
+
+
+def listed(
+    head: dict[str, Any], key: str, items: list[bytes], encoding: Encoding, *, pretty: bool
+) -> list[bytes]:
+    """A list in pieces. items: their JSON; for YAML and for people `indented`."""
+    empty = written(with_items(head, (), key), encoding, pretty=pretty)
+    if not items:
+        return [empty]
+    if encoding is Encoding.YAML:
+        before, _, after = empty.partition(b"\n%s: []\n" % key.encode())
+        return [before, b"\n%s:\n" % key.encode(), *items, after]
+    before, _, after = empty.rpartition(b"]")
+    pieces = [b","] * (2 * len(items) + 1)
+    pieces[0], pieces[1::2], pieces[-1] = before, items, (b"\n  ]" if pretty else b"]") + after
+    return pieces
+
+
+def protobuf_item(data: bytes) -> bytes:
+    """The bytes of a message as they stand in a list."""
+    return _ITEM + varint(len(data)) + data
+
+
+def protobuf_list(kind: Kind, head: dict[str, Any], items: list[bytes]) -> list[bytes]:
+    """A list as a protobuf document, in pieces. items: each a `protobuf_item`."""
     metadata, _ = codec.from_json(meta_pb2.ListMeta, head["metadata"])
     packed = metadata.SerializeToString()
-    parts = [_HEAD, varint(len(packed)), packed]
-    for item in items:
-        parts += (_ITEM, varint(len(item)), item)
-    return sealed(b"".join(parts), kind.api_version, kind.list_kind)
+    pieces = [_HEAD, varint(len(packed)), packed, *items]
+    return [seal(sum(map(len, pieces)), kind.api_version, kind.list_kind), *pieces]
 
 
 def written(data: bytes, encoding: Encoding, *, pretty: bool = False) -> bytes:

@@ -98,7 +98,7 @@ class Gateway:
             )
             try:
                 if body := await read():
-                    request = dataclasses.replace(request, body=body)
+                    request = request.with_body(body)
                 answer = await self._answer(request, identity, turn)
             except BaseException:
                 turn.end()
@@ -195,11 +195,10 @@ class Gateway:
 
 
 def _is_large(answer: Response | Upgrade) -> TypeGuard[Response]:
-    return (
-        isinstance(answer, Response)
-        and isinstance(answer.body, bytes)
-        and len(answer.body) > LARGE_BYTES
-    )
+    body = answer.body if isinstance(answer, Response) else b""
+    if isinstance(body, bytes):
+        return len(body) > LARGE_BYTES
+    return isinstance(body, list) and sum(map(len, body)) > LARGE_BYTES
 
 
 def _nothing(group: str, customs: discovery.Customs) -> Response:

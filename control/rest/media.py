@@ -61,6 +61,7 @@ def wanted(accept: str, offered: tuple[str, ...] = ("",), *, protobuf: bool = Fa
     raise ApiError(Reason.NOT_ACCEPTABLE, message)
 
 
+@lru_cache(maxsize=32)
 def sent(content_type: str) -> Encoding:
     """The form of a body. Raises ApiError UnsupportedMediaType."""
     media_type = content_type.partition(";")[0].strip().lower()

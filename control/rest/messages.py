@@ -1,6 +1,7 @@
 """A request and its answer, as `Gateway.handle` takes and gives them, whatever carries them.
 
-Pure module.
+Nobody changes one: `dataclasses.replace` makes another. They are not frozen because that makes each
+four times as dear. Pure module.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ JSON = "application/json"
 TEXT = "text/plain; charset=utf-8"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Request:
     """path: decoded. query: every value of each name. headers: looked up in any case."""
 
@@ -26,6 +27,10 @@ class Request:
     headers: Mapping[str, str]
     proof: Proof
     body: bytes = b""
+
+    def with_body(self, body: bytes) -> Request:
+        """The same, once its body is read."""
+        return Request(self.method, self.path, self.query, self.headers, self.proof, body)
 
     def one(self, name: str, default: str = "") -> str:
         """The value of a parameter of the query that is given once."""
@@ -46,8 +51,7 @@ class Request:
     def number(self, name: str, *, signed: bool = False) -> int | None:
         """A parameter that is a whole number, below 0 only if it is signed; None = not given.
         Raises ApiError BadRequest."""
-        text = self.one(name)
-        if not text:
+        if name not in self.query or not (text := self.one(name)):
             return None
         digits = text.removeprefix("-") if signed else text
         if not (digits.isascii() and digits.isdigit() and len(digits) < 19):
@@ -70,17 +74,19 @@ class Socket(Protocol):
         """Send a binary message; waits until the client takes it."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Response:
-    """body: whole, or in parts as they come. warnings: each becomes a Warning header. close: called
-    when the body is sent or nobody wants it any more, also one that nobody began to read."""
+    """body: whole, whole in pieces that are too many to join at once, or in parts as they come.
+    warnings: each becomes a Warning header. close: called when the body is sent or nobody wants it
+    any more, also one that nobody began to read. lasts_s: parts that come end after so long."""
 
-    body: bytes | AsyncGenerator[bytes, None]
+    body: bytes | list[bytes] | AsyncGenerator[bytes, None]
     content_type: str = JSON
     status: int = 200
     headers: Mapping[str, str] = field(default_factory=dict)
     warnings: Sequence[str] = ()
     close: Callable[[], None] | None = None
+    lasts_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True)

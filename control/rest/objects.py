@@ -17,9 +17,9 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
 from holdfast.api.policy.v1 import policy_pb2
 from holdfast.api.rpc.v1 import resources_pb2 as wire
-from holdfast.control.aside import aside, ready
+from holdfast.control.aside import LARGE_BYTES, aside, ready
 from holdfast.control.rest import bodies, media, options, statuses
-from holdfast.control.rest.answers import Answers, prepare
+from holdfast.control.rest.answers import Answers, texts
 from holdfast.control.rest.leader import Leader
 from holdfast.control.rest.messages import Request, Response
 from holdfast.control.rest.paths import Target, kind_of
@@ -71,20 +71,21 @@ class Objects:
         self._verbs = verbs
         self._leader = leader
         self._answers = answers
-
-    async def answer(self, asked: Asked) -> Response:
-        """What became of it. Raises ApiError."""
-        request, target = asked.request, asked.target
-        kinds.subresource_message(target.kind, target.subresource)
-        methods: dict[str, Callable[[Asked], Awaitable[Response]]] = {
+        self._methods: dict[str, Callable[[Asked], Awaitable[Response]]] = {
             "get": self._get,
             "list": self._list,
-            "create": self._create_part if target.subresource else self._create,
+            "create": self._create,
             "update": self._update,
             "patch": self._patch,
             "delete": self._delete,
             "deletecollection": self._delete_collection,
         }
+
+    async def answer(self, asked: Asked) -> Response:
+        """What became of it. Raises ApiError."""
+        request, target = asked.request, asked.target
+        if target.subresource:
+            kinds.subresource_message(target.kind, target.subresource)
         verb = _VERBS.get((request.method, bool(target.name and request.method != "POST")), "")
         part = kinds.SUBRESOURCES.get(target.subresource)
         everywhere = target.kind.namespaced and not target.namespace
@@ -97,7 +98,7 @@ class Objects:
         if request.method != "GET":  # whose answer could not be written is not done
             self._answers.form(request, target)
             await ready(target.kind)
-        return await methods[verb](asked)
+        return await self._methods[verb](asked)
 
     async def _get(self, asked: Asked) -> Response:
         target, revision = asked.target, asked.request.number("resourceVersion")
@@ -111,7 +112,8 @@ class Objects:
             ),
             asked.identity,
         )
-        options.check_reached(revision, self._verbs.revision)
+        if revision:
+            options.check_reached(revision, self._verbs.revision)
         return await self._one(asked.request, target, reply)
 
     async def _list(self, asked: Asked) -> Response:
@@ -141,6 +143,8 @@ class Objects:
         return await self._answers.many(request, target, reply)
 
     async def _create(self, asked: Asked) -> Response:
+        if asked.target.subresource:
+            return await self._create_part(asked)
         target, sent = asked.target, await self._sent(asked)
         message = wire.CreateRequest(
             resource=target.kind.resource,
@@ -261,9 +265,12 @@ class Objects:
         warnings: Sequence[str] = (),
     ) -> Response:  # fmt: skip
         """An object in the version of the path."""
-        if target.subresource != "scale" and reply.object:
-            (reply.object,) = await self._verbs.in_version(target.kind, (reply.object,))
-            await prepare(target.kind, (reply.object,))
+        kind, data = target.kind, reply.object
+        if target.subresource != "scale" and data:
+            if isinstance(kind, CustomKind):
+                (reply.object,) = await self._verbs.in_version(kind, (data,))
+            if len(data) > LARGE_BYTES:
+                await texts(kind, (reply.object,))
         return self._answers.one(request, target, reply, status, warnings)
 
     async def _led(

@@ -68,7 +68,7 @@ def writing(request: Request) -> wire.WriteOptions:
         manager = request.headers.get("User-Agent", "").partition("/")[0]
         manager = "".join(filter(str.isprintable, manager))[:MANAGER_CHARACTERS_MAX]
     return wire.WriteOptions(
-        dry_run=_is_dry(request.query.get("dryRun", ()), _kind(request)),
+        dry_run="dryRun" in request.query and _is_dry(request.query["dryRun"], _kind(request)),
         field_manager=manager,
         request_id=os.urandom(16),
     )
@@ -78,9 +78,11 @@ def validation(request: Request) -> Validation:
     """What becomes of unknown fields; a warning unless something else is said. Raises ApiError
     Invalid."""
     text = request.one("fieldValidation")
-    if text and text not in list(Validation):
+    if not text:
+        return Validation.WARN
+    if text not in list(Validation):
         raise _unsupported(_kind(request), "fieldValidation", text, Validation)
-    return Validation(text or Validation.WARN)
+    return Validation(text)
 
 
 def forced(request: Request, *, applies: bool) -> bool:

@@ -6,7 +6,6 @@ who want the objects as they are; other forms are written for each watcher.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from functools import lru_cache
@@ -22,7 +21,7 @@ from holdfast.api.kinds import Kind, is_custom
 from holdfast.api.rpc.v1 import resources_pb2 as wire
 from holdfast.control.aside import LARGE_BYTES
 from holdfast.control.rest import documents, media, options, statuses, tables
-from holdfast.control.rest.answers import PARTIAL, Answers, prepare
+from holdfast.control.rest.answers import PARTIAL, Answers, texts
 from holdfast.control.rest.media import Encoding, Form
 from holdfast.control.rest.messages import JSON, Request, Response
 from holdfast.control.rest.objects import Asked
@@ -75,7 +74,7 @@ class Watching:
         lasts_s = min(request.number("timeoutSeconds") or WATCH_S_MAX, WATCH_S_MAX)
         written = _Written(self._answers, request, target, form)
         written.marks_end = initial and request.flag("allowWatchBookmarks")
-        return Response(_lines(batches, written, lasts_s, self._verbs), JSON)
+        return Response(_lines(batches, written, self._verbs), JSON, lasts_s=lasts_s)
 
 
 class _Written:
@@ -88,6 +87,7 @@ class _Written:
         self._form = form if form.encoding is Encoding.JSON else Form()
         self._bookmarks = request.flag("allowWatchBookmarks")
         self._headed = False
+        self.whole = not self._form.as_  # whether the objects are sent as they are
         self.marks_end = False  # whether the next bookmark ends the initial objects
 
     @property
@@ -98,7 +98,7 @@ class _Written:
     def lines(self, batch: bytes) -> bytes:
         """The events of a batch, without bookmarks that the client does not want."""
         kind = self._target.kind
-        if not self._form.as_ and not self.marks_end and len(batch) <= SHARED_BYTES_MAX:
+        if self.whole and not self.marks_end and len(batch) <= SHARED_BYTES_MAX:
             return _shared_lines(kind, batch, self._bookmarks)
         return b"".join(map(self._line, wire.WatchReply.FromString(batch).events))
 
@@ -120,8 +120,7 @@ class _Written:
             return documents.text(kind, data)
         if form.as_ == "Table":
             return self._table(data)
-        message: Any = kind.message.FromString(data)
-        return orjson.dumps(documents.partial(message.metadata, form.version))
+        return documents.metadata_text(kind, form.version, data)
 
     def _table(self, data: bytes) -> bytes:
         """A Table of one row; only the first tells the columns."""
@@ -163,33 +162,28 @@ def _shared_lines(kind: Kind, batch: bytes, bookmarks: bool) -> bytes:
 
 
 async def _lines(
-    batches: AsyncGenerator[bytes, None], written: _Written, lasts_s: float, verbs: Verbs
+    batches: AsyncGenerator[bytes, None], written: _Written, verbs: Verbs
 ) -> AsyncGenerator[bytes, None]:
-    until = asyncio.get_running_loop().time() + lasts_s
+    kind = written.kind
+    converted = isinstance(kind, CustomKind) and kind.webhook
     async with contextlib.aclosing(batches):
-        while True:
-            try:
-                async with asyncio.timeout_at(until):
-                    batch = await _in_version(await anext(batches), written.kind, verbs)
-                if len(batch) > LARGE_BYTES:
+        try:
+            async for stored in batches:
+                batch = await _in_version(stored, kind, verbs) if converted else stored
+                if len(batch) > LARGE_BYTES and written.whole:
                     events = wire.WatchReply.FromString(batch).events
-                    await prepare(written.kind, [event.object for event in events])
-            except (TimeoutError, StopAsyncIteration):
-                return
-            except Exception as error:
-                refused = refusal("watch", error)
-                # One whose definition changed is just over, as at Kubernetes: the next one tells.
-                if refused.reason is not Reason.UNAVAILABLE or not is_custom(written.kind.resource):
-                    yield written.error(refused)
-                return
-            if lines := written.lines(batch):
-                yield lines
+                    await texts(kind, (event.object for event in events if event.type != _BOOKMARK))
+                if lines := written.lines(batch):
+                    yield lines
+        except Exception as error:
+            refused = refusal("watch", error)
+            # One whose definition changed is just over, as at Kubernetes: the next one tells.
+            if refused.reason is not Reason.UNAVAILABLE or not is_custom(kind.resource):
+                yield written.error(refused)
 
 
 async def _in_version(batch: bytes, kind: Kind, verbs: Verbs) -> bytes:
     """The events of a batch with their objects in the version that is watched."""
-    if not isinstance(kind, CustomKind) or not kind.webhook:
-        return batch
     reply = wire.WatchReply.FromString(batch)
     events = [event for event in reply.events if event.object]
     found = await verbs.in_version(kind, [event.object for event in events])

@@ -20,7 +20,7 @@ from holdfast.control.store.engine import Engine, ExpiredError
 from holdfast.control.verbs.paging import Page, page_of, token_of
 from holdfast.control.verbs.selection import Selection
 
-SLICE_S = 0.008
+SLICE_S = 0.003
 """Longest time that a list holds the loop."""
 PAGE_ROWS_MAX = 500
 """Rows read from the history at a time."""

@@ -97,8 +97,9 @@ def answered(answer: Response | Upgrade, kind: Kind, older: Older) -> Response |
     if isinstance(answer, Upgrade) or not answer.content_type.startswith(JSON):
         return answer
     shown = _module(kind, older).shown
-    if isinstance(answer.body, bytes):
-        body = orjson.dumps(_older(orjson.loads(answer.body), kind, older, shown))
+    if isinstance(answer.body, bytes | list):
+        whole = answer.body if isinstance(answer.body, bytes) else b"".join(answer.body)
+        body = orjson.dumps(_older(orjson.loads(whole), kind, older, shown))
         return dataclasses.replace(answer, body=body)
     return dataclasses.replace(answer, body=_events(answer.body, kind, older, shown))
 

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import orjson
+import pytest
 
 from holdfast.api import kinds
 from holdfast.api.meta.v1.custom_pb2 import CustomObject
+from holdfast.control.rest import documents
 from holdfast.control.rest.documents import Texts
+from holdfast.control.rest.media import Encoding
 from tests.api.customs.definition import kind_of
 from tests.control.registry.world import config_map
 
@@ -31,3 +34,19 @@ def test_defaults_that_came_into_a_schema_later_are_shown() -> None:
     stored = CustomObject(json=b'{"b":1}', version="v1")
     shown = orjson.loads(Texts(0).text(kind_of(schema), stored.SerializeToString()))
     assert (shown["a"], shown["b"]) == ("A", 1)
+
+
+@pytest.mark.parametrize("count", [0, 1, 3])
+@pytest.mark.parametrize(
+    ("encoding", "pretty"), [(Encoding.JSON, False), (Encoding.JSON, True), (Encoding.YAML, False)]
+)
+def test_a_list_in_pieces_is_the_list_written_whole(
+    count: int, encoding: Encoding, pretty: bool
+) -> None:
+    head = {**documents.list_head("v1", "Table", 7), "columnDefinitions": []}
+    items = [orjson.dumps({"a": [{}], "text": "...\nends in empty lines\n\n"})] * count
+    whole = documents.written(documents.with_items(head, items, "rows"), encoding, pretty=pretty)
+    if pretty or encoding is Encoding.YAML:
+        items = [documents.indented(encoding, item) for item in items]
+    pieces = documents.listed(head, "rows", items, encoding, pretty=pretty)
+    assert b"".join(pieces) == whole.removesuffix(b"...\n")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -126,3 +126,58 @@ async def test_the_best_way_of_a_stream_is_taken_whichever_is_named_first() -> N
         web.ws_connect(at, protocols=offered) as socket,
     ):
         assert socket.protocol == "v5.channel.k8s.io"
+
+
+@pytest.mark.parametrize("packing", ["identity", "gzip"])
+@pytest.mark.parametrize("sizes", [[5], [700_000], [3, 0, 300_000, *[1000] * 200]])
+async def test_answers_of_any_size_share_a_connection(sizes: list[int], packing: str) -> None:
+    pieces = [bytes([number]) * size for number, size in enumerate(sizes)]
+
+    async def whole(_request: Request) -> Response:
+        return Response(pieces if len(pieces) > 1 else pieces[0])
+
+    async with served(whole) as (_, at), ClientSession(headers={"Accept-Encoding": packing}) as web:
+        for method in ("GET", "HEAD", "GET"):
+            async with web.request(method, at) as answer:
+                assert answer.content_type == "application/json"
+                assert "Date" in answer.headers
+                assert await answer.read() == (b"".join(pieces) if method == "GET" else b"")
+
+
+@pytest.mark.parametrize("head", [b"HTTP/1.0", b"HTTP/1.1\r\nHost: x\r\nConnection: close"])
+async def test_a_connection_is_not_kept_for_who_does_not_want_it(head: bytes) -> None:
+    async def empty(_request: Request) -> Response:
+        return Response(b"{}")
+
+    async with served(empty) as (server, _):
+        reader, writer = await asyncio.open_connection("127.0.0.1", server.ports[0])
+        writer.write(b"GET / %s\r\n\r\n" % head)
+        assert (await reader.read()).endswith(b"\r\n\r\n{}")
+        writer.close()
+
+
+async def test_what_a_request_shows_is_not_taken_for_the_next() -> None:
+    async def shown(request: Request) -> Response:
+        return Response(f"{request.proof.authorization} {request.proof.acting_as}".encode())
+
+    async with served(shown) as (_, at), ClientSession() as web:
+        async with web.get(at, headers={"Authorization": "a", "IMPERSONATE-User": "b"}) as answer:
+            assert await answer.text() == "a (('impersonate-user', 'b'),)"
+        async with web.get(at) as answer:
+            assert await answer.text() == "None ()"
+
+
+@pytest.mark.parametrize("size", [1, 16 << 20])
+async def test_a_stream_ends_whole_at_its_time_also_for_who_is_behind(size: int) -> None:
+    ended = asyncio.Event()
+
+    async def parts() -> AsyncGenerator[bytes, None]:
+        yield bytes(size)
+        await asyncio.Event().wait()
+
+    async def stream(_request: Request) -> Response:
+        return Response(parts(), lasts_s=0.01, close=ended.set)
+
+    async with served(stream) as (_, at), ClientSession() as web, web.get(at) as answer:
+        await ended.wait()
+        assert len(await answer.read()) == size

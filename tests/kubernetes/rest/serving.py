@@ -105,7 +105,7 @@ async def answer_of(gateway: Gateway, asked: Asked) -> Answer:
     )
     answer = await gateway.handle(request)
     assert isinstance(answer, Response), asked
-    body = answer.body
+    body = b"".join(answer.body) if isinstance(answer.body, list) else answer.body
     if not isinstance(body, bytes):
         parts, body = body, b""
         async with contextlib.aclosing(parts):
