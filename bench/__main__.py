@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-LIBRARY = {"__init__", "__main__", "askers", "figures", "cluster", "load"}
+LIBRARY = {"__init__", "__main__", "askers", "figures", "cluster", "https", "load"}
 
 
 def names() -> list[str]:

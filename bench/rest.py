@@ -1,8 +1,10 @@
-"""What Kubernetes' clients cost a control node: `bin/bench rest`.
+"""How fast Kubernetes' clients are served: `bin/bench rest`, or `python -m bench.rest PART…` with
+some of `requests`, `deployment` and `pods`.
 
-32 TLS connections get a pod, list 5,000, and create objects of 1 kB; 1,000 watchers hear of every
-change of one resource. Figures are CPU time of the control node's process a request or delivery.
-The reference is a bare aiohttp server, which sends as many bytes.
+requests: 5,000 pods are listed and read, objects of 1 kB made, 1,000 watchers told of each change,
+400 connections opened at once. The reference is a bare aiohttp server, loaded in turns with ours.
+deployment, pods: 5,000 pods come to run on 1,000 hollow nodes, made by a Deployment or by a request
+each, and seen by a watch. All of it is JSON over TLS, as the administrator.
 """
 
 from __future__ import annotations
@@ -10,78 +12,43 @@ from __future__ import annotations
 import asyncio
 import base64
 import itertools
-import json
 import ssl
-import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
-import psutil
+import orjson
 import uvloop
 import yaml
-from aiohttp import web
 
-from bench import cluster
-from bench.figures import emit
+from bench import cluster, https
+from bench.density import NODES, deployment
+from bench.figures import emit, python_speed
+from bench.https import Connection, Server, connected, request
 from bench.load import full_pod, percentile
-from bench.transport import certify
 from bench.watch import create_all
-from holdfast.api import kubeconfig
+from holdfast.api import codec, kubeconfig
 from holdfast.api.client import Client
 
 RUNS = 3
 CONNECTIONS = 32
 PODS = 5_000
-GETS, CREATES, LISTS = 4_000, 2_000, 3
-WATCHERS, CHANGES, CHANGES_PER_S = 1_000, 50, 10
+GETS, CREATES = 10_000, 3_000
+WATCHERS, CHANGES, CHANGES_PER_S = 1_000, 20, 10
+BURST = 400
+TIMEOUT_S = 120
 MAPS = "/api/v1/namespaces/default/configmaps"
 PODS_PATH = "/api/v1/namespaces/default/pods"
+DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
 
-
-class Connection:
-    """Requests one after the other. Not aiohttp: its client would cost more than the server."""
-
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._reader = reader
-        self._writer = writer
-
-    async def ask(self, method: str, path: str, body: bytes = b"") -> bytes:
-        self.send(method, path, body)
-        head = await self._reader.readuntil(b"\r\n\r\n")
-        length = int(head.lower().partition(b"content-length: ")[2].partition(b"\r\n")[0])
-        answer = await self._reader.readexactly(length)
-        if not head.startswith((b"HTTP/1.1 200", b"HTTP/1.1 201")):
-            raise RuntimeError(f"{method} {path}: {answer.decode()}")
-        return answer
-
-    def send(self, method: str, path: str, body: bytes = b"") -> None:
-        head = f"{method} {path} HTTP/1.1\r\nHost: x\r\nAccept: application/json\r\n"
-        if body:
-            head += f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n"
-        self._writer.write(head.encode() + b"\r\n" + body)
-
-    async def events(self) -> AsyncIterator[Any]:
-        """Of a watch: each is a line of its own."""
-        while line := await self._reader.readline():
-            if line.startswith(b'{"type"'):
-                yield json.loads(line)
-
-
-@asynccontextmanager
-async def connected(port: int, tls: ssl.SSLContext, count: int) -> AsyncIterator[list[Connection]]:
-    """Connections to a server on this machine."""
-    found = [
-        await asyncio.open_connection("127.0.0.1", port, ssl=tls, limit=64 << 20)
-        for _ in range(count)
-    ]
-    yield [Connection(reader, writer) for reader, writer in found]
-    for _, writer in found:
-        writer.transport.abort()
+Figures = dict[str, float]
+"""Of one run, by names that end in their unit."""
+Run = Callable[[], Awaitable[Figures]]
 
 
 def admin(path: Path) -> tuple[int, ssl.SSLContext]:
@@ -98,133 +65,202 @@ def admin(path: Path) -> tuple[int, ssl.SSLContext]:
     return int(found["server"].rpartition(":")[2]), tls
 
 
-async def cost(
-    process: psutil.Process, server: tuple[int, ssl.SSLContext], count: int,
-    one: Callable[[Connection, int], Awaitable[Any]],
-) -> float:  # fmt: skip
-    """µs of the process's CPU a request, connections made before."""
-    numbers = iter(range(count))
+def config_map(name: str, **more: str) -> bytes:
+    return orjson.dumps({"metadata": {"name": name}, "data": {**more, "value": "x" * 1000}})
+
+
+def gated_pod(name: str) -> Any:
+    """One that the scheduler leaves alone: its events would be written while reads are measured."""
+    pod = full_pod(name)
+    pod.spec.schedulingGates.add(name="holdfast.dev/bench")
+    return pod
+
+
+def lag_max_ms(here: cluster.Cluster) -> float:
+    """The longest that the control node's loop was late since this was asked last."""
+    return here.metrics()["holdfast_loop_lag_max_seconds"][""] * 1e3
+
+
+async def quiet(server: Server) -> None:
+    """Wait until it has done what earlier writes gave it to do."""
+    async with asyncio.timeout(TIMEOUT_S):
+        while True:
+            before_s = server.cpu_s()
+            await asyncio.sleep(0.5)
+            if server.cpu_s() - before_s < 0.05:
+                return
+
+
+async def in_turns(name: str, ours: Run, reference: Run | None = None, runs: int = RUNS) -> None:
+    """Run both, and print their figures."""
+    found = defaultdict[str, list[float]](list)
+    for _ in range(runs):
+        for whose, run in ((name, ours), (f"{name}.reference", reference)):
+            if run is not None:
+                for figure, value in (await asyncio.wait_for(run(), TIMEOUT_S)).items():
+                    found[f"rest.{whose}.{figure}"].append(value)
+    for figure, values in found.items():
+        unit = figure.replace("per_s", "_/s").replace("_mb", "_MB").rpartition("_")[2]
+        emit(figure, values, unit)
+
+
+async def ask_all(connections: list[Connection], requests: Iterable[bytes]) -> None:
+    left = iter(requests)
 
     async def work(connection: Connection) -> None:
-        for number in numbers:
-            await one(connection, number)
+        for sent in left:
+            await connection.ask(sent)
 
-    async with connected(*server, CONNECTIONS) as connections:
-        before = process.cpu_times()
-        await asyncio.gather(*map(work, connections))
-        after = process.cpu_times()
-    return (after.user + after.system - before.user - before.system) / count * 1e6
+    await asyncio.gather(*map(work, connections))
 
 
-async def requests(here: cluster.Cluster, folder: Path) -> None:
-    """get, list and create, each in turns with the reference."""
-    server, control = admin(here.kubeconfig), here.process("control")
-    argv = [sys.executable, "-m", "bench.rest", str(folder)]
-    with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as child:  # noqa: ASYNC220
-        assert child.stdout is not None
-        plain = ssl.create_default_context(cafile=str(folder / "cert.pem"))
-        bare, reference = (int(child.stdout.readline()), plain), psutil.Process(child.pid)
-        async with connected(*server, 1) as (one,):
-            sizes = [len(await one.ask("GET", path)) for path in (f"{PODS_PATH}/pod-0", PODS_PATH)]
-        names = map(str, itertools.count())
-
-        def create(on: Connection, _: int) -> Awaitable[bytes]:
-            body = {"metadata": {"name": f"made-{next(names)}"}, "data": {"value": "x" * 1000}}
-            return on.ask("POST", MAPS, json.dumps(body).encode())
-
-        loads: dict[str, tuple[int, int, Any]] = {
-            "get": (GETS, sizes[0], lambda on, _: on.ask("GET", f"{PODS_PATH}/pod-0")),
-            "list_5000": (LISTS, sizes[1], lambda on, _: on.ask("GET", PODS_PATH)),
-            "create": (CREATES, 1200, create),
+async def rate(server: Server, requests: Iterator[bytes], count: int) -> Figures:
+    """So many of these requests; they and the connections are made before."""
+    made = list(itertools.islice(requests, count))
+    async with connected(server, CONNECTIONS) as connections:
+        cpu_s, own_s, began = server.cpu_s(), time.process_time(), time.monotonic()
+        await ask_all(connections, made)
+        return {
+            "per_s": count / (time.monotonic() - began),
+            "cpu_us": (server.cpu_s() - cpu_s) / count * 1e6,
+            "client_cpu_us": (time.process_time() - own_s) / count * 1e6,
         }
-        for name, (count, size, ask) in loads.items():
-            path = f"/{size}"
-            costs, least = [], []
-            for _ in range(RUNS):
-                costs.append(await cost(control, server, count, ask))
-                least.append(
-                    await cost(reference, bare, count, lambda on, _, path=path: on.ask("GET", path))
-                )
-            emit(f"rest.{name}.cpu_us", costs, "us")
-            emit(f"rest.{name}.reference.cpu_us", least, "us")
-        child.terminate()
 
 
-async def watches(here: cluster.Cluster) -> None:
-    """Every watcher hears of every change."""
-    port, tls = admin(here.kubeconfig)
-    control = here.process("control")
+async def listing(server: Server, path: str) -> Figures:
+    """One large answer, until its last byte."""
+    async with connected(server, 1) as (one,):
+        cpu_s, began = server.cpu_s(), time.monotonic()
+        size = await one.ask(request("GET", path))
+        took_s = time.monotonic() - began
+        return {"took_s": took_s, "cpu_s": server.cpu_s() - cpu_s, "size_mb": size / 1e6}
+
+
+async def watches(server: Server) -> Figures:
+    """From before a change is sent until a watcher has its line."""
     delays: list[float] = []
+    level, told = asyncio.Semaphore(0), asyncio.Event()
 
-    async def follow() -> None:
-        async with opening:
-            reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=tls)
-            watcher = Connection(reader, writer)
-            watcher.send("GET", f"{MAPS}?watch=1&fieldSelector=metadata.name%3Dtold")
-        seen = 0
-        async for event in watcher.events():
-            if sent := event["object"]["data"].get("sent"):
-                delays.append(time.time() - float(sent))
-                seen += 1
-            else:
+    def watcher() -> Callable[[bytes], None]:
+        numbers = itertools.count()
+
+        def heard(line: bytes) -> None:
+            if not next(numbers):  # the object as it was
                 level.release()
-            if seen == CHANGES:
-                break
-        writer.transport.abort()
+                return
+            sent = line.partition(b'"sent":"')[2].partition(b'"')[0]
+            delays.append(time.monotonic() - float(sent))
+            if len(delays) == WATCHERS * CHANGES:
+                told.set()
 
-    async with connected(port, tls, 1) as (one,):
-        body = {"metadata": {"name": "told"}, "data": {"value": "x" * 1000}}
-        await one.ask("POST", MAPS, json.dumps(body).encode())
-        opening, level = asyncio.Semaphore(CONNECTIONS), asyncio.Semaphore(0)
-        tasks = [asyncio.create_task(follow()) for _ in range(WATCHERS)]
-        for _ in tasks:
+        return https.lines(heard)
+
+    watch = request("GET", f"{MAPS}?watch=1&fieldSelector=metadata.name%3Dtold")
+    async with connected(server, WATCHERS + 1) as (writer, *others):
+        for other in others:
+            other.ask(watch, watcher())
+        for _ in others:
             await level.acquire()
-        before = control.cpu_times()
+        await quiet(server)
+        cpu_s = server.cpu_s()
         for _ in range(CHANGES):
-            body["data"]["sent"] = repr(time.time())
-            await one.ask("PUT", f"{MAPS}/told", json.dumps(body).encode())
-            await asyncio.sleep(1 / CHANGES_PER_S)
-        await asyncio.gather(*tasks)
-        after = control.cpu_times()
-    used_s = after.user + after.system - before.user - before.system
-    emit("rest.watch.cpu_us", used_s / len(delays) * 1e6, "us")
-    emit("rest.watch.p99_ms", percentile(delays, 0.99) * 1e3, "ms")
+            change = request("PUT", f"{MAPS}/told", config_map("told", sent=repr(time.monotonic())))
+            await asyncio.gather(writer.ask(change), asyncio.sleep(1 / CHANGES_PER_S))
+        await told.wait()
+        cpu_us = (server.cpu_s() - cpu_s) / len(delays) * 1e6
+    return {"p99_ms": percentile(delays, 0.99) * 1e3, "cpu_us": cpu_us}
 
 
-async def measure(here: cluster.Cluster) -> None:
-    client = Client.connect(kubeconfig.load((here.kubeconfig,)))
-    await create_all(client, "pods", [full_pod(f"pod-{number}") for number in range(PODS)])
-    await client.close()
-    with tempfile.TemporaryDirectory() as name:
-        certify(Path(name))
-        await requests(here, Path(name))
-    await watches(here)
+async def burst(here: cluster.Cluster, server: Server) -> Figures:
+    """New connections, until each has had an answer; others wait as long as the loop is late."""
+    await quiet(server)
+    lag_max_ms(here)
+    cpu_s, began = server.cpu_s(), time.monotonic()
+    async with connected(server, BURST) as connections:
+        lag_ms = lag_max_ms(here)
+        await ask_all(connections, [request("GET", f"{PODS_PATH}/pod-0")] * BURST)
+        return {
+            "took_s": time.monotonic() - began,
+            "cpu_us": (server.cpu_s() - cpu_s) / BURST * 1e6,
+            "loop_lag_max_ms": max(lag_ms, lag_max_ms(here)),
+        }
 
 
-async def serve(folder: Path) -> None:
-    """The reference: as many bytes as the path says."""
-    kept: dict[str, bytes] = {}
+async def requests(here: cluster.Cluster, ours: Server) -> None:
+    """Everything that needs no nodes."""
 
-    async def answer(request: web.BaseRequest) -> web.Response:
-        if (body := kept.get(request.path)) is None:
-            body = kept[request.path] = bytes(int(request.path[1:]))
-        return web.Response(body=body, content_type="application/json")
+    async def listed() -> Figures:
+        lag_max_ms(here)
+        return {**await listing(ours, PODS_PATH), "loop_lag_max_ms": lag_max_ms(here)}
 
-    tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
-    tls.load_cert_chain(folder / "cert.pem", folder / "key.pem")
-    runner = web.ServerRunner(web.Server(answer, access_log=None))
-    await runner.setup()
-    await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=tls).start()
-    print(runner.addresses[0][1], flush=True)
-    await asyncio.Event().wait()
+    async with Client.connect(kubeconfig.load((here.kubeconfig,))) as client:
+        await create_all(client, "pods", [gated_pod(f"pod-{number}") for number in range(PODS)])
+    gets = itertools.cycle(request("GET", f"{PODS_PATH}/pod-{number}") for number in range(PODS))
+    creates = (request("POST", MAPS, config_map(f"made-{number}")) for number in itertools.count())
+    with https.reference() as bare:
+        await quiet(ours)
+        await in_turns("list_5000.first", listed, runs=1)
+        async with connected(ours, 1) as (one,):
+            size = await one.ask(request("GET", PODS_PATH))
+            await one.ask(request("POST", MAPS, config_map("told")))
+        await in_turns("list_5000", listed, partial(listing, bare, f"/{size}"))
+        alike = itertools.repeat(request("GET", f"/{size // PODS}"))
+        await in_turns("get", partial(rate, ours, gets, GETS), partial(rate, bare, alike, GETS))
+        await in_turns(
+            "create", partial(rate, ours, creates, CREATES), partial(rate, bare, creates, CREATES)
+        )
+        await in_turns("watch", partial(watches, ours), partial(watches, bare))
+        await in_turns("burst_400", partial(burst, here, ours))
+
+
+async def density(server: Server, creates: list[bytes]) -> Figures:
+    """From the first create until a watch has seen every pod Running; the memory after a list."""
+    running: set[str] = set()
+    all_run = asyncio.Event()
+
+    def heard(line: bytes) -> None:
+        if b'"phase":"Running"' in line:
+            running.add(orjson.loads(line)["object"]["metadata"]["name"])
+            if len(running) == PODS:
+                all_run.set()
+
+    async with connected(server, CONNECTIONS + 1) as (watcher, *writers):
+        watcher.ask(request("GET", f"{PODS_PATH}?watch=1"), https.lines(heard))
+        speed = python_speed()
+        cpu_s, began = server.cpu_s(), time.monotonic()
+        await ask_all(writers, creates)
+        await all_run.wait()
+        took_s, cpu_s = time.monotonic() - began, server.cpu_s() - cpu_s
+    await listing(server, PODS_PATH)
+    return {
+        "pods_per_s": PODS / took_s,
+        "cpu_us": cpu_s / PODS * 1e6,
+        "control_memory_mb": server.process.memory_info().rss / 1e6,
+        "reference.python_sums_per_s": speed,
+    }
+
+
+async def by_deployment(_here: cluster.Cluster, ours: Server) -> None:
+    create = request("POST", DEPLOYMENTS, codec.to_json_bytes(deployment(PODS)))
+    await in_turns("density.deployment", partial(density, ours, [create]), runs=1)
+
+
+async def by_pods(_here: cluster.Cluster, ours: Server) -> None:
+    template = deployment(PODS).spec.template
+    template.metadata.generateName = "density-"
+    create = request("POST", PODS_PATH, codec.to_json_bytes(template))
+    await in_turns("density.pods", partial(density, ours, [create] * PODS), runs=1)
+
+
+PARTS = {"requests": (1, requests), "deployment": (NODES, by_deployment), "pods": (NODES, by_pods)}
+"""Each has a cluster of its own, with so many nodes."""
 
 
 def main() -> None:
-    if len(sys.argv) > 1:
-        uvloop.run(serve(Path(sys.argv[1])))
-        return
-    with cluster.hollow(1) as here:
-        uvloop.run(measure(here))
+    for name in sys.argv[1:] or PARTS:
+        nodes, measure = PARTS[name]
+        with cluster.hollow(nodes) as here:
+            uvloop.run(measure(here, Server(*admin(here.kubeconfig), here.process("control"))))
 
 
 if __name__ == "__main__":

@@ -1,0 +1,206 @@
+"""The two bare ends of HTTPS for `bench/rest`: a client that costs less than any server, and the
+reference, an aiohttp server that does nothing but send bytes (`python -m bench.https FOLDER`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+import subprocess
+import sys
+import tempfile
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from pathlib import Path
+from typing import NamedTuple, cast
+
+import psutil
+import uvloop
+from aiohttp import web
+
+from bench.transport import certify
+
+BACKLOG = 1024
+_BUFFER = memoryview(bytearray(256 << 10))
+"""Of all connections: each takes out at once what was put in."""
+
+
+class Server(NamedTuple):
+    """One on this machine, and the process whose CPU it takes."""
+
+    port: int
+    tls: ssl.SSLContext
+    process: psutil.Process
+
+    def cpu_s(self) -> float:
+        """Of all its threads, the kernel's share included."""
+        times = self.process.cpu_times()
+        return times.user + times.system
+
+
+def request(method: str, path: str, body: bytes = b"") -> bytes:
+    """As it is sent."""
+    head = f"{method} {path} HTTP/1.1\r\nHost: x\r\nUser-Agent: bench/1\r\n"
+    head += "Accept: application/json\r\n"
+    if body:
+        head += f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n"
+    return head.encode() + b"\r\n" + body
+
+
+class Connection(asyncio.BufferedProtocol):
+    """Requests one after the other. Bodies are counted, and looked at only by who asks for them."""
+
+    def __init__(self) -> None:
+        self._unread = b""  # the start of a head, or of a chunk's length
+        self._in_body = self._chunked = False
+        self._left = self._size = 0
+        self._take: Callable[[bytes], None] | None = None
+        self._answer: asyncio.Future[int] | None = None
+
+    def ask(self, sent: bytes, take: Callable[[bytes], None] | None = None) -> asyncio.Future[int]:
+        """The size of the answer's body, when it is whole. take: gets its parts as they come.
+        Fails with RuntimeError for a refusal, with ConnectionError."""
+        self._answer, self._take = asyncio.get_running_loop().create_future(), take
+        self._transport.write(sent)
+        return self._answer
+
+    def close(self) -> None:
+        if self._answer is not None:
+            self._answer.cancel()
+        self._transport.abort()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        if self._answer is not None and not self._answer.done():
+            self._answer.set_exception(exc or ConnectionError("the server closed the connection"))
+
+    def get_buffer(self, _wanted: int) -> memoryview:
+        return _BUFFER
+
+    def buffer_updated(self, nbytes: int) -> None:
+        data, at = self._unread + _BUFFER[:nbytes], 0
+        while at < len(data):
+            step = self._body if self._left else self._length if self._in_body else self._head
+            before, at = at, step(data, at)
+            if at == before:
+                break
+        self._unread = data[at:]
+
+    def _head(self, data: bytes, at: int) -> int:
+        end = data.find(b"\r\n\r\n", at)
+        if end < 0:
+            return at
+        if not data.startswith(b"HTTP/1.1 20", at):
+            raise RuntimeError(data[at:].decode())
+        length = data[at:end].partition(b"Content-Length: ")[2].partition(b"\r")[0]
+        self._in_body, self._chunked = True, not length
+        self._left = self._size = int(length or 0)
+        return end + (2 if self._chunked else 4)  # so that each length follows an end of line
+
+    def _length(self, data: bytes, at: int) -> int:
+        end = data.find(b"\r\n", at + 2)
+        if end < 0:
+            return at
+        self._left = int(data[at:end], 16)
+        self._size += self._left
+        if self._left:
+            return end + 2
+        if len(data) < end + 4:
+            return at
+        self._end()
+        return end + 4
+
+    def _body(self, data: bytes, at: int) -> int:
+        end = min(len(data), at + self._left)
+        self._left -= end - at
+        if self._take is not None:
+            self._take(data[at:end])
+        if not self._left and not self._chunked:
+            self._end()
+        return end
+
+    def _end(self) -> None:
+        assert self._answer is not None
+        self._in_body = False
+        self._answer.set_result(self._size)
+
+
+def lines(take: Callable[[bytes], None]) -> Callable[[bytes], None]:
+    """What takes the parts of a body, for who takes its lines."""
+    begun = b""
+
+    def part(data: bytes) -> None:
+        nonlocal begun
+        *whole, begun = (begun + data).split(b"\n")
+        for line in whole:
+            take(line)
+
+    return part
+
+
+@asynccontextmanager
+async def connected(server: Server, count: int) -> AsyncIterator[list[Connection]]:
+    """Connections, all opened at once."""
+    connect = asyncio.get_running_loop().create_connection
+    opening = (connect(Connection, "127.0.0.1", server.port, ssl=server.tls) for _ in range(count))
+    found = [connection for _, connection in await asyncio.gather(*opening)]
+    try:
+        yield found
+    finally:
+        for connection in found:
+            connection.close()
+
+
+@contextmanager
+def reference() -> Iterator[Server]:
+    """It answers /N with N bytes and a POST with its body; that of a PUT goes to all who watch."""
+    with tempfile.TemporaryDirectory() as folder:
+        certify(Path(folder))
+        argv = [sys.executable, "-m", "bench.https", folder]
+        with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as child:
+            assert child.stdout is not None
+            try:
+                tls = ssl.create_default_context(cafile=f"{folder}/cert.pem")
+                yield Server(int(child.stdout.readline()), tls, psutil.Process(child.pid))
+            finally:
+                child.terminate()
+
+
+async def _serve(folder: Path) -> None:
+    kept: dict[str, bytes] = {}
+    watchers: set[web.StreamResponse] = set()
+
+    async def watch(http: web.BaseRequest) -> web.StreamResponse:
+        response = web.StreamResponse()
+        await response.prepare(http)
+        await response.write(b"{}\n")
+        watchers.add(response)
+        try:
+            return await asyncio.Future[web.StreamResponse]()
+        finally:
+            watchers.remove(response)
+
+    async def answer(http: web.BaseRequest) -> web.StreamResponse:
+        if http.method != "GET":
+            body = await http.read()
+            for watcher in list(watchers) if http.method == "PUT" else ():
+                await watcher.write(body + b"\n")
+        elif not (body := kept.get(http.path, b"")):
+            if "watch" in http.query:
+                return await watch(http)
+            body = kept[http.path] = bytes(int(http.path[1:]))
+        return web.Response(body=body, content_type="application/json")
+
+    tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    tls.load_cert_chain(folder / "cert.pem", folder / "key.pem")
+    runner = web.ServerRunner(web.Server(answer, access_log=None, handler_cancellation=True))
+    await runner.setup()
+    await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=tls, backlog=BACKLOG).start()
+    print(runner.addresses[0][1], flush=True)
+    await asyncio.Event().wait()
+
+
+if __name__ == "__main__":
+    uvloop.run(_serve(Path(sys.argv[1])))
