@@ -57,7 +57,8 @@ def to_json_bytes(message: Message, kind: Kind | None = None) -> bytes:
 
 
 def _text(tree: Any) -> bytes:
-    return orjson.dumps(tree)
+    """In no more memory than it needs, for it may be kept: orjson's own has 4 KiB at least."""
+    return bytes(memoryview(orjson.dumps(tree)))
 
 
 def _tree(message: Message, kind: Kind | None, scope: dict[str, Any]) -> dict[str, Any]:

@@ -1,8 +1,8 @@
-"""Accepting connections at the pace at which their handshakes are done.
+"""Taking connections in at the pace at which their handshakes are done.
 
 A handshake of TLS takes milliseconds of the loop, so hundreds at once would hold up everybody who
-is connected already. Here a few are under way at a time, and the others wait in the kernel's queue.
-A connection that says nothing has no place in that queue.
+is connected already. Here a few are under way at a time. The others wait in the order in which
+their first bytes came, so a connection that says nothing is in nobody's way.
 """
 
 from __future__ import annotations
@@ -12,18 +12,19 @@ import contextlib
 import socket
 import ssl
 from collections.abc import Callable
+from functools import partial
 
 import structlog
 
 BACKLOG = 4096
 """Connections that wait to be accepted; the kernel has those beyond try again."""
+ACCEPTS_MAX = 32
+"""In one turn of the loop."""
 HANDSHAKES_MAX = 3
 COUNTS_S = 0.015
 """A handshake counts as under way for so long at most: a far or stalled client keeps nobody out."""
 HANDSHAKE_S = 20.0
-"""And it is given up after so long."""
-SILENT_S = 1
-"""The kernel holds a connection back until its first bytes come, or for about so long."""
+"""A connection is closed whose handshake has not begun after so long, or takes so long."""
 RETRY_S = 1.0
 """After the process had no descriptor or memory for a connection."""
 
@@ -44,7 +45,7 @@ class Listener:
         self._protocol = protocol
         self._tls = tls
         self._opening: set[asyncio.Task[None]] = set()
-        self._counted: set[asyncio.Task[None]] = set()
+        self._handshakes = asyncio.Semaphore(HANDSHAKES_MAX)
         self._closed = False
         self._resume()
 
@@ -64,35 +65,45 @@ class Listener:
 
     def _accept(self) -> None:
         try:
-            connection, _ = self._socket.accept()
+            for _ in range(ACCEPTS_MAX):
+                task = self._loop.create_task(self._open(self._socket.accept()[0]))
+                self._opening.add(task)
+                task.add_done_callback(self._opening.discard)
         except (BlockingIOError, ConnectionError):
-            return
+            pass
         except OSError as error:
             log.warning("cannot accept a connection", port=self.port, why=error.strerror)
             self._loop.remove_reader(self._socket)
             self._loop.call_later(RETRY_S, self._resume)
-            return
-        task = self._loop.create_task(self._open(connection))
-        self._opening.add(task)
-        task.add_done_callback(self._opening.discard)
-        if _has_spoken(connection):
-            self._counted.add(task)
-            task.add_done_callback(self._discount)
-            self._loop.call_later(COUNTS_S, self._discount, task)
-            if len(self._counted) >= HANDSHAKES_MAX:
-                self._loop.remove_reader(self._socket)
-
-    def _discount(self, task: asyncio.Task[None]) -> None:
-        if task in self._counted:
-            self._counted.remove(task)
-            self._resume()
 
     async def _open(self, connection: socket.socket) -> None:
-        limit_s = HANDSHAKE_S if self._tls else None
-        with contextlib.suppress(OSError):  # the client has gone, or TLS refused it
-            await self._loop.connect_accepted_socket(
-                self._protocol, connection, ssl=self._tls, ssl_handshake_timeout=limit_s
-            )
+        connect = partial(self._loop.connect_accepted_socket, self._protocol, connection)
+        # OSError: the client has gone or took too long, or TLS refused it.
+        with contextlib.suppress(OSError), contextlib.ExitStack() as counted:
+            if self._tls is None:
+                await connect()
+                return
+            await self._turn(connection)
+            counted.callback(self._handshakes.release)
+            self._loop.call_later(COUNTS_S, counted.close)
+            await connect(ssl=self._tls, ssl_handshake_timeout=HANDSHAKE_S)
+
+    async def _turn(self, connection: socket.socket) -> None:
+        """Return when its handshake may begin; it is closed if that does not come."""
+        spoken = asyncio.Event()
+        try:
+            async with asyncio.timeout(HANDSHAKE_S):
+                self._loop.add_reader(connection, spoken.set)
+                try:
+                    await spoken.wait()
+                finally:
+                    self._loop.remove_reader(connection)
+                if not connection.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT):
+                    raise ConnectionAbortedError
+                await self._handshakes.acquire()
+        except BaseException:
+            connection.close()
+            raise
 
 
 async def sockets(host: str, port: int) -> list[socket.socket]:
@@ -105,14 +116,6 @@ async def sockets(host: str, port: int) -> list[socket.socket]:
         for family, *_, address in dict.fromkeys(found):
             one = socket.create_server(address, family=family, backlog=BACKLOG)
             opened.append(failing.enter_context(one))
-            one.setsockopt(socket.IPPROTO_TCP, socket.TCP_DEFER_ACCEPT, SILENT_S)
             one.setblocking(False)
         failing.pop_all()
     return opened
-
-
-def _has_spoken(connection: socket.socket) -> bool:
-    try:
-        return bool(connection.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT))
-    except OSError:
-        return False

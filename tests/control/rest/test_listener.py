@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from bench.transport import certify
+from holdfast.control.rest.http import listener as module
 from holdfast.control.rest.http.listener import HANDSHAKES_MAX, Listener, sockets
 
 
@@ -46,7 +47,7 @@ async def test_all_of_a_burst_come_in(tmp_path: Path) -> None:
         assert await asyncio.gather(*(greeting(*server) for _ in range(30))) == [b"hello"] * 30
 
 
-@pytest.mark.parametrize("said", [b"\x16\x03", b"GET / HTTP/1.1\r\n\r\n"])
+@pytest.mark.parametrize("said", [b"", b"\x16\x03", b"GET / HTTP/1.1\r\n\r\n"])
 async def test_handshakes_that_stall_or_fail_keep_nobody_out(tmp_path: Path, said: bytes) -> None:
     others = []
     async with listening(tmp_path) as (port, tls):
@@ -58,4 +59,14 @@ async def test_handshakes_that_stall_or_fail_keep_nobody_out(tmp_path: Path, sai
     for reader, writer in others:  # they end with the listener
         with contextlib.suppress(ConnectionResetError):
             await reader.read()
+        writer.close()
+
+
+async def test_a_connection_that_says_nothing_is_closed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(module, "HANDSHAKE_S", 0.01)
+    async with listening(tmp_path) as (port, _):
+        reader, writer = await asyncio.open_connection("127.0.0.1", port)
+        assert await reader.read() == b""
         writer.close()
