@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import replace
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 from holdfast.api.errors import ApiError, Reason
@@ -29,6 +30,9 @@ LIFETIME_S_MIN = 600
 LIFETIME_S_MAX = 1 << 32
 ENDED_S = 60.0
 """After its deletionTimestamp an object's tokens are refused, though a finalizer keeps it."""
+VERIFIED_MAX = 4096
+"""Tokens whose signature is not checked again (~3 KiB each): that takes 0.1 ms, which is much of
+a read. Expiry, audience and what a token is bound to are judged at every request."""
 BOUND = {"Pod": "pods", "Secret": "secrets", "Node": "nodes"}
 """The kinds a token may be bound to."""
 
@@ -60,6 +64,7 @@ class AccountTokens:
         self._clock = clock
         self._rng = rng
         self._read: tuple[bytes, jwt.Signer] | None = None
+        self._claims = lru_cache(maxsize=VERIFIED_MAX)(_verified)
 
     async def issue(
         self, account: Any, audiences: tuple[str, ...], lifetime_s: int, bond: Bond | None
@@ -94,7 +99,7 @@ class AccountTokens:
         signer = self._stored()
         if signer is None:
             raise _refused("is not one of this cluster")
-        claims = jwt.verified(token, signer.public_key)
+        claims = self._claims(token, signer)
         if self._clock() >= claims["exp"]:
             raise _refused("has expired")
         meant = tuple(each for each in audiences or (ISSUER,) if each in claims["aud"])
@@ -147,6 +152,10 @@ class AccountTokens:
 
 
 _RESOURCES = tuple((kind.lower(), resource) for kind, resource in BOUND.items())
+
+
+def _verified(token: str, signer: jwt.Signer) -> Mapping[str, Any]:
+    return jwt.verified(token, signer.public_key)
 
 
 def _named(message: Any) -> dict[str, str]:

@@ -58,7 +58,7 @@ def _relinked(answered: Response, root: links.Root) -> Response:
     is_page = answered.content_type.partition(";")[0].strip().lower() == "text/html"
     if is_page and "Content-Encoding" not in headers and "Content-Range" not in headers:
         page = links.Page(root)
-        body = page.feed(body) + page.rest() if isinstance(body, bytes) else _pieces(page, body)
+        body = page.feed(body) + page.rest() if isinstance(body, bytes | list) else _pieces(page, body)
     return dataclasses.replace(answered, headers=headers, body=body)
 
 
