@@ -18,6 +18,7 @@ import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import AsyncExitStack
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -173,16 +174,20 @@ async def watches(server: Server) -> Figures:
 
 async def burst(here: cluster.Cluster, server: Server) -> Figures:
     """New connections, until each has had an answer; others wait as long as the loop is late."""
+
+    async def come() -> None:
+        (one,) = await staying.enter_async_context(connected(server, 1))
+        await one.ask(request("GET", f"{PODS_PATH}/pod-0"))
+
     await quiet(server)
     lag_max_ms(here)
     cpu_s, began = server.cpu_s(), time.monotonic()
-    async with connected(server, BURST) as connections:
-        lag_ms = lag_max_ms(here)
-        await ask_all(connections, [request("GET", f"{PODS_PATH}/pod-0")] * BURST)
+    async with AsyncExitStack() as staying:
+        await asyncio.gather(*(come() for _ in range(BURST)))
         return {
             "took_s": time.monotonic() - began,
             "cpu_us": (server.cpu_s() - cpu_s) / BURST * 1e6,
-            "loop_lag_max_ms": max(lag_ms, lag_max_ms(here)),
+            "loop_lag_max_ms": lag_max_ms(here),
         }
 
 

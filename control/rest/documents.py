@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, NamedTuple
 
 import orjson
 from google.protobuf.message import Message
@@ -23,12 +23,21 @@ from holdfast.control.rest.media import Encoding
 
 KEPT_BYTES_MAX = 64 << 20
 """Of texts and the bytes that they were made from: some 15,000 pods."""
-_KEPT_BYTES = 256
+FORMER_SHARE = 16
+"""Former states of objects get one part in so many: only watchers that are behind want them."""
+_KEPT_BYTES = 512
 """What keeping one takes besides."""
 _META = "meta.k8s.io"
 _ITEM = varint(2 << 3 | LENGTH)
 """Before each object of a protobuf list: `items` is field 2 of every kind's list."""
 _HEAD = varint(1 << 3 | LENGTH)
+
+
+class Made(NamedTuple):
+    """The JSON of an object, and which one it is."""
+
+    text: bytes
+    uid: str
 
 
 def text(kind: Kind, data: bytes) -> bytes:
@@ -41,15 +50,15 @@ def is_kept(kind: Kind, data: bytes) -> bool:
     return _KEPT.has(kind, data)
 
 
-def made(kind: Kind, data: bytes) -> bytes:
+def made(kind: Kind, data: bytes) -> Made:
     """The JSON, for `keep`: it may be made anywhere."""
-    message = kind.message.FromString(data)
+    message: Any = kind.message.FromString(data)
     if isinstance(kind, CustomKind):
         customs.fill(kind, message)
-    return codec.to_json_bytes(message, kind)
+    return Made(codec.to_json_bytes(message, kind), message.metadata.uid)
 
 
-def keep(kind: Kind, data: bytes, text: bytes) -> None:
+def keep(kind: Kind, data: bytes, text: Made) -> None:
     """Have it there for whoever asks."""
     _KEPT.keep(kind, data, text)
 
@@ -136,35 +145,56 @@ def written(data: bytes, encoding: Encoding, *, pretty: bool = False) -> bytes:
     return data
 
 
+class _Shelf(OrderedDict[tuple[Kind, bytes], Made]):
+    """Texts by what they were made from, the oldest first. size: in bytes."""
+
+    size = 0
+
+    def put(self, key: tuple[Kind, bytes], text: Made) -> None:
+        self[key] = text
+        self.size += len(key[1]) + len(text.text) + _KEPT_BYTES
+
+    def take(self, key: tuple[Kind, bytes]) -> Made:
+        text = self.pop(key)
+        self.size -= len(key[1]) + len(text.text) + _KEPT_BYTES
+        return text
+
+
 class Texts:
-    """The texts that were asked for last, as many as fit into so many bytes."""
+    """The texts that were asked for last, as many as fit into so many bytes: one of each object,
+    and a few of those that it replaced."""
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
-        self._size = 0
-        self._texts: OrderedDict[tuple[Kind, bytes], bytes] = OrderedDict()
+        self._latest, self._former = _Shelf(), _Shelf()
+        self._keys: dict[tuple[Kind, str], tuple[Kind, bytes]] = {}  # of _latest, by uid
 
     def text(self, kind: Kind, data: bytes) -> bytes:
         """An object's, made when it is not there."""
         key = kind, data
-        if (found := self._texts.get(key)) is not None:
-            self._texts.move_to_end(key)
-            return found
-        text = made(kind, data)
-        self.keep(kind, data, text)
-        return text
+        if (found := self._latest.get(key)) is not None:
+            self._latest.move_to_end(key)
+        elif (found := self._former.get(key)) is None:
+            found = made(kind, data)
+            self.keep(kind, data, found)
+        return found.text
 
     def has(self, kind: Kind, data: bytes) -> bool:
         """Whether it is there."""
-        return (kind, data) in self._texts
+        return (kind, data) in self._latest or (kind, data) in self._former
 
-    def keep(self, kind: Kind, data: bytes, text: bytes) -> None:
+    def keep(self, kind: Kind, data: bytes, text: Made) -> None:
         """Take one in that is not there, and let the oldest go."""
-        self._texts[kind, data] = text
-        self._size += len(data) + len(text) + _KEPT_BYTES
-        while self._size > self._bytes_max:
-            (_, old), gone = self._texts.popitem(last=False)
-            self._size -= len(old) + len(gone) + _KEPT_BYTES
+        latest, former = self._latest, self._former
+        if (before := self._keys.get((kind, text.uid))) is not None:
+            former.put(before, latest.take(before))
+            while former.size > self._bytes_max // FORMER_SHARE:
+                former.take(next(iter(former)))
+        key = self._keys[kind, text.uid] = kind, data
+        latest.put(key, text)
+        while latest.size > self._bytes_max:
+            oldest = next(iter(latest))
+            del self._keys[oldest[0], latest.take(oldest).uid]
 
 
 _KEPT = Texts(KEPT_BYTES_MAX)

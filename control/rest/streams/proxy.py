@@ -57,8 +57,9 @@ def _relinked(answered: Response, root: links.Root) -> Response:
         headers["Location"] = root.link(headers["Location"])
     is_page = answered.content_type.partition(";")[0].strip().lower() == "text/html"
     if is_page and "Content-Encoding" not in headers and "Content-Range" not in headers:
+        assert not isinstance(body, list), "those are lists of our own"
         page = links.Page(root)
-        body = page.feed(body) + page.rest() if isinstance(body, bytes | list) else _pieces(page, body)
+        body = page.feed(body) + page.rest() if isinstance(body, bytes) else _pieces(page, body)
     return dataclasses.replace(answered, headers=headers, body=body)
 
 

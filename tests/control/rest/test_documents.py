@@ -14,12 +14,24 @@ from tests.api.customs.definition import kind_of
 from tests.control.registry.world import config_map
 
 
+def state(name: str, revision: int = 1) -> bytes:
+    message = config_map(name, value="x" * 1000)
+    message.metadata.uid, message.metadata.resourceVersion = name, str(revision)
+    return message.SerializeToString()
+
+
+def test_an_object_that_changes_all_the_time_displaces_no_other() -> None:
+    kind, texts = kinds.by_resource("configmaps"), Texts(6000 * documents.FORMER_SHARE)
+    states = [state("calm"), *(state("busy", revision) for revision in range(100))]
+    for data in states:
+        texts.text(kind, data)
+    assert [data for data in states if texts.has(kind, data)] == [states[0], *states[-3:]]
+
+
 def test_the_texts_that_were_asked_for_last_are_kept() -> None:
     kind = kinds.by_resource("configmaps")
-    first, second, third = (
-        config_map(name, value="x" * 1000).SerializeToString() for name in ("a", "b", "c")
-    )
-    texts = Texts(5000)  # room for two
+    first, second, third = map(state, "abc")
+    texts = Texts(6000)  # room for two
     kept, gone = texts.text(kind, first), texts.text(kind, second)
     assert texts.text(kind, first) is kept
     texts.text(kind, third)
