@@ -17,8 +17,7 @@ from holdfast.api import quantity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.node.specs import envfiles
 
-_REFERENCE = re.compile(r"\$(\$|\(([-._a-zA-Z0-9]+)\))")
-_NAME = re.compile(r"[-._a-zA-Z][-._a-zA-Z0-9]*\Z")
+_REFERENCE = re.compile(r"\$(\$|\(([^$)]+)\))")
 _SUBSCRIPT = re.compile(r"metadata\.(labels|annotations)\['([^']+)'\]\Z")
 
 
@@ -119,8 +118,7 @@ def _from_source(source: core.EnvFromSource, around: Surroundings) -> Mapping[st
                 return {}
             raise ConfigError(f'secret "{name}" not found')
         data = {key: _text(value, name, key) for key, value in secret.data.items()}
-    named = {source.prefix + key: value for key, value in sorted(data.items())}
-    return {key: value for key, value in named.items() if _NAME.match(key)}
+    return {source.prefix + key: value for key, value in sorted(data.items())}
 
 
 def _value_from(

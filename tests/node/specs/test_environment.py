@@ -100,13 +100,21 @@ def test_what_is_missing_is_named_unless_optional(around, message):
     assert environment.resolve(built, container, around) == {}
 
 
-def test_env_from_comes_first_with_prefix_and_without_bad_names():
+def test_env_from_comes_first_with_prefix():
     built, container = pod()
     source = container.envFrom.add(prefix="P_")
     source.configMapRef.localObjectReference.name = "cfg"
     container.env.add(name="P_a", value="mine")
-    around = Surroundings(config_maps={"cfg": config_map(a="1", b="2", **{"c d": "3"})})
+    around = Surroundings(config_maps={"cfg": config_map(a="1", b="2")})
     assert environment.resolve(built, container, around) == {"P_a": "mine", "P_b": "2"}
+
+
+def test_names_need_not_be_those_of_a_shell():
+    built, container = pod()
+    container.envFrom.add(prefix="1: ").configMapRef.localObjectReference.name = "cfg"
+    container.env.add(name="B", value="$(1: a) $(date +%s)")
+    around = Surroundings(config_maps={"cfg": config_map(a="1")})
+    assert environment.resolve(built, container, around) == {"1: a": "1", "B": "1 $(date +%s)"}
 
 
 def test_limits_with_a_divisor_and_the_nodes_share_when_there_is_none():
