@@ -37,9 +37,10 @@ async def clear(runtime: Containerd, socket: Path, data: Path, begun_s: float) -
     settled = await asyncio.to_thread(shims.settled_since, socket, begun_s)
     before, setup = shims.moment(settled), await runtime.setup()
     ended += await asyncio.to_thread(networks.release_forgotten, known, before, data, setup.plugins)
-    if where := setup.namespaces:
-        ids = (found.id for found in sandboxes if not found.ready)
-        kept = {await runtime.network_namespace(each) for each in ids}
+    where = setup.namespaces
+    if where and await asyncio.to_thread(namespaces.unused, where, before):
+        # Also a sandbox that was listed as ready: it may be in the middle of its end by now.
+        kept = {await runtime.network_namespace(found.id) for found in sandboxes}
         ended += await asyncio.to_thread(namespaces.remove_forgotten, where, kept, before)
     state = setup.state
     for path in await asyncio.to_thread(tasks.stale, state, known, before) if state else ():

@@ -12,19 +12,27 @@ from collections.abc import Container
 from pathlib import Path
 
 
-def remove_forgotten(directory: Path, known: Container[Path | None], before: float) -> int:
-    """Remove those of a containerd that nobody will need again; returns how many.
+def unused(directory: Path, before: float) -> set[Path]:
+    """Those of a containerd that no process is in.
 
-    directory: where it mounts them. known: those of sandboxes that have ended and are still to be
-    removed. before: Unix seconds; a younger one may be that of a pod which is just being started.
+    directory: where it mounts them. before: Unix seconds; a younger one may be that of a pod which
+    is just being started.
     """
-    old = [
-        path
-        for path in directory.glob("cni-*")
-        if path not in known and path.stat().st_mtime < before
-    ]
+    old = {}
+    for path in directory.glob("cni-*"):
+        with contextlib.suppress(FileNotFoundError):  # its pod ended meanwhile
+            if path.stat().st_mtime < before:
+                old[path] = _identity(path)
     used = _used() if old else set()
-    stale = [path for path in old if _identity(path) not in used]
+    return {path for path, identity in old.items() if identity not in used}
+
+
+def remove_forgotten(directory: Path, known: Container[Path | None], before: float) -> int:
+    """Remove the unused ones that nobody will need again; returns how many.
+
+    known: those of the sandboxes that containerd lists, which it removes itself.
+    """
+    stale = [path for path in unused(directory, before) if path not in known]
     for path in stale:
         # Nothing is mounted there when its maker ended between the two steps.
         subprocess.run(["umount", str(path)], capture_output=True, check=False)

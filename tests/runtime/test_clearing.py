@@ -1,0 +1,47 @@
+"""A look for leftovers takes nothing of a pod that ends meanwhile."""
+
+from __future__ import annotations
+
+import math
+import os
+import socket
+from pathlib import Path
+
+import pytest
+
+from holdfast.runtime.interface import Container, Sandbox
+from holdfast.runtime.leftovers import clearing
+from holdfast.runtime.setup import Setup
+
+
+class Ending:
+    """A containerd with one sandbox, which was ready when it was listed and has no process now."""
+
+    def __init__(self, namespace: Path) -> None:
+        self._namespace = namespace
+
+    async def list_sandboxes(self) -> list[Sandbox]:
+        return [Sandbox("id", "uid", "web", "default", 0, True, 0.0, {})]
+
+    async def list_containers(self) -> list[Container]:
+        return []
+
+    async def setup(self) -> Setup:
+        return Setup(namespaces=self._namespace.parent)
+
+    async def network_namespace(self, sandbox_id: str) -> Path | None:
+        return self._namespace
+
+    async def knows(self, container_id: str) -> bool:
+        return False
+
+
+@pytest.mark.integration  # only root sees the namespaces of all processes
+async def test_its_network_namespace_is_left_to_containerd(tmp_path: Path) -> None:
+    ending, forgotten, address = tmp_path / "cni-1", tmp_path / "cni-2", tmp_path / "s"
+    for path in (ending, forgotten):
+        path.touch()
+        os.utime(path, (1, 1))
+    with socket.create_server(str(address), family=socket.AF_UNIX):
+        assert await clearing.clear(Ending(ending), address, tmp_path, math.inf) == 1
+    assert (ending.exists(), forgotten.exists()) == (True, False)
