@@ -59,6 +59,7 @@ def open_localhost(marker: Path) -> list[str]:
     try:
         if (ROOT / LOCALHOST).read_text().strip() == "1":
             return []
+        marker.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         marker.touch()
     except OSError as error:
         return [f"node ports do not answer on 127.0.0.1: {error}"]

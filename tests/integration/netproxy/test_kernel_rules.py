@@ -125,7 +125,7 @@ async def test_the_node_port_answers_on_every_node(nodes: Nodes, place: str, nod
 async def test_the_node_port_answers_on_localhost_and_outsiders_stay_out(
     nodes: Nodes, tmp_path: Path
 ) -> None:
-    lab, marker = nodes.lab, tmp_path / "marker"
+    lab, marker = nodes.lab, tmp_path / "not made yet" / "marker"
     await nodes.apply(web(*ALL))
     server = await serve(lab["n1"], 9090)
     # A neighbour that sends to 127.0.0.5 over the link, which no honest machine does.
