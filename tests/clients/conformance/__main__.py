@@ -9,7 +9,7 @@ import tempfile
 from pathlib import Path
 
 from tests.clients.conformance import batches, programs
-from tests.clients.conformance.classes import Needs, needs
+from tests.clients.conformance.classes import RACY, Needs, is_quick, needs
 from tests.clients.conformance.results import compared
 from tests.clients.conformance.runs import Runner
 
@@ -23,8 +23,9 @@ def options() -> argparse.Namespace:
     add = parser.add_argument
     add("focus", nargs="?", help="the tests whose names match this; without it, those on the list")
     add("--new", action="store_true", help="only tests that are not on the list")
+    add("--quick", action="store_true", help="only tests that take seconds")
     add("--runtime", choices=("containerd", "hollow"), default="containerd")
-    add("--nodes", type=int, default=2)
+    add("--nodes", type=int, default=2, help="with 1, tests that need more are left out")
     add("--processes", type=int, default=12, help="so many tests run at once on a cluster")
     return parser.parse_args()
 
@@ -38,13 +39,18 @@ def main(asked: argparse.Namespace) -> int:
         names = [name for name in names if name not in known]
     elif asked.focus is None:
         names = known
+    if asked.quick:
+        names = [name for name in names if is_quick(name)]
+    if asked.nodes == 1:
+        names = [name for name in names if needs(name) is not Needs.MORE]
     if not names:
         sys.exit("no test is chosen")
     output = Path(tempfile.mkdtemp(prefix="conformance-"))
     sys.stderr.write(f"{len(names)} tests; their logs and the clusters' go to {output}\n")
     ended = Runner(asked.runtime, asked.nodes).run(batches.dealt(names, asked.processes), output)
     found = compared(known, ended)
-    listed = sorted({*PASSING.read_text().splitlines(), *found.new})  # another run may have added
+    new = [name for name in found.new if name not in RACY]
+    listed = sorted({*PASSING.read_text().splitlines(), *new})  # another run may have added
     PASSING.write_text("".join(f"{name}\n" for name in listed))
     for title, failed in (("fails", found.failed), ("HAS PASSED BEFORE", found.lost)):
         for name, why in failed.items():
@@ -54,7 +60,7 @@ def main(asked: argparse.Namespace) -> int:
         ran = [ended[name] for name in of if name in ended]
         counts = f"{ran.count('')} passed of {len(ran)} run and {len(of)} published"
         sys.stdout.write(f"{need or 'all'}: {counts}\n")
-    sys.stdout.write(f"{len(found.new)} are new on the list, {len(found.lost)} are lost\n")
+    sys.stdout.write(f"{len(new)} are new on the list, {len(found.lost)} are lost\n")
     return 1 if found.lost else 0
 
 

@@ -16,7 +16,7 @@ SERIAL_PER_CLUSTER = 12
 _LONG = re.compile(
     r"CronJob should (not|replace|schedule)|should \*not\* be restarted|monotonically increasing"
     r"|failing subpath expansion|compacted away|exists conflict between pods|NoExecuteTaintManager"
-    r"|EmptyDir wrapper volumes should not cause race"
+    r"|EmptyDir wrapper volumes should not cause race|issue 500 podspec updates"
 )
 
 

@@ -30,6 +30,20 @@ _OBJECTS = re.compile(
 )
 _PODS_AFTER_ALL = re.compile(r"all pods are removed|delete pod first")
 
+RACY = ("[sig-node] Pods should run through the lifecycle of Pods and PodStatus [Conformance]",)
+"""They pass only where they are quicker than the cluster, so they are never put on the list."""
+_QUICK = re.compile(
+    r"sig-storage|sig-instrumentation|API operations|FieldValidation|Discovery should|PodTemplates"
+    r"|sig-node. (ConfigMap|Secrets|Containers|Downward API|Security Context|Sysctls)"
+    r"|Variable Expansion should allow|over websockets|DNS for the cluster|functioning NodePort"
+)
+_WAITING = re.compile(r"\[Serial\]|updates should be reflected|on modification|Atomic writer")
+
+
+def is_quick(name: str) -> bool:
+    """Whether it takes seconds, and its outcome does not depend on how fast the machine is."""
+    return bool(_QUICK.search(name)) and not _WAITING.search(name)
+
 
 def needs(name: str) -> Needs:
     """Tests of objects and controllers wait for no pod to run."""
