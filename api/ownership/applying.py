@@ -25,7 +25,7 @@ from holdfast.api.ownership.conflicts import ConflictError, refusal
 from holdfast.api.ownership.fields import NONE, Fields
 from holdfast.api.ownership.owners import APPLY, UPDATE, Owner, Share, Shares
 from holdfast.api.ownership.shapes import shape_of
-from holdfast.api.ownership.writing import Tree, Writer, applied, updated
+from holdfast.api.ownership.writing import Convert, Tree, Writer, applied, updated
 
 BEFORE = "before-first-apply"
 CLIENT_SIDE = "kubectl-client-side-apply"
@@ -65,37 +65,41 @@ def owners_of(metadata: Any, tree: Tree, kind: Kind) -> Shares:
 
 
 def apply(
-    live: Tree, config: Tree, shares: Shares, writer: Writer, kind: Kind, *, force: bool
-) -> tuple[Tree, Shares]:
+    live: Tree, config: Tree, shares: Shares, writer: Writer, kind: Kind, *, force: bool,
+    convert: Convert | None = None,
+) -> tuple[Tree, Shares]:  # fmt: skip
     """The object with `config` applied to it, and its owners then.
 
     Raises ApiError Conflict that names each field of others, and their owner; BadRequest for a list
     whose elements cannot be told apart.
     """
     if writer.manager != COMMAND_LINE or writer.subresource:
-        return _applied(live, config, shares, writer, kind, force=force)
+        return _applied(live, config, shares, writer, kind, force=force, convert=convert)
     try:
-        tree, after = applied(live, config, shares, writer, shape_of(kind), force=force)
+        tree, after = applied(
+            live, config, shares, writer, shape_of(kind), force=force, convert=convert
+        )
     except ConflictError as error:
         own = _last_applied(live, kind)
         left = {owner: lost - own for owner, lost in error.conflicts.items()}
         if any(left.values()):
             conflicts = {owner: lost for owner, lost in left.items() if lost}
             raise refusal(conflicts, kind.kind, live["metadata"].get("name", "")) from None
-        tree, after = _applied(live, config, shares, writer, kind, force=True)
+        tree, after = _applied(live, config, shares, writer, kind, force=True, convert=convert)
     earlier = [o for o in after if o.operation == UPDATE and ANNOTATION in after[o].fields]
     if earlier:
         # What is dropped from the manifest with this very apply has to go, too: once more.
         after = _taken_over(after, earlier, writer)
-        tree, after = _applied(tree, config, after, writer, kind, force=force)
+        tree, after = _applied(tree, config, after, writer, kind, force=force, convert=convert)
     return _noted(tree, config), after
 
 
 def _applied(
-    live: Tree, config: Tree, shares: Shares, writer: Writer, kind: Kind, *, force: bool
-) -> tuple[Tree, Shares]:
+    live: Tree, config: Tree, shares: Shares, writer: Writer, kind: Kind, *, force: bool,
+    convert: Convert | None = None,
+) -> tuple[Tree, Shares]:  # fmt: skip
     try:
-        return applied(live, config, shares, writer, shape_of(kind), force=force)
+        return applied(live, config, shares, writer, shape_of(kind), force=force, convert=convert)
     except ConflictError as error:
         name = live["metadata"].get("name", "")
         raise refusal(error.conflicts, kind.kind, name) from None

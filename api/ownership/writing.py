@@ -7,6 +7,7 @@ change only by force. Source: merge.Updater of structured-merge-diff. Pure modul
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Any, NamedTuple
 
@@ -19,6 +20,8 @@ from holdfast.api.ownership.owners import APPLY, UPDATE, Owner, Share, Shares, b
 from holdfast.api.ownership.shapes import Shape
 
 Tree = dict[str, Any]
+Convert = Callable[[Tree, str], tuple[Tree, Shape]]
+"""An object, or a part of one, in an apiVersion; and the shape that it has there."""
 _OWNERLESS = frozenset(
     {("f:apiVersion",), ("f:kind",), ("f:metadata",)}
     | {
@@ -36,6 +39,12 @@ _OWNERLESS = frozenset(
     }
 )
 """What says which object it is, or is the system's."""
+_PARTS = {
+    "approval": ("f:status", {"f:conditions"}),
+    "ephemeralcontainers": ("f:spec", {"f:ephemeralContainers"}),
+    "resize": ("f:spec", {"f:resources", "f:resizePolicy"}),
+}
+"""Subresources that write a few fields: the first step to those, and one of the further ones."""
 
 
 class Writer(NamedTuple):
@@ -62,9 +71,11 @@ def updated(old: Any, new: Any, shares: Shares, writer: Writer, shape: Shape) ->
 
 
 def applied(
-    live: Tree, config: Tree, shares: Shares, writer: Writer, shape: Shape, *, force: bool
-) -> tuple[Tree, Shares]:
-    """The object with `config` applied to it, and the owners after that.
+    live: Tree, config: Tree, shares: Shares, writer: Writer, shape: Shape, *, force: bool,
+    convert: Convert | None = None,
+) -> tuple[Tree, Shares]:  # fmt: skip
+    """The object with `config` applied to it, and the owners after that. convert: each owner's
+    fields are judged in the version that he wrote; None = all versions name them alike.
 
     Raises ConflictError for fields of others that it would change, unless by force; ApiError
     BadRequest for lists whose elements cannot be told apart.
@@ -74,22 +85,40 @@ def applied(
     own = _of_part(fields_of(config, shape), writer)
     everyone = {**shares, owner: Share(own, writer.api_version, writer.now_s)}
     tree = merged(live, config, shape)
-    if before is not None:
+    if before is not None and convert is not None:
+        tree = _pruned_across(tree, everyone, before, everyone[owner], convert)
+    elif before is not None:
         tree = _pruned(tree, everyone, before.fields, shape)
-    change = _reached(compare(live, tree, shape), writer)
     others = {other: share for other, share in shares.items() if other != owner}
-    if not force:
-        taken = {other: share.fields & change.changed for other, share in others.items()}
-        conflicts: Conflicts = {other: lost for other, lost in taken.items() if lost}
-        if conflicts:
-            raise ConflictError(conflicts)
-    after = _less(others, change.removed | change.changed)
+    changes = _changes(live, tree, others, writer, shape, convert)
+    conflicts: Conflicts = {}
+    after: Shares = {}
+    for other, share in others.items():
+        change = changes[share.api_version]
+        if lost := share.fields & change.changed:
+            conflicts[other] = lost
+        after |= _less({other: share}, change.removed | change.changed)
+    if conflicts and not force:
+        raise ConflictError(conflicts)
     own -= _OWNERLESS
     if own:
         is_same = before is not None and before.fields == own and tree == live
         since = before.time_s if before is not None and is_same else writer.now_s
         after[owner] = Share(own, writer.api_version, since)
     return tree, after
+
+
+def _changes(
+    old: Tree, new: Tree, shares: Shares, writer: Writer, shape: Shape, convert: Convert | None
+) -> dict[str, Comparison]:
+    """What differs, by the versions of these owners."""
+    versions = dict.fromkeys(share.api_version for share in shares.values())
+    if convert is None or old == new:
+        return dict.fromkeys(versions, _reached(compare(old, new, shape), writer))
+    return {
+        version: _reached(compare(convert(old, version)[0], *convert(new, version)), writer)
+        for version in versions
+    }
 
 
 def _less(shares: Shares, lost: Fields) -> Shares:
@@ -103,7 +132,10 @@ def _reached(change: Comparison, writer: Writer) -> Comparison:
 
 
 def _of_part(found: Fields, writer: Writer) -> Fields:
-    """The fields that this write can reach: the status, or all others."""
+    """The fields that this write can reach: those of its part, the status, or all others."""
+    if steps := _PARTS.get(writer.subresource):
+        top, inner = steps
+        return frozenset(path for path in found if path[0] == top and not inner.isdisjoint(path))
     own = writer.subresource == "status"
     return frozenset(path for path in found if (path[0] == "f:status") is own)
 
@@ -114,12 +146,32 @@ def _pruned(tree: Tree, everyone: Shares, last: Fields, shape: Shape) -> Tree:
     Elements go as a whole, so what others have in them is looked for and put back.
     """
     last = fields.with_parents(last, shape)
-    everything = fields.with_parents(fields_of(tree, shape), shape)
-    owned = fields.with_parents(
-        frozenset[fields.Path]().union(*(share.fields for share in everyone.values())), shape
-    )
-    left = fields.with_parents(fields_of(without(tree, last, shape), shape), shape)
-    pruned = without(tree, everything - (left | owned), shape)
-    left = fields.with_parents(fields_of(pruned, shape), shape)
-    found: Tree = without(tree, (everything - left) & last, shape)
+    everything = _present(tree, shape)
+    left = _present(without(tree, last, shape), shape)
+    pruned = without(tree, everything - (left | _owned(everyone.values(), shape)), shape)
+    found: Tree = without(tree, (everything - _present(pruned, shape)) & last, shape)
     return found
+
+
+def _pruned_across(tree: Tree, everyone: Shares, last: Share, own: Share, convert: Convert) -> Tree:
+    """The same where versions name fields differently: each step in the version of its owners."""
+    if last.api_version == own.api_version and last.fields <= own.fields:
+        return tree  # nothing is given up, and no webhook need be asked
+    whole, shape = convert(tree, last.api_version)
+    had = fields.with_parents(last.fields, shape)
+    pruned = without(whole, had, shape)
+    for version in dict.fromkeys(share.api_version for share in everyone.values()):
+        there, its = convert(tree, version)
+        owned = _owned((each for each in everyone.values() if each.api_version == version), its)
+        kept = _present(*convert(pruned, version)) | owned
+        pruned = without(there, _present(there, its) - kept, its)
+    lost = (_present(whole, shape) - _present(*convert(pruned, last.api_version))) & had
+    return convert(without(whole, lost, shape), own.api_version)[0] if lost else tree
+
+
+def _present(tree: Tree, shape: Shape) -> Fields:
+    return fields.with_parents(fields_of(tree, shape), shape)
+
+
+def _owned(shares: Iterable[Share], shape: Shape) -> Fields:
+    return fields.with_parents(fields.NONE.union(*(share.fields for share in shares)), shape)

@@ -13,7 +13,6 @@ from holdfast.api import kinds
 from holdfast.api.customs.served import by_resource
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
-from holdfast.control.access.authorization import allow
 from holdfast.control.registry.creation import Creation
 from holdfast.control.registry.drafts import Draft, Situation
 from holdfast.control.registry.intents import Intent, Verb
@@ -50,11 +49,6 @@ class Preparation:
         intent = applies.decided(intent, key, kind, self._situation)
         if intent.verb is Verb.UPDATE:
             return _changed(intent, kind, self._situation)
-        _, namespace, name = key
-        allow(
-            self._situation.caller, "create", intent.resource,
-            namespace=namespace, name=name, view=self._situation.view,
-        )  # fmt: skip
         return self._created(intent, key)
 
     def _created(self, intent: Intent, key: Key) -> Draft:

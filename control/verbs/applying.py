@@ -8,7 +8,6 @@ from __future__ import annotations
 from typing import Any
 
 from holdfast.api import codec, kinds, objects
-from holdfast.api.customs.kind import CustomKind
 from holdfast.api.customs.served import View, by_resource
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, invalid
 from holdfast.api.identity import Identity
@@ -59,10 +58,6 @@ def application(request: resources_pb2.PatchRequest, view: View) -> Intent:
     if not request.options.field_manager:
         cause = Cause(CauseReason.REQUIRED, "fieldManager", "is required for apply patch")
         raise invalid("PatchOptions", "", [cause])
-    if isinstance(kind, CustomKind) and kind.webhook and kind.version != kind.stored:
-        stored = f"{kind.group}/{kind.stored}"
-        message = f"a webhook converts objects of this kind as a whole: apply them as {stored}"
-        raise ApiError(Reason.BAD_REQUEST, message, kind.kind)
     config = codec.load_json(request.patch)
     if not isinstance(config, dict):
         raise ApiError(Reason.BAD_REQUEST, "what is applied must be an object", kind.kind)

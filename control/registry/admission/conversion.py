@@ -9,21 +9,25 @@ from __future__ import annotations
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api import codec
 from holdfast.api.admission import conversions as reviews
 from holdfast.api.apiextensions.v1 import apiextensions_pb2 as extensions
+from holdfast.api.customs import definitions, served
 from holdfast.api.customs import objects as customs
-from holdfast.api.customs import served
 from holdfast.api.customs.definitions import DEFINITIONS
 from holdfast.api.customs.kind import CustomKind
 from holdfast.api.errors import ApiError, Reason, invalid
 from holdfast.api.kinds import is_custom
 from holdfast.api.objects.findings import Findings
 from holdfast.control.registry.admission.calling import Caller, CallError
+from holdfast.control.registry.changes import stale
 from holdfast.control.registry.drafts import Situation
 from holdfast.control.registry.intents import Intent, Verb
+from holdfast.control.registry.ownership import applies
+from holdfast.control.registry.ownership.versions import UnconvertedError, Versions
 from holdfast.control.store.commands import Key
 
 if TYPE_CHECKING:
@@ -95,19 +99,58 @@ class Conversions:
                 continue
             entry = situation.view.get(*key) if key.name else None
             sent = None if intent.subresource == "scale" else intent.message
-            if entry is not None and sent is not None and is_same(sent, entry.message):
+            is_apply = intent.verb is Verb.APPLY and sent is not None
+            if entry and sent is not None and not is_apply and is_same(sent, entry.message):
                 continue
             try:
-                if sent is not None and sent.version not in ("", stored.version):
+                if is_apply:
+                    settled.intents[at] = await self._applied(intent, key, stored, situation)
+                elif sent is not None and sent.version not in ("", stored.version):
                     (message,) = await self.to(stored, [self._checked(intent, stored)])
                     settled.intents[at] = intent._replace(message=message, sole=False)
                 if entry is not None and entry.message.version != stored.version:
-                    (message,) = await self.to(stored, [entry.message])
-                    there = type(entry)(key, entry.revision, entry.created, message, entry.data)
-                    settled.entries[key] = there
+                    settled.entries[key] = await self._entry_in(stored, entry)
             except ApiError as error:
                 settled.refused[at] = error.with_traceback(None)
         return settled
+
+    async def _entry_in(self, kind: CustomKind, entry: Entry) -> Entry:
+        (message,) = await self.to(kind, [entry.message])
+        return type(entry)(entry.key, entry.revision, entry.created, message, entry.data)
+
+    async def _applied(
+        self, intent: Intent, key: Key, stored: CustomKind, situation: Situation
+    ) -> Intent:
+        """The CREATE or UPDATE that an apply is, merged in its own version and then converted. It
+        holds for the object as it is now: after a Conflict without causes it is applied again."""
+        kind = served.by_resource(self._cache, intent.resource, intent.message.version)
+        definition, entry = self._cache.get(DEFINITIONS, "", key.resource), self._cache.get(*key)
+        assert isinstance(kind, CustomKind) and definition and intent.applied, "it is served"
+        versions = Versions(definitions.read(definition.data), kind, key)
+        if entry is not None:
+            situation = replace(situation, converted={key: await self._entry_in(kind, entry)})
+        decided = None
+        while decided is None:
+            self._require_unchanged(key, entry)
+            try:
+                decided = applies.decided(intent, key, kind, situation, versions.convert)
+            except UnconvertedError as wanted:
+                versions.learn(wanted, *await self.to(wanted.kind, [wanted.message]))
+        message = decided.message
+        if kind.version != stored.version:
+            (message,) = await self.to(stored, [self._checked(decided, stored)])
+        self._require_unchanged(key, entry)
+        config = {**intent.applied.config, "apiVersion": ""}  # no version: the stored one
+        return decided._replace(
+            message=message,
+            sole=False,
+            applied=intent.applied._replace(config=config),
+            expect_revision=intent.expect_revision or (entry.revision if entry else None),
+        )
+
+    def _require_unchanged(self, key: Key, entry: Entry | None) -> None:
+        if self._cache.get(*key) is not entry:
+            raise stale(key.resource, key.name)
 
     def _checked(self, intent: Intent, stored: CustomKind) -> Any:
         """What is sent, with the defaults of its version, if that one allows it."""

@@ -12,20 +12,26 @@ from holdfast.api.customs.kind import CustomKind
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, invalid, not_found
 from holdfast.api.kinds import Kind
 from holdfast.api.ownership import applying, owners
+from holdfast.api.ownership.writing import Convert
+from holdfast.control.access.authorization import allow
 from holdfast.control.registry.drafts import Situation
 from holdfast.control.registry.intents import Intent, Verb
 from holdfast.control.registry.ownership.settling import tree_of, writer_of
 from holdfast.control.store.commands import Key
 
 Tree = dict[str, Any]
-PARTS = ("", "scale", "status")
+PARTS = ("", "approval", "ephemeralcontainers", "resize", "scale", "status")
 """What can be applied of an object."""
 
 
-def decided(intent: Intent, key: Key, kind: Kind, situation: Situation) -> Intent:
+def decided(
+    intent: Intent, key: Key, kind: Kind, situation: Situation, convert: Convert | None = None
+) -> Intent:
     """The CREATE or UPDATE that an APPLY is. Its message says in managedFields who owns it then.
+    convert: for kinds whose versions differ.
 
-    Raises ApiError: Conflict for fields of others, BadRequest for what is no object of the kind.
+    Raises ApiError: Conflict for fields of others, BadRequest for what is no object of the kind,
+    Forbidden for who may not create it.
     """
     assert intent.applied is not None, "only an APPLY is decided here"
     part = intent.subresource
@@ -43,7 +49,7 @@ def decided(intent: Intent, key: Key, kind: Kind, situation: Situation) -> Inten
         count = _wanted(config, key.name)
         config = {"metadata": config.get("metadata") or {}, **_of_replicas(kind, count)}
     writer = writer_of(kind, situation, part)
-    tree, shares = applying.apply(live, config, shares, writer, kind, force=force)
+    tree, shares = applying.apply(live, config, shares, writer, kind, force=force, convert=convert)
     if part == "scale":
         scale = {"metadata": config["metadata"], "spec": {"replicas": count}}
         found, causes = codec.from_json(kinds.part_message(part), scale)
@@ -52,6 +58,11 @@ def decided(intent: Intent, key: Key, kind: Kind, situation: Situation) -> Inten
     if causes:
         why = ", ".join(map(str, causes))
         raise ApiError(Reason.BAD_REQUEST, why, kind.kind, key.name, tuple(causes))
+    if entry is None:
+        allow(
+            situation.caller, "create", intent.resource,
+            namespace=key.namespace, name=key.name, view=situation.view,
+        )  # fmt: skip
     message: Any = found
     del message.metadata.managedFields[:]
     message.metadata.managedFields.extend(owners.write(shares))

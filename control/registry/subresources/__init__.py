@@ -130,7 +130,7 @@ def _ephemeral_containers(intent: Intent, kind: Kind, situation: Situation) -> D
     if not intent.sole:
         codec.normalize(new.spec)
     objects.default(kind, new)
-    if new.spec == old.spec:
+    if new.spec == old.spec and not settling.is_moved(intent, old):
         return unchanged(target.entry)
     found = objects.Findings()
     if mirrors.is_mirror(old):
@@ -151,7 +151,7 @@ def _resize(intent: Intent, kind: Kind, situation: Situation) -> Draft:
     if ranges:
         new.spec.CopyFrom(limits.completed(new, ranges).spec)
     objects.default(kind, new)
-    if new.spec == old.spec and not found:
+    if new.spec == old.spec and not found and not settling.is_moved(intent, old):
         return unchanged(target.entry)
     if mirrors.is_mirror(old):
         found.forbidden("spec", "static pods cannot be resized")
@@ -183,7 +183,7 @@ def _changed_spec(
     causes = [*found, *objects.check(kind, new)]
     if causes:
         raise invalid(kind.kind, target.key.name, causes)
-    new.metadata.generation += 1
+    new.metadata.generation += new.spec != target.old.spec
     settling.settle(new, target.old, intent, kind, situation)
     return target.draft(new, kind, [])
 

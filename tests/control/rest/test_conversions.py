@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import random
 from collections.abc import AsyncIterator
@@ -43,7 +44,9 @@ def convert(request: Tree) -> Tree:
     found = []
     for tree in request["objects"]:
         spec = tree.get("spec") or {}
-        if request["desiredAPIVersion"] == "example.com/v2":
+        if not spec.get("box", spec).get("size"):  # an apply asks about parts of objects, too
+            spec = {}
+        elif request["desiredAPIVersion"] == "example.com/v2":
             spec = {"box": {"size": spec["size"], "unit": "m"}}
         else:
             spec = {"size": spec["box"]["size"]}
@@ -141,4 +144,43 @@ async def test_a_webhook_that_cannot(setting: Setting) -> None:
     refused = await ask(
         f"PATCH {v2}/a?fieldManager=me @apply {{apiVersion: example.com/v2, kind: Widget}}"
     )
-    assert refused["message"].endswith("apply them as example.com/v1")
+    assert refused["message"] == said
+
+
+async def applied(setting: Setting, manager: str, version: str, size: int | None) -> Any:
+    """The size afterwards, or the refusal."""
+    tree: Tree = {"apiVersion": f"example.com/{version}", "kind": "Widget"}
+    tree["metadata"] = {"name": "a", "labels": {"a": "b"}}
+    if size is not None:
+        tree["spec"] = {"size": size} if version == "v1" else {"box": {"size": size}}
+    path = f"{BASE.format(version)}/a?fieldManager={manager}"
+    answer = await setting.ask(f"PATCH {path} @apply {json.dumps(tree)}")
+    if answer["kind"] == "Status":
+        return answer["message"]
+    assert answer["apiVersion"] == tree["apiVersion"]
+    assert answer["metadata"]["labels"] == {"a": "b"}
+    return (await setting.ask(f"GET {BASE.format('v1')}/a")).get("spec", {}).get("size")
+
+
+@pytest.mark.parametrize(("one", "other"), [("v1", "v2"), ("v2", "v1")])
+async def test_fields_have_their_owners_in_every_version(
+    setting: Setting, one: str, other: str
+) -> None:
+    assert await applied(setting, "me", one, 3) == 3
+    revision = setting.there.cache.revision
+    assert await applied(setting, "me", one, 3) == 3
+    assert setting.there.cache.revision == revision
+    assert 'conflict with "me"' in await applied(setting, "you", other, 4)
+    assert await applied(setting, "you&force=true", other, 4) == 4
+    assert await applied(setting, "you", other, 5) == 5
+    assert await applied(setting, "me", one, 5) == 5
+    assert await applied(setting, "you", other, None) == 5  # it is mine too
+    assert await applied(setting, "me", other, 5) == 5  # my manifest is in the other version now
+    assert await applied(setting, "me", one, None) is None
+
+
+async def test_applies_side_by_side_all_happen(setting: Setting) -> None:
+    sizes = await asyncio.gather(*(applied(setting, name, "v2", 3) for name in "abcd"))
+    assert sizes == [3] * 4
+    owners = setting.there.get(WIDGETS, "a").metadata.managedFields
+    assert {each.manager for each in owners} == set("abcd")
