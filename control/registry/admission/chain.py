@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 from holdfast.api.admission.request import Request
@@ -84,7 +84,7 @@ class Admission:
         """What policies and webhooks make of these. Those that webhooks are asked about go side by
         side, the others one by one."""
         found: dict[int, Changed | ApiError] = {}
-        waiting: dict[int, Awaitable[Changed | ApiError]] = {}
+        waiting: dict[int, Mutation] = {}
         loop = asyncio.get_running_loop()
         slice_ends_at = loop.time() + SLICE_S
         for at, (intent, key) in intents.items():
@@ -98,14 +98,13 @@ class Admission:
                 for operation in operations_of(intent)
             ):
                 continue
-            changed = self._changed(
-                Mutation(self._mutators, situation, dry_run=dry_run), intent, key
-            )
+            mutation = Mutation(self._mutators, situation, dry_run=dry_run)
             if awaits:
-                waiting[at] = changed
+                waiting[at] = mutation  # no coroutine yet: this may be cancelled before the end
             else:
-                found[at] = await changed
-        found.update(zip(waiting, await asyncio.gather(*waiting.values()), strict=True))
+                found[at] = await self._changed(mutation, intent, key)
+        asked = (self._changed(mutation, *intents[at]) for at, mutation in waiting.items())
+        found.update(zip(waiting, await asyncio.gather(*asked), strict=True))
         return found
 
     async def _changed(self, mutation: Mutation, intent: Intent, key: Key) -> Changed | ApiError:

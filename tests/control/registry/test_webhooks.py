@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import warnings
 from typing import Any
 
 import pytest
@@ -14,6 +15,7 @@ from holdfast.api.identity import Identity, of_controller, of_member
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.control.registry import Done, Intent, Verb
 from holdfast.control.registry.admission import upkeep
+from holdfast.control.registry.preparation import key_of
 from holdfast.control.verbs.streams import PodStreams
 from holdfast.control.webhooks.client import WebhookClient
 from tests.control.registry.webhooks import Answer, Server, never, patched, serving
@@ -375,3 +377,17 @@ async def test_a_follower_reaches_ports_as_the_leader_does_and_nothing_else(ther
         ):
             with pytest.raises(ApiError, match=why):
                 await streams.open(request, caller)
+
+
+async def test_a_batch_that_is_cancelled_leaves_nothing_unawaited(there: World) -> None:
+    async with serving({"/see": ok}) as server:
+        await configure(there, server, "Mutating", "/see")
+        intent = Intent(Verb.CREATE, "configmaps", "", "", config_map("a"))
+        many = dict.fromkeys(range(50_000), (intent, key_of(intent)))  # more than one slice
+        situation = there.registry._situation(b"", "jane", JANE)
+        with warnings.catch_warnings(record=True) as said:
+            warnings.simplefilter("always", RuntimeWarning)
+            mutating = there.registry.admission.mutate(many, situation, dry_run=False)
+            mutating.send(None)
+            mutating.close()
+        assert not said
