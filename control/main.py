@@ -139,9 +139,10 @@ class ControlNode:
         self.cache = Cache(self.engine)
         self._revocations = Revocations(self.engine, self.cache)
         self._accounts = AccountTokens(self.engine, self.cache, time.time, self._rng)
+        self._logins = Logins(config.issuers, time.time) if config.issuers else None
         self._authenticator = Authenticator(
             self._authority.certificate, self._revocations, time.time, self._accounts, self.cache,
-            Logins(config.issuers, time.time) if config.issuers else None,
+            self._logins,
         )  # fmt: skip
         self._audited = (
             auditor.opened(config.audit, time.time, self._ids.uid) if config.audit else None
@@ -200,6 +201,7 @@ class ControlNode:
         roster.tell(lambda _: _leave(hub, level) if roster.removed else None)
         accounts, require = self._accounts, leading.require
         verbs = Verbs(engine, self.cache, hub, registry, share, require, accounts)
+        verbs.reviews.logins = self._logins
         parts = self._parts(registry, sessions, streams, verbs, planner)
         parts = dataclasses.replace(
             parts, authenticate=by_proof(level.authenticate), require=require

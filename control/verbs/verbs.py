@@ -61,7 +61,7 @@ class Verbs:
         self._patcher = Patcher(cache, self._writer)
         self._applier = Applier(cache, self._writer)
         self._watches = Watches(hub, self._reader, self.turns, self.seats)
-        self._reviews = Reviews(cache, accounts)
+        self.reviews = Reviews(cache, accounts)
         self._tokens = None if accounts is None else TokenRequests(cache, accounts)
 
     @property
@@ -131,9 +131,9 @@ class Verbs:
         """A new object, the binding of a pod, the token of a service account, or the answer to a
         question about access."""
         calls.about("create", request)
-        if self._reviews.answers(request):
+        if self.reviews.answers(request):
             await self._engine.barrier()
-            return calls.replied(self._reviews.create(request, identity))
+            return calls.replied(await self.reviews.create(request, identity))
         await self._require()
         if self._tokens is not None and asks_for_token(request):
             return calls.replied(await self._tokens.create(request, identity))

@@ -114,7 +114,7 @@ def test_a_token_is_reviewed(kubectl: Kubectl) -> None:
         "kind": "TokenReview",
         "spec": {"token": token, "audiences": ["vault", "else"]},
     }
-    ask = ("create", "--validate=false", "-o", "json", "-f", "-")
+    ask = ("create", "-o", "json", "-f", "-")
     status = json.loads(kubectl(*ask, stdin=json.dumps(review)))["status"]
     assert status["authenticated"] is True
     assert status["audiences"] == ["vault"]
@@ -131,7 +131,7 @@ def test_somebody_elses_rights_are_reviewed(kubectl: Kubectl) -> None:
         "kind": "SubjectAccessReview",
         "spec": {"user": "joe", "groups": ["system:masters"], "resourceAttributes": wanted},
     }
-    ask = ("create", "--validate=false", "-o", "json", "-f", "-")
+    ask = ("create", "-o", "json", "-f", "-")
     assert json.loads(kubectl(*ask, stdin=json.dumps(review)))["status"]["allowed"] is True
     review["kind"], review["metadata"] = "LocalSubjectAccessReview", {"namespace": "kube-system"}
     assert "must match metadata.namespace" in kubectl.refused(*ask, stdin=json.dumps(review))
@@ -215,6 +215,18 @@ def test_a_new_person_gets_a_certificate(kubectl: Kubectl, tmp_path: Path) -> No
     kubectl("delete", "clusterrolebinding", "devs")
     own.run("certificate", "revoke", "jane")
     assert "was revoked" in jane.cluster.refused("get", "pods")
+
+
+def test_a_login_is_reviewed(kubectl: Kubectl, issuer: Issuer) -> None:
+    def reviewed(**spec: object) -> str:
+        review = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": spec}
+        name = "jsonpath={.status.user.username}"
+        return kubectl("create", "-o", name, "-f", "-", stdin=json.dumps(review))
+
+    token = issuer.token(name="mary")
+    assert reviewed(token=token) == "oidc:mary"
+    assert not reviewed(token=token, audiences=["vault"])
+    assert not reviewed(token=token[:-8] + "A" * 8)
 
 
 def test_logins_of_others(kubectl: Kubectl, issuer: Issuer, tmp_path: Path) -> None:

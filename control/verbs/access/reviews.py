@@ -5,19 +5,20 @@ They are created like objects, and every control node answers them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
 from holdfast.api import kinds, selectors
 from holdfast.api.authentication.v1 import authentication_pb2 as authentication
 from holdfast.api.authorization.v1 import authorization_pb2 as authorization
 from holdfast.api.errors import ApiError, Reason, invalid
-from holdfast.api.identity import Identity
+from holdfast.api.identity import Identity, authenticated
 from holdfast.api.kinds import Kind
 from holdfast.api.objects.findings import Findings
 from holdfast.api.rpc.v1 import resources_pb2
 from holdfast.control.access import allow, decide
-from holdfast.control.access.accounts import AccountTokens
+from holdfast.control.access.accounts import ISSUER, AccountTokens
+from holdfast.control.access.oidc.logins import Logins
 from holdfast.control.access.request import View
 from holdfast.control.access.roles.granting import rules_for
 from holdfast.control.verbs.decoding import decode
@@ -29,9 +30,10 @@ class Reviews:
     """Answers them. accounts: knows tokens, None = there are none."""
 
     def __init__(self, view: View, accounts: AccountTokens | None) -> None:
+        self.logins: Logins | None = None  # knows the tokens of other issuers
         self._view = view
         self._accounts = accounts
-        self._answers: Mapping[str, Callable[[Any, Identity], None]] = {
+        self._answers: Mapping[str, Callable[[Any, Identity], Awaitable[None] | None]] = {
             f"selfsubjectreviews.{_AUTHENTICATION}": _who,
             f"tokenreviews.{_AUTHENTICATION}": self._whose_token,
             f"selfsubjectaccessreviews.{_AUTHORIZATION}": self._may_i,
@@ -44,7 +46,7 @@ class Reviews:
         """Whether a create is one of these."""
         return request.resource in self._answers and not request.subresource
 
-    def create(
+    async def create(
         self, request: resources_pb2.CreateRequest, identity: Identity
     ) -> resources_pb2.ObjectReply:
         """The review with its answer as status. Raises ApiError."""
@@ -54,7 +56,8 @@ class Reviews:
         allow(identity, "create", request.resource, namespace=namespace, view=self._view)
         _check_place(kind, request.namespace, message.metadata)
         message.ClearField("status")
-        self._answers[request.resource](message, identity)
+        if (answering := self._answers[request.resource](message, identity)) is not None:
+            await answering
         return resources_pb2.ObjectReply(object=message.SerializeToString())
 
     def _may_i(self, review: authorization.SelfSubjectAccessReview, caller: Identity) -> None:
@@ -124,21 +127,28 @@ class Reviews:
         if caller.node:
             status.evaluationError = "what a node may do depends on the object: ask for one"
 
-    def _whose_token(self, review: authentication.TokenReview, _caller: Identity) -> None:
+    async def _whose_token(self, review: authentication.TokenReview, _caller: Identity) -> None:
         if not review.spec.token:
             raise ApiError(Reason.BAD_REQUEST, "spec.token is missing: say which token")
         status = review.status
         status.SetInParent()
         if self._accounts is None:
             return
+        token, audiences = review.spec.token, tuple(review.spec.audiences)
         try:
-            known = self._accounts.identify(review.spec.token, tuple(review.spec.audiences))
+            if self.logins is None or not self.logins.knows(token):
+                known = self._accounts.identify(token, audiences)
+                identity, audiences = known.identity, known.audiences
+            elif audiences and ISSUER not in audiences:
+                raise ApiError(Reason.UNAUTHORIZED, f'a login is for the audience "{ISSUER}" only')
+            else:
+                identity, audiences = authenticated(await self.logins.identify(token)), (ISSUER,)
         except ApiError as error:
             status.error = error.message
             return
         status.authenticated = True
-        status.audiences.extend(known.audiences)
-        _fill(status.user, known.identity)
+        status.audiences.extend(audiences)
+        _fill(status.user, identity)
 
 
 def _who(review: authentication.SelfSubjectReview, caller: Identity) -> None:
