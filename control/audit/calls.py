@@ -19,6 +19,10 @@ from holdfast.api.rpc.v1.resources_pb2 import BatchReply, BatchRequest
 from holdfast.api.wire import parse_refusal
 from holdfast.control.audit.policy import Asked, Level, Stage, Wanted
 
+ANNOTATIONS_MAX = 64
+"""Of one request."""
+POLICY_FAILURE = "validation.policy.admission.k8s.io/validation_failure"
+"""The annotation whose values are JSON objects, and are written as one list."""
 Reply = TypeVar("Reply")
 _BATCH_VERBS = {
     resources_pb2.CREATE: "create",
@@ -55,6 +59,7 @@ class Call:
     reply: Any = None
     error: ApiError | None = None
     code: int = 0
+    annotations: tuple[tuple[str, str], ...] = ()
     wanted: Wanted | None = None
     _stages: set[Stage] = field(default_factory=set)
 
@@ -112,6 +117,13 @@ def handed_on(asked: Asked) -> None:
     """It is for another server, whose bodies are not looked into."""
     if (call := _OPEN.get()) is not None:
         call.begin(asked)
+
+
+def annotated(key: str, value: str) -> None:
+    """Admission has something to note. A write that is tried again says it again."""
+    call = _OPEN.get()
+    if call and len(call.annotations) < ANNOTATIONS_MAX and (key, value) not in call.annotations:
+        call.annotations += ((key, value),)  # a new tuple: the journal's thread may read the old
 
 
 def started() -> None:

@@ -18,7 +18,7 @@ from holdfast.api import codec, kinds
 from holdfast.api.customs.objects import rest_of
 from holdfast.api.errors import ApiError
 from holdfast.api.meta.v1 import meta_pb2
-from holdfast.control.audit.calls import Call
+from holdfast.control.audit.calls import POLICY_FAILURE, Call
 from holdfast.control.audit.policy import Asked, Level, Stage, Wanted
 
 LINE_BYTES_MAX = 1 << 20
@@ -35,7 +35,7 @@ def line(call: Call, stage: Stage, now: float) -> bytes:
     if len(text) > LINE_BYTES_MAX:
         for field in ("requestObject", "responseObject"):
             event.pop(field, None)
-        text = _text(event | {"annotations": TRUNCATED})
+        text = _text(event | {"annotations": event.get("annotations", {}) | TRUNCATED})
     return text
 
 
@@ -71,9 +71,21 @@ def _event(call: Call, stage: Stage, now: float) -> dict[str, Any]:
         event["responseStatus"] = _status(call, asked)
     if stage is Stage.COMPLETE and asked.resource:
         event |= _objects(call, asked, wanted)
+    if stage is not Stage.RECEIVED and call.annotations:
+        event["annotations"] = _annotations(call)
     event["requestReceivedTimestamp"] = _time(call.received_at)
     event["stageTimestamp"] = _time(call.received_at if stage is Stage.RECEIVED else now)
     return event
+
+
+def _annotations(call: Call) -> dict[str, str]:
+    values: dict[str, list[str]] = {}
+    for key, value in call.annotations:
+        values.setdefault(key, []).append(value)
+    found = {key: ", ".join(each) for key, each in values.items()}
+    if POLICY_FAILURE in found:
+        found[POLICY_FAILURE] = f"[{found[POLICY_FAILURE]}]"
+    return found
 
 
 def _reference(asked: Asked, sent: Any) -> dict[str, str]:

@@ -91,3 +91,36 @@ def test_watches_are_told_when_they_begin(kubectl: Kubectl) -> None:
     kubectl("wait", "node/node-0", "--for=condition=Ready", "--timeout=20s")
     begun = _events(kubectl, verb="watch", stage="ResponseStarted")
     assert all(event["responseStatus"]["code"] == 200 for event in begun)
+
+
+NOTING = """
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: noting}
+spec:
+  matchConstraints:
+    resourceRules:
+    - {apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [pods],
+       resourceNames: [noted]}
+  validations: [{expression: "false", message: one}, {expression: "false", message: two}]
+  auditAnnotations: [{key: name, valueExpression: string(object.metadata.name)}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: noting}
+spec: {policyName: noting, validationActions: [Audit]}
+"""
+
+
+def test_what_admission_notes_is_in_the_event(kubectl: Kubectl) -> None:
+    holdfast = kubectl.cluster.inside("noting")
+    holdfast.run("label", "namespace", "noting", "pod-security.kubernetes.io/audit=restricted")
+    holdfast.run("apply", "-f", "-", stdin=NOTING)
+    kubectl("run", "-n", "noting", "noted", "--image=busybox", "--dry-run=server")
+    holdfast.run("delete", "-f", "-", stdin=NOTING)
+    (event,) = _events(kubectl, verb="create", objectRef={"name": "noted"})
+    noted = event["annotations"]
+    assert noted["noting/name"] == "noted"
+    assert "would violate" in noted["pod-security.kubernetes.io/audit-violations"]
+    failures = json.loads(noted["validation.policy.admission.k8s.io/validation_failure"])
+    assert [each["message"] for each in failures] == ["one", "two"]

@@ -11,6 +11,7 @@ from holdfast.api.customs import served
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds import Kind
 from holdfast.control.access.authorization import decide
+from holdfast.control.audit import calls
 from holdfast.control.cache import Cache
 from holdfast.control.registry.admission import security
 from holdfast.control.registry.admission.asking import (
@@ -142,7 +143,9 @@ class Admission:
             if not is_asked(draft):
                 continue
             try:
-                draft.warnings += security.judge(draft, intent.subresource, self._cache)
+                draft.warnings += security.judge(
+                    draft, intent.subresource, self._cache, calls.annotated
+                )
                 kind = self._kind(draft.key.resource)
                 about = (kind, operation_of(draft, intent), part_of(intent))
                 hooks, webhooks = self._policies.concerned(*about), self._outside(*about)

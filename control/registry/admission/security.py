@@ -47,7 +47,9 @@ _TEMPLATES: dict[str, Callable[[Any], Any]] = {
 }
 
 
-def judge(draft: Draft, subresource: str, view: View) -> tuple[str, ...]:
+def judge(
+    draft: Draft, subresource: str, view: View, note: Callable[[str, str], None]
+) -> tuple[str, ...]:
     """Warnings for who writes this. Raises ApiError Forbidden for a pod that must not be, Invalid
     for labels that say no level."""
     resource, namespace, name = draft.key
@@ -70,6 +72,8 @@ def judge(draft: Draft, subresource: str, view: View) -> tuple[str, ...]:
         why = f'violates PodSecurity "{levels.enforce}": {said(wrong)}'
         raise ApiError(Reason.FORBIDDEN, f'pods "{name}" is forbidden: {why}', "Pod", name)
     if wrong := violations(levels.audit, pod):
+        why = f'would violate PodSecurity "{levels.audit}": {said(wrong)}'
+        note("pod-security.kubernetes.io/audit-violations", why)
         log.info("admission", level=str(levels.audit), failure=said(wrong), of=f"{resource}/{name}")
     if wrong := violations(levels.warn, pod):
         return (f'would violate PodSecurity "{levels.warn}": {said(wrong)}',)

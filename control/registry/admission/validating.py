@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
+import orjson
 import structlog
 
 from holdfast.api import cel
@@ -12,6 +13,7 @@ from holdfast.api.admission import matching, policies
 from holdfast.api.admission.request import Request, Tree
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason
 from holdfast.api.kinds import Kind
+from holdfast.control.audit import calls
 from holdfast.control.cache import Cache
 from holdfast.control.registry.admission.costs import within_budget
 from holdfast.control.registry.admission.hooks import (
@@ -79,6 +81,7 @@ class Policies:
                 continue
             found += judgement.findings
             for key, value in judgement.notes.items():
+                calls.annotated(key, value[:NOTE_CHARACTERS_MAX])
                 log.info("admission", note=key, value=value[:NOTE_CHARACTERS_MAX], of=request.title)
         return found
 
@@ -95,6 +98,13 @@ def _followed(policy: Any, binding: Any, request: Request, finding: policies.Fin
     actions = binding.spec.validationActions
     name, by = policy.metadata.name, binding.metadata.name
     if "Audit" in actions:
+        failure = {
+            "message": finding.message[:NOTE_CHARACTERS_MAX],
+            "policy": name,
+            "binding": by,
+            "validationActions": list(actions),
+        }
+        calls.annotated(calls.POLICY_FAILURE, orjson.dumps(failure).decode())
         log.info("admission", policy=name, binding=by, failure=finding.message, of=request.title)
     if "Deny" in actions:
         raise _denied(request, policy, binding, finding.message, finding.reason)

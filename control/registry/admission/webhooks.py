@@ -15,6 +15,7 @@ from holdfast.api.admission.request import Request
 from holdfast.api.customs.definitions import DEFINITIONS
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
+from holdfast.control.audit import calls
 from holdfast.control.cache import Cache
 from holdfast.control.registry.admission import upkeep
 from holdfast.control.registry.admission.calling import Caller, CallError
@@ -137,6 +138,7 @@ class Asking:
             raise ApiError(Reason.INTERNAL, f"Internal error occurred: {why}") from None
         for key, value in answer.notes.items():
             note = f"{name}/{key}"
+            calls.annotated(note, value[:NOTE_CHARACTERS_MAX])
             log.info("admission", note=note, value=value[:NOTE_CHARACTERS_MAX], of=request.title)
         if not answer.allowed:
             raise reviews.denial(name, answer.status, request)
