@@ -26,7 +26,7 @@ from holdfast.control.cache.selections import (
     Selection,
     Topic,
 )
-from holdfast.control.cache.watcher import Watcher
+from holdfast.control.cache.watcher import Sift, Watcher
 from holdfast.control.store.commands import Change
 
 WAKES_MAX = 32
@@ -64,6 +64,7 @@ class Hub:
     def watch(
         self, resource: str, *, namespace: str = "", labels: LabelSelector | None = None,
         fields: FieldSelector | None = None, after: int = 0, latest_only: bool = False,
+        sift: Sift | None = None,
     ) -> Watcher:  # fmt: skip
         """A new watch; close it when done. after: the revision it resumes after, 0 = begin with
         the current objects as ADDED events and a bookmark. Raises ApiError BadRequest for a
@@ -76,7 +77,7 @@ class Hub:
         lens = Lens(selection, self.cache.decode)
         required = selection.fields.required
         initial = None if after else self.cache.among(resource, namespace, required)
-        watcher = Watcher(self, lens, after or self.ring.revision, initial, latest_only)
+        watcher = Watcher(self, lens, after or self.ring.revision, initial, latest_only, sift)
         self._watchers[watcher] = None
         return watcher
 

@@ -70,12 +70,16 @@ class Selection:
 
 
 class Lens:
-    """A selection as a watcher applies it to records: what can be judged without decoding is."""
+    """A selection as a watcher applies it to records: what can be judged without decoding is.
+
+    passed: the only states that count, where a watcher sifts them beforehand.
+    """
 
     def __init__(self, selection: Selection, decode: Decode) -> None:
         self.resource = selection.resource
         self.topic = selection.topic
         self.alarm = selection.alarm
+        self.passed: set[bytes] | None = None
         self._name = selection.name
         self._selection = selection
         self._decode = decode
@@ -101,10 +105,12 @@ class Lens:
 
     def holds(self, entry: Entry) -> bool:
         """Is this object in the selection?"""
+        if self.passed is not None and entry.data not in self.passed:
+            return False
         return self._selection.matches(entry.key.namespace, entry.message)
 
     def _holds(self, record: Record, data: bytes | None, side: int) -> bool:
-        if data is None:
+        if data is None or (self.passed is not None and data not in self.passed):
             return False
         known = self._node is None
         if record.nodes and self._node is not None:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Reason
@@ -29,14 +29,18 @@ SLICE_RECORDS = 256
 HISTORY_RECORDS = 512
 REACH_S = 3.0
 """A watch from a revision that is not there yet waits so long for it."""
+Sift = Callable[[Sequence[bytes]], Awaitable[set[bytes]]]
+"""A selector that has to wait: those of some stored objects that pass. May raise ApiError."""
 
 
 class Watcher:
     """Made by `Hub.watch`. One task at a time may await `next`."""
 
     def __init__(
-        self, hub: Hub, lens: Lens, after: int, initial: Sequence[Entry] | None, latest_only: bool
-    ) -> None:
+        self, hub: Hub, lens: Lens, after: int, initial: Sequence[Entry] | None, latest_only: bool,
+        sift: Sift | None,
+    ) -> None:  # fmt: skip
+        self._sift = sift
         self._hub = hub
         self._lens = lens
         self._cursor = after
@@ -109,6 +113,8 @@ class Watcher:
         """The next part of the state as it was when the watch began; the bookmark at its end."""
         events: list[Event] = []
         at, size = self._initial_at, 0
+        if self._sift is not None and not at:
+            self._lens.passed = await self._sift([entry.data for entry in entries])
         while at < len(entries) and len(events) < EVENTS_MAX and size < BYTES_MAX:
             entry = entries[at]
             at += 1
@@ -145,6 +151,10 @@ class Watcher:
         ring, fold, cursor = self._hub.ring, Fold(self._latest_only), self._cursor
         while not self._closed:
             records, cursor = await self._read(cursor)
+            if self._sift is not None:
+                own = [record for record in records if record.key.resource == self.resource]
+                states = [data for record in own for data in (record.old, record.new) if data]
+                self._lens.passed = await self._sift(states)
             cursor = self._look(records, fold, cursor)
             enough = fold.full or (len(fold) > 0 and not self._latest_only)
             if enough or cursor >= ring.revision:

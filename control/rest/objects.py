@@ -130,6 +130,7 @@ class Objects:
                 namespace=target.namespace,
                 label_selector=request.one("labelSelector"),
                 field_selector=request.one("fieldSelector"),
+                version=target.kind.version,
                 limit=max(0, limit),
                 continue_token=token,
                 stale=revision == 0,
@@ -255,6 +256,7 @@ class Objects:
             namespace=target.namespace,
             label_selector=request.one("labelSelector"),
             field_selector=request.one("fieldSelector"),
+            version=target.kind.version,
             options=options.deletion(request, target.kind.resource),
         )
         await self._led("DeleteCollection", self._verbs.delete_collection, message, asked)

@@ -66,6 +66,7 @@ class Watching:
                 namespace=target.namespace,
                 label_selector=request.one("labelSelector"),
                 field_selector=request.one("fieldSelector"),
+                version=target.kind.version,
                 after_revision=0 if initial else revision,
             ),
             asked.identity,

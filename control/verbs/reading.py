@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from typing import Any
 
 from holdfast.api import codec, kinds
+from holdfast.api.customs.kind import CustomKind
 from holdfast.api.customs.served import by_resource
 from holdfast.api.errors import ApiError, Reason, not_found
 from holdfast.api.identity import Identity
@@ -14,6 +15,7 @@ from holdfast.api.kinds import Kind
 from holdfast.api.rpc.v1 import resources_pb2
 from holdfast.control.access import allow
 from holdfast.control.cache import Cache, Entry
+from holdfast.control.registry.admission.conversion import Conversions
 from holdfast.control.registry.subresources import scale_of
 from holdfast.control.store.commands import Key
 from holdfast.control.store.engine import Engine, ExpiredError
@@ -29,7 +31,8 @@ PAGE_ROWS_MAX = 500
 class Reader:
     """The reading methods of the Resources service."""
 
-    def __init__(self, engine: Engine, cache: Cache) -> None:
+    def __init__(self, engine: Engine, cache: Cache, conversions: Conversions) -> None:
+        self._conversions = conversions
         self._engine = engine
         self._cache = cache
 
@@ -61,7 +64,7 @@ class Reader:
         self, request: resources_pb2.ListRequest, identity: Identity
     ) -> resources_pb2.ListReply:
         """Objects at one revision, whole or a page of them."""
-        selection = Selection(request, self._cache)
+        selection = Selection(request, self._cache, request.version)
         self.allow(identity, "list", selection)
         if request.limit < 0:
             raise ApiError(Reason.BAD_REQUEST, f"limit must not be negative, not {request.limit}")
@@ -82,15 +85,33 @@ class Reader:
             view=self._cache,
         )
 
-    def candidates(self, selection: Selection) -> Sequence[Entry]:
+    async def candidates(self, selection: Selection) -> Sequence[Entry]:
         """The entries among which the selected ones are, from the narrowest index there is."""
-        return self._cache.among(selection.kind.resource, selection.namespace, selection.required)
+        found = self._cache.among(selection.kind.resource, selection.namespace, selection.required)
+        if selection.converted is None:
+            return found
+        passed = await self.sift(selection, [entry.data for entry in found])
+        return [entry for entry in found if entry.data in passed]
+
+    async def sift(self, selection: Selection, stored: Sequence[bytes]) -> set[bytes]:
+        """Those of some objects that `selection.converted` selects. Raises ApiError."""
+        kind, fields = selection.kind, selection.converted
+        assert isinstance(kind, CustomKind) and fields is not None, "a webhook converts them"
+        passed: set[bytes] = set()
+        for start in range(0, len(stored), PAGE_ROWS_MAX):
+            some = stored[start : start + PAGE_ROWS_MAX]
+            found = await self._conversions.to(kind, [kind.message.FromString(one) for one in some])
+            passed.update(
+                one for one, seen in zip(some, found, strict=True) if fields.matches(seen)
+            )
+            await asyncio.sleep(0)
+        return passed
 
     async def _first_page(
         self, request: resources_pb2.ListRequest, selection: Selection
     ) -> resources_pb2.ListReply:
         revision = self._cache.revision
-        entries = self.candidates(selection)
+        entries = await self.candidates(selection)
         limit = request.limit or len(entries)
         reply = resources_pb2.ListReply(revision=revision)
         last: Key | None = None
@@ -117,9 +138,12 @@ class Reader:
         last = after
         while True:
             rows = await self._rows(selection, page.revision, after, wanted)
+            passed = None
+            if selection.converted is not None:
+                passed = await self.sift(selection, [row.value for row in rows])
             for row in rows:
                 message = selection.kind.message.FromString(row.value)
-                if selection.matches(message):
+                if selection.matches(message) and (passed is None or row.value in passed):
                     if len(reply.objects) == limit:
                         remaining = page.remaining - limit if page.remaining >= 0 else -1
                         _continue(reply, selection, last, remaining)

@@ -5,24 +5,37 @@ from __future__ import annotations
 from typing import Any
 
 from holdfast.api import selectors
+from holdfast.api.customs.kind import CustomKind
 from holdfast.api.customs.served import View, by_resource
 from holdfast.api.kinds import Kind
+from holdfast.api.kinds.kind import SELECTABLE
+from holdfast.api.selectors import FieldSelector
 
 
 class Selection:
-    """A request's kind, namespace and selectors. Raises ApiError when made of bad text."""
+    """A request's kind, namespace and selectors. Raises ApiError when made of bad text.
 
-    __slots__ = ("fields", "kind", "labels", "namespace")
+    converted: the terms of the field selector that can be judged only when a webhook has brought an
+    object into the kind's version. They are not among `fields`, and `matches` leaves them out.
+    """
 
-    def __init__(self, request: Any, view: View) -> None:
-        """request: has resource, namespace, label_selector and field_selector. view: where kinds
-        that people defined are found."""
-        self.kind: Kind = by_resource(view, request.resource)
+    __slots__ = ("converted", "fields", "kind", "labels", "namespace")
+
+    def __init__(self, request: Any, view: View, version: str = "") -> None:
+        """request: has resource, namespace, label_selector and field_selector. view: where
+        kinds that people defined are found. version: of such a kind, "" = the stored one."""
+        self.kind: Kind = by_resource(view, request.resource, version)
         self.namespace: str = request.namespace if self.kind.namespaced else ""
         text = request.label_selector
         self.labels = selectors.parse_labels(text) if text else None
         text = request.field_selector
         self.fields = selectors.parse_fields(text, self.kind) if text else None
+        self.converted: FieldSelector | None = None
+        if self.fields is not None and isinstance(self.kind, CustomKind) and self.kind.webhook:
+            terms = self.fields.terms
+            self.fields = FieldSelector(tuple(each for each in terms if each.label in SELECTABLE))
+            if others := tuple(each for each in terms if each.label not in SELECTABLE):
+                self.converted = FieldSelector(others)
 
     @property
     def whole(self) -> bool:

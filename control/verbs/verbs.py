@@ -56,7 +56,7 @@ class Verbs:
         self._accounts = accounts
         self._cache = cache
         self._require = require
-        self._reader = Reader(engine, cache)
+        self._reader = Reader(engine, cache, registry.conversions)
         self._writer = Writer(registry, cache, self._reader, event_share)
         self._patcher = Patcher(cache, self._writer)
         self._applier = Applier(cache, self._writer)

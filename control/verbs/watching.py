@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable
+from functools import partial
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
@@ -42,7 +43,7 @@ class Watches:
         """Serialized WatchReplies, until the caller goes, is not welcome any more, or is too
         slow to be served from history (ApiError Expired). What can be refused at once is raised
         here, before the first of them is waited for."""
-        selection = Selection(request, self._hub.cache)
+        selection = Selection(request, self._hub.cache, request.version)
         self._reader.allow(identity, "watch", selection)
         if request.after_revision < 0:
             message = f"after_revision must not be negative, not {request.after_revision}"
@@ -63,6 +64,7 @@ class Watches:
                 fields=selection.fields,
                 after=request.after_revision,
                 latest_only=request.latest_only,
+                sift=partial(self._reader.sift, selection) if selection.converted else None,
             )
             try:
                 while True:

@@ -76,7 +76,7 @@ class Writer:
         self, request: resources_pb2.DeleteCollectionRequest, identity: Identity
     ) -> resources_pb2.DeleteCollectionReply:
         """Everything that is selected, each object once, by its uid."""
-        selection = Selection(request, self._cache)
+        selection = Selection(request, self._cache, request.version)
         self._reader.allow(identity, "deletecollection", selection)
         one = requests.deletion(request.resource, "", "", request.options, self._cache)
         if one.uid or one.expect_revision is not None:
@@ -88,7 +88,7 @@ class Writer:
                 name=entry.key.name,
                 uid=entry.message.metadata.uid,
             )
-            for entry in self._reader.candidates(selection)
+            for entry in await self._reader.candidates(selection)
             if selection.matches(entry.message)
         ]
         options = request.options.write

@@ -94,7 +94,9 @@ class Rehearsal:
 
         self._registry = Registry(engine, cache, clock, means.ids, means.ranges)
         share = EventShare(lambda: cache.changes, clock)
-        self._writer = Writer(self._registry, cache, Reader(engine, cache), share)
+        self._writer = Writer(
+            self._registry, cache, Reader(engine, cache, self._registry.conversions), share
+        )
         recorder = Recorder(share, self._registry, clock, means.ids)  # never run: nobody reads it
         played = [each for each in every() if each.name not in LEFT_OUT]
         self._runner = Runner(cache, self._registry, played, clock, recorder)

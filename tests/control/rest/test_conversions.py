@@ -11,13 +11,14 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from holdfast.control.rest.gateway import Gateway
 from holdfast.control.webhooks.client import WebhookClient
 from tests.api.customs.definition import tree_of
 from tests.control.registry.test_customs import WIDGETS, define
 from tests.control.registry.webhooks import Server, serving
 from tests.control.registry.world import World
 from tests.kubernetes.rest import asking
-from tests.kubernetes.rest.serving import answer_of, gateway
+from tests.kubernetes.rest.serving import answer_of, gateway, over_http
 
 Tree = dict[str, Any]
 BASE = "/apis/example.com/{}/namespaces/default/widgets"
@@ -58,6 +59,7 @@ class Setting(NamedTuple):
     there: World
     server: Server
     ask: Any
+    gateway: Gateway
 
 
 @pytest.fixture
@@ -75,7 +77,7 @@ async def setting(tmp_path: Path) -> AsyncIterator[Setting]:
                 return [json.loads(event) for event in answer.body.splitlines()]
             return json.loads(answer.body)
 
-        yield Setting(there, server, ask)
+        yield Setting(there, server, ask, ours)
         caller.close()
 
 
@@ -87,6 +89,7 @@ def definition(server: Server, *, stored: str) -> Tree:
         {**first, "name": name, "storage": name == stored, "schema": {"openAPIV3Schema": schema}}
         for name, schema in versions
     ]
+    tree["spec"]["versions"][1]["selectableFields"] = [{"jsonPath": ".spec.box.size"}]
     webhook = {"clientConfig": server.client("/convert"), "conversionReviewVersions": ["v1"]}
     tree["spec"]["conversion"] = {"strategy": "Webhook", "webhook": webhook}
     return tree
@@ -184,3 +187,30 @@ async def test_applies_side_by_side_all_happen(setting: Setting) -> None:
     assert sizes == [3] * 4
     owners = setting.there.get(WIDGETS, "a").metadata.managedFields
     assert {each.manager for each in owners} == set("abcd")
+
+
+async def test_fields_are_selected_in_the_version_that_is_asked_for(setting: Setting) -> None:
+    ask, (v1, v2) = setting.ask, map(BASE.format, ("v1", "v2"))
+    for name, size in zip("abcd", (3, 4, 4, 3), strict=True):
+        await ask(f"POST {v1} {{metadata: {{name: {name}}}, spec: {{size: {size}}}}}")
+    small = f"{v2}?fieldSelector=spec.box.size=3"
+
+    def names(listed: Tree) -> str:
+        return "".join(item["metadata"]["name"] for item in listed["items"])
+
+    async def events(revision: str) -> list[str]:
+        watch = f"{small}&watch=1&resourceVersion={revision}"
+        async with over_http(setting.gateway) as client, client.get(watch) as answer:
+            found = [json.loads(await answer.content.readline()) for _ in range(2)]
+        return [f"{each['type']} {each['object']['metadata']['name']}" for each in found]
+
+    first = await ask(f"GET {small}&limit=1")
+    second = await ask(f"GET {small}&limit=1&continue={first['metadata']['continue']}")
+    assert (names(first), names(second)) == ("a", "d")
+    assert await events("0") == ["ADDED a", "ADDED d"]
+    for name, size in (("a", 5), ("c", 5), ("b", 3)):
+        await ask(f"PATCH {v1}/{name} @merge {{spec: {{size: {size}}}}}")
+    assert await events(first["metadata"]["resourceVersion"]) == ["DELETED a", "ADDED b"]
+    await ask(f"DELETE {small},metadata.name!=d")
+    assert names(await ask(f"GET {v1}")) == "acd"
+    assert (await ask(f"GET {v1}?fieldSelector=spec.box.size=3"))["code"] == 400
