@@ -52,6 +52,7 @@ def delete(target: Target, intent: Intent, kind: Kind, situation: Situation) -> 
     if grace_s == 0 and not strategy.held(new):
         return remove(target, kind, situation, spent)
     _mark(new, strategy, grace_s, situation.now)
+    strategy.mark_ended(new, intent, situation)
     if intent.disruption:
         strategy.mark_disrupted(new, intent.disruption, situation.now)
     if new.SerializeToString(deterministic=True) == target.entry.data:

@@ -83,6 +83,9 @@ class Strategy:
     def mark_deleted(self, new: Any) -> None:
         """Note in the object, beside deletionTimestamp, that it is on its way out."""
 
+    def mark_ended(self, new: Any, intent: Intent, situation: Situation) -> None:
+        """Note in a pod that stays after this delete whether it is over all the same."""
+
     def mark_disrupted(self, new: Any, reason: str, now: float) -> None:
         """Note in a pod that is on its way out that neither it nor its owner wanted that."""
 

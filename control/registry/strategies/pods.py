@@ -104,6 +104,13 @@ class PodStrategy(Strategy):
                 found.name(at, each.type, names.qualified(each.type))
         return [*found, *_misplaced(new, old, situation)]
 
+    def mark_ended(self, new: Any, intent: Intent, situation: Situation) -> None:
+        """It has no node, or that is done with it or given up: nobody else would write the end that
+        the holder of a finalizer may wait for, as Jobs do."""
+        last = intent.grace_period_s == 0 and situation.caller.is_of_cluster
+        if (last or not new.spec.nodeName) and not readiness.pod_finished(new):
+            new.status.phase = "Failed"
+
     def mark_disrupted(self, new: Any, reason: str, now: float) -> None:
         found, kind = new.status.conditions, conditions.DISRUPTION
         conditions.set_condition(found, kind, "True", now, reason, conditions.DISRUPTED[reason])

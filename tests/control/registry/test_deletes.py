@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.identity import Identity, of_controller, of_node
 from holdfast.control.registry import Intent, Propagation, Verb
 from tests.control.registry.world import (
     START,
@@ -195,3 +196,24 @@ async def test_binding(there: World) -> None:
     await there.delete("pods", "r")
     with pytest.raises(ApiError, match="being deleted"):
         await there.one(Intent(Verb.UPDATE, "pods", "default", "r", pod(node="n1"), "binding"))
+
+
+@pytest.mark.parametrize(
+    ("at", "who", "grace_s", "phase"),
+    [
+        ("n1", of_node("n1"), 0, "Failed"),
+        ("n1", of_controller("node-lifecycle"), 0, "Failed"),
+        ("", Identity("ann"), None, "Failed"),
+        ("n1", of_controller("job-controller"), None, "Pending"),
+        ("n1", Identity("ann"), 0, "Pending"),
+    ],
+)
+async def test_a_held_pod_has_failed_when_no_node_will_tell_its_end(
+    there: World, at: str, who: Identity, grace_s: int | None, phase: str
+) -> None:
+    sent = pod("p", node=at)
+    sent.metadata.finalizers.append("example.com/counting")
+    await there.create("pods", sent)
+    intent = Intent(Verb.DELETE, "pods", "default", "p", grace_period_s=grace_s)
+    await there.registry.commit([intent], who)
+    assert there.get("pods", "p").status.phase == phase
