@@ -98,6 +98,7 @@ class ApiError(Exception):
     """A refusal. `message` is one clear sentence for the person who caused it.
 
     kind and name say which object ("Pod", "web-1"), empty when the request itself is wrong.
+    continue_token: of a list that has expired, to read its rest as it is now.
     """
 
     reason: Reason
@@ -106,6 +107,7 @@ class ApiError(Exception):
     name: str = ""
     causes: tuple[Cause, ...] = field(default=())
     retry_after_s: int = 0
+    continue_token: str = ""
 
     def __str__(self) -> str:
         return self.message
@@ -162,6 +164,8 @@ def to_status(error: ApiError) -> meta_pb2.Status:
         details.retryAfterSeconds = error.retry_after_s
         for cause in error.causes:
             details.causes.add(reason=cause.reason, message=cause.message, field=cause.field)
+    if error.continue_token:
+        setattr(status.metadata, "continue", error.continue_token)
     return status
 
 
@@ -174,8 +178,9 @@ def from_status(status: meta_pb2.Status) -> ApiError:
     known = status.reason in Reason.__members__.values()
     reason = Reason(status.reason) if known else Reason.INTERNAL
     return ApiError(
-        reason, status.message, details.kind, details.name, causes, details.retryAfterSeconds
-    )
+        reason, status.message, details.kind, details.name, causes, details.retryAfterSeconds,
+        getattr(status.metadata, "continue"),
+    )  # fmt: skip
 
 
 def _cause_reason(text: str) -> CauseReason:

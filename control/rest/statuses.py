@@ -60,6 +60,8 @@ def failure(error: ApiError, group: str = "") -> dict[str, Any]:
     if error.retry_after_s:
         details["retryAfterSeconds"] = error.retry_after_s
     status = _status("Failure", error.code)
+    if error.continue_token:
+        status["metadata"]["continue"] = error.continue_token
     return status | {"message": message, "reason": str(reason), "details": details}
 
 

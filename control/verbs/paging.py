@@ -13,6 +13,7 @@ from holdfast.api.errors import ApiError, Reason
 class Page(NamedTuple):
     """Where the next page begins: after this object, in the list as it was at this revision.
 
+    revision: 0 = as it is when it is asked for.
     remaining: objects from there on, -1 = not known (selectors).
     """
 

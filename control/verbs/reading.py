@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from bisect import bisect_right
 from collections.abc import AsyncIterator, Iterator, Sequence
 from typing import Any
 
@@ -68,11 +69,15 @@ class Reader:
         self.allow(identity, "list", selection)
         if request.limit < 0:
             raise ApiError(Reason.BAD_REQUEST, f"limit must not be negative, not {request.limit}")
+        after: Key | None = None
         if request.continue_token:
-            return await self._next_page(request, selection)
+            page = page_of(request.continue_token, request.resource, selection.namespace)
+            if page.revision:
+                return await self._next_page(request, selection, page)
+            after = Key(request.resource, page.namespace, page.name)
         if not request.stale:
             await self._engine.barrier()
-        return await self._first_page(request, selection)
+        return await self._first_page(request, selection, after)
 
     def allow(self, identity: Identity, verb: str, selection: Selection) -> None:
         """Raises ApiError Forbidden unless the caller may see what is selected."""
@@ -108,10 +113,12 @@ class Reader:
         return passed
 
     async def _first_page(
-        self, request: resources_pb2.ListRequest, selection: Selection
+        self, request: resources_pb2.ListRequest, selection: Selection, after: Key | None
     ) -> resources_pb2.ListReply:
         revision = self._cache.revision
         entries = await self.candidates(selection)
+        if after is not None:
+            entries = entries[bisect_right(entries, after, key=lambda entry: entry.key) :]
         limit = request.limit or len(entries)
         reply = resources_pb2.ListReply(revision=revision)
         last: Key | None = None
@@ -128,16 +135,15 @@ class Reader:
         return reply
 
     async def _next_page(
-        self, request: resources_pb2.ListRequest, selection: Selection
+        self, request: resources_pb2.ListRequest, selection: Selection, page: Page
     ) -> resources_pb2.ListReply:
-        page = page_of(request.continue_token, request.resource, selection.namespace)
         limit = request.limit or PAGE_ROWS_MAX
         reply = resources_pb2.ListReply(revision=page.revision)
         after = Key(request.resource, page.namespace, page.name)
         wanted = min(limit, PAGE_ROWS_MAX) + 1
         last = after
         while True:
-            rows = await self._rows(selection, page.revision, after, wanted)
+            rows = await self._rows(selection, page, after, wanted)
             passed = None
             if selection.converted is not None:
                 passed = await self.sift(selection, [row.value for row in rows])
@@ -154,14 +160,15 @@ class Reader:
                 return reply
             after = rows[-1].key
 
-    async def _rows(self, selection: Selection, revision: int, after: Key, limit: int) -> Any:
+    async def _rows(self, selection: Selection, page: Page, after: Key, limit: int) -> Any:
         try:
             return await self._engine.page(
-                selection.kind.resource, selection.namespace, revision, after, limit
+                selection.kind.resource, selection.namespace, page.revision, after, limit
             )
         except ExpiredError:
-            message = f"the list is of revision {revision}, which is too old: start it again"
-            raise ApiError(Reason.EXPIRED, message) from None
+            message = f"the list is of revision {page.revision}, which is too old: start it again"
+            rest = token_of(page._replace(revision=0))
+            raise ApiError(Reason.EXPIRED, message, continue_token=rest) from None
 
 
 def _continue(

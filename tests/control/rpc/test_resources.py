@@ -18,6 +18,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.control.registry import Intent
 from holdfast.control.registry.drafts import Draft
+from holdfast.control.rest import statuses
 from holdfast.control.rpc.server import Listener, ListenError, serve
 from holdfast.control.verbs import paging
 from tests.control.registry.world import config_map, deployment, node, pod
@@ -366,3 +367,19 @@ async def test_an_unreachable_control_node_is_named() -> None:
             await client.status()
     assert e.value.reason is Reason.UNAVAILABLE
     assert "connection refused" in str(e.value)
+
+
+async def test_a_list_that_is_too_old_can_go_on_with_what_is_there_now(at: Site) -> None:
+    for name in "bcde":
+        await at.client.create("configmaps", config_map(name))
+    first = await at.client.list("configmaps", limit=2)
+    for name in "af":
+        await at.client.create("configmaps", config_map(name))
+    await at.world.engine.compact(at.world.engine.revision)
+    with pytest.raises(ApiError, match="too old") as expired:
+        await at.client.list("configmaps", limit=2, continue_token=first.continue_token)
+    token = statuses.failure(expired.value)["metadata"]["continue"]
+    second = await at.client.list("configmaps", limit=2, continue_token=token)
+    third = await at.client.list("configmaps", limit=2, continue_token=second.continue_token)
+    assert [each.metadata.name for each in second.objects + third.objects] == ["d", "e", "f"]
+    assert first.revision < second.revision == third.revision
