@@ -1,7 +1,8 @@
 """Which members of a StatefulSet are made and ended next. Pure module.
 
 Source: updateStatefulSet of Kubernetes' controller, but for one thing: an old member that is not
-available is replaced at once, where that controller waits for it, if need be for ever.
+available is replaced at once if its template may be the cause, where that controller waits for it,
+if need be for ever.
 """
 
 from __future__ import annotations
@@ -65,6 +66,12 @@ class Look(NamedTuple):
         since = ready_since(pod)
         return since >= 0 and since + self.wanted.spec.minReadySeconds <= self.now
 
+    def is_proven(self, number: int) -> bool:
+        """Whether the member has the template from before the rollout, and that works for some."""
+        current = self.wanted.status.currentRevision
+        same = [n for n, pod in self.pods.items() if pod.metadata.labels.get(LABEL) == current]
+        return number in same and any(map(self.is_available, same))
+
 
 def is_leaving(pod: core.Pod) -> bool:
     """Whether it is being deleted."""
@@ -81,17 +88,33 @@ def steps(look: Look) -> Steps:
         if pod is None:
             found.create.append(number)
         elif not is_leaving(pod) and (
-            pod.status.phase in readiness.FINISHED
-            or (look.is_old(number) and not look.is_available(number))
+            pod.status.phase in readiness.FINISHED or _is_stuck(look, number, ordered=ordered)
         ):
             found.delete.append(pod)
         if ordered and not look.is_available(number):
             return found
     leaving = look.leaving
+    if ordered and leaving and _must_stay(look):
+        return found
     found.delete += [pod for pod in (leaving[:1] if ordered else leaving) if not is_leaving(pod)]
     if found.create or found.delete or (ordered and leaving):
         return found
     return Steps(delete=_outdated(look, look.ordinals))
+
+
+def _is_stuck(look: Look, number: int, *, ordered: bool) -> bool:
+    """Whether an old member is replaced out of turn."""
+    if not look.is_old(number) or look.is_available(number):
+        return False
+    return not (ordered and look.is_proven(number))
+
+
+def _must_stay(look: Look) -> bool:
+    """Whether the next member to leave is not available, and another one is not either. One that
+    has ended is not waited for: nobody would start it again."""
+    last, *others = (n for n in sorted(look.pods, reverse=True) if n not in look.ordinals)
+    alive = [n for n in others if not readiness.pod_finished(look.pods[n])]
+    return not look.is_available(last) and not all(map(look.is_available, alive))
 
 
 def _outdated(look: Look, ordinals: Sequence[int]) -> list[core.Pod]:

@@ -186,3 +186,42 @@ def test_every_order_of_events_ends_well(acts: list[str], seed: int) -> None:
         assert wanted.status.readyReplicas == wanted.spec.replicas
 
     asyncio.run(run())
+
+
+async def _ready(world: World, name: str, status: str) -> None:
+    entry = world.cache.get("pods", "default", name)
+    assert entry is not None
+    await world.do(world.running(entry, status))
+    await world.settle()
+
+
+async def test_a_rollout_waits_for_a_member_whose_template_works_for_others() -> None:
+    world = await started()
+    await world.settle()
+    await _ready(world, "db-1", "False")
+    await put(world, "web:2")
+    await world.settle()
+    assert images(world) == ["web:1"] * 3
+    await _ready(world, "db-1", "True")
+    assert images(world) == ["web:2"] * 3
+
+
+async def test_a_first_template_that_is_broken_can_be_mended() -> None:
+    world = await started()
+    await put(world, "broken")
+    await world.settle()
+    await put(world, "web:2")
+    await world.settle()
+    assert images(world) == ["web:2"] * 3
+
+
+async def test_a_member_that_is_unwell_leaves_only_when_those_before_it_are_well() -> None:
+    world = await started()
+    await world.settle()
+    await _ready(world, "db-1", "False")
+    await _ready(world, "db-2", "False")
+    await put(world, replicas=0)
+    await world.settle()
+    assert len(names(world)) == 3
+    await _ready(world, "db-1", "True")
+    assert names(world) == []
