@@ -64,7 +64,9 @@ class Cycles:
 
     def look(self) -> None:
         """Look at what is new, and at the older beside it while all that is little."""
-        young, on_the_way, older = (len(gc.get_objects(generation=each)) for each in range(3))
+        # By `map`, so that no other thread runs while a list is there: it holds tuples that are
+        # being made, and those cannot grow then (SystemError).
+        young, on_the_way, older = map(len, map(gc.get_objects, range(3)))
         count = young + on_the_way + older
         self._ahead = max(0, self._ahead - PACE)
         if young + on_the_way < YOUNG_MIN or (self._ahead and young < YOUNG_MAX):

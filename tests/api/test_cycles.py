@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import gc
+import sys
 import weakref
 from collections.abc import Iterator
 
@@ -143,3 +144,16 @@ async def test_the_collectors_own_rule_holds_again_afterwards() -> None:
         await task
     assert gc.isenabled()
     assert gc.get_threshold() == rule
+
+
+def test_nothing_is_held_where_another_thread_could_run(cycles: Cycles) -> None:
+    """Threads change at the calls that a profiler sees. One that is making a tuple fails with
+    SystemError if somebody else holds that."""
+    new: list[object] = []
+    counts: set[int] = set()
+    sys.setprofile(lambda *_: counts.add(sys.getrefcount(new)))
+    try:
+        cycles.look()
+    finally:
+        sys.setprofile(None)
+    assert len(counts) == 1
