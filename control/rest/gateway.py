@@ -27,7 +27,7 @@ from holdfast.control.rest.answers import Answers
 from holdfast.control.rest.leader import Leader
 from holdfast.control.rest.messages import TEXT, Request, Response, Upgrade
 from holdfast.control.rest.objects import Asked, Objects, not_allowed
-from holdfast.control.rest.streams import logs, ports, processes, proxy
+from holdfast.control.rest.streams import logs, ports, processes, proxy, watches
 from holdfast.control.rest.streams.destinations import Destinations
 from holdfast.control.rest.streams.opening import Opening
 from holdfast.control.rest.views import older
@@ -43,6 +43,7 @@ from holdfast.control.verbs.verbs import Verbs
 
 _LIVE = ("/healthz", "/livez", "/readyz")
 _VERSION = ("/version", "/version/")
+_OTHERS = ("/openapi/v2", "/openapi/v3", "/version", issuer.CONFIGURATION, issuer.KEYS)
 _AGGREGATED = ("", "APIGroupDiscoveryList")
 _SENDING = ("PATCH", "POST", "PUT")
 LARGE_BYTES = 256 << 10
@@ -106,6 +107,8 @@ class Gateway:
             if _is_large(answer):
                 return dataclasses.replace(answer, close=turn.end)
             turn.end()
+            if isinstance(answer, Response) and answer.lasts_s:
+                return watches.carried(request, answer)
             return answer
         except Exception as error:
             found = paths.group_of(request.path)
@@ -136,12 +139,7 @@ class Gateway:
             turn.end()
             return await aggregated.answer(service, request, identity)
         if found is None or not found[2]:
-            self._parts.verbs.allow_path(request.method.lower(), request.path, identity)
-            if request.path.startswith("/openapi/"):
-                return await schema.answer(request, self._parts.verbs.customs(), aggregated.listing)
-            if told := issuer.answer(request.path, self._parts.verbs.token_keys()):
-                return told
-            return _discovered(request, found, self._parts.verbs.customs(), aggregated.listing)
+            return await self._about(request, found, identity)
         if (kind := older.kind_of(*found)) is not None:
             how = options.validation(request)
             answer = await self._answer(
@@ -150,6 +148,8 @@ class Gateway:
             return older.answered(answer, kind, found[:2])
         target = paths.target(*found, self._parts.verbs.find)
         if target is None:
+            if found[2][0] == paths.WATCH and (watch := paths.as_watch(request, found[2])):
+                return await self._answer(watch, identity, turn)
             return _nothing(found[0], self._parts.verbs.customs())
         asked = Asked(request, target, identity)
         if target.kind in paths.MEASURED:
@@ -167,6 +167,18 @@ class Gateway:
         if request.method == "GET" and not target.name and request.flag("watch"):
             return await self._watching.watch(asked)
         return await self._objects.answer(asked)
+
+    async def _about(
+        self, request: Request, found: tuple[str, str, list[str]] | None, identity: Identity
+    ) -> Response:
+        """What is at a path of no object."""
+        verbs, listing = self._parts.verbs, self._parts.aggregated.listing
+        verbs.allow_path(request.method.lower(), request.path, identity)
+        if request.path.startswith("/openapi/"):
+            return await schema.answer(request, verbs.customs(), listing)
+        if told := issuer.answer(request.path, verbs.token_keys()):
+            return told
+        return _discovered(request, found, verbs.customs(), listing)
 
     async def _stream(self, asked: Asked) -> Response | Upgrade:
         """The log of a pod, or a connection into it."""
@@ -231,6 +243,8 @@ def _discovered(
     elif path.startswith("/apis/"):
         tree = discovery.group(path.removeprefix("/apis/"), listing.apis(customs))
         tree = tree and {"kind": "APIGroup", "apiVersion": "v1", **tree}
+    elif not path:
+        tree = {"paths": sorted((*discovery.roots(listing.apis(customs)), *_LIVE, *_OTHERS))}
     else:
         tree = None
     if tree is None:

@@ -71,7 +71,7 @@ class Socket(Protocol):
         """The next message, None = the client has gone."""
 
     async def send(self, data: bytes) -> None:
-        """Send a binary message; waits until the client takes it."""
+        """Send a message; waits until the client takes it."""
 
 
 @dataclass(slots=True)
@@ -95,10 +95,11 @@ class Upgrade:
     whichever the client names first. spdy: what is spoken with who asks for SPDY instead; the
     socket's protocol is "SPDY/3.1+" and that. agreed: the headers with which another server has
     switched protocols; they are the answer, and the socket has the bytes as they come. close:
-    called when that is over, or never began."""
+    called when that is over, or never began. is_text: the messages that are sent are text."""
 
     protocols: Sequence[str]
     serve: Callable[[Socket], Awaitable[None]]
     spdy: str = ""
+    is_text: bool = False
     agreed: Mapping[str, str] | None = None
     close: Callable[[], None] | None = None

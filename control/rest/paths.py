@@ -9,6 +9,7 @@ Pure module.
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Callable
 from functools import cache
 from typing import TYPE_CHECKING, NamedTuple
@@ -21,7 +22,11 @@ from holdfast.control.access.request import Request as Access
 if TYPE_CHECKING:
     from holdfast.control.rest.messages import Request
 
-_VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
+VERBS = {
+    "DELETE": "delete", "GET": "get", "HEAD": "get", "OPTIONS": "get", "PATCH": "patch",
+    "POST": "create", "PUT": "update",
+}  # fmt: skip
+"""The right that each method needs."""
 _OF_MANY = {"get": "list", "delete": "deletecollection"}
 _OF_NAMESPACES = ("status", "finalize")
 """What stands behind a namespace's name and is no resource in it."""
@@ -34,7 +39,7 @@ MEASURED = tuple(
     for kind, plural, namespaced in (("NodeMetrics", "nodes", False), ("PodMetrics", "pods", True))
 )
 """Kinds that are never stored, but made of what agents measure."""
-PROXY = "proxy"
+PROXY, WATCH = "proxy", "watch"
 _PROXIED = ("pods", "services")
 
 
@@ -73,19 +78,49 @@ def collection(path: str) -> tuple[str, str] | None:
 
 
 def about(request: Request) -> Access:
-    """What a request asks for by its method and path, whether or not there is such a thing."""
+    """What a request asks for by its method and path, whether or not there is such a thing. The
+    server of an aggregated API reads it alike. Source: RequestInfo of Kubernetes' apiserver."""
     group, _, parts = group_of(request.path) or ("", "", [])
     if not parts:
         return Access(request.method.lower(), "", path=request.path)
+    verb = VERBS.get(request.method, "get")
+    if parts[0] == WATCH and len(parts) > 1 and verb == "get":
+        verb, parts = "watch", parts[1:]
     namespace = parts[1] if parts[0] == "namespaces" and len(parts) > 1 else ""
     if namespace and len(parts) > 2 and parts[2] not in _OF_NAMESPACES:
         parts = parts[2:]
     plural, name, subresource = (*parts, "", "")[:3]
-    verb = _VERBS.get(request.method, "get")
     if not name:
-        verb = "watch" if verb == "get" and request.flag("watch") else _OF_MANY.get(verb, verb)
+        verb = _OF_MANY.get(verb, verb)
+    if verb == "list":
+        name = _selected(request.one("fieldSelector"))
+        if request.one("watch", "0").lower() not in ("0", "false"):
+            verb = "watch"
     resource = f"{plural}.{group}" if group else plural
-    return Access(verb, resource, namespace, name, subresource)
+    return Access(verb, resource, namespace, name, subresource, group=group)
+
+
+def _selected(fields: str) -> str:
+    """The one name that a field selector lets through, "" = any, or it is not plain to see."""
+    for term in () if "\\" in fields else fields.split(","):
+        label, _, value = term.partition("=")
+        if label == "metadata.name":
+            return value.removeprefix("=")
+    return ""
+
+
+def as_watch(request: Request, parts: list[str]) -> Request | None:
+    """The watch that the older path …/watch/PLURAL[/NAME] means, None = it is none. parts: those
+    after the version."""
+    asked = about(request)
+    if asked.verb != "watch" or asked.subresource or parts[1:2] in ([], [WATCH]):
+        return None
+    root = request.path.strip("/").split("/")[: -len(parts)]
+    query = {**request.query, "watch": ["true"]}
+    if asked.name:
+        query["fieldSelector"] = [f"metadata.name={asked.name},{request.one('fieldSelector')}"]
+    path = "/".join(("", *root, *(parts[1:-1] if asked.name else parts[1:])))
+    return dataclasses.replace(request, path=path, query=query)
 
 
 Find = Callable[[str, str, str], Kind | None]

@@ -108,7 +108,8 @@ class Server:
 
     async def _serve(self, http: web.BaseRequest) -> web.StreamResponse:
         request, task = _request(http, self._http.asked(http)), None
-        if "watch" in request.query or "follow" in request.query or hdrs.UPGRADE in request.headers:
+        watches = "watch" in request.query or "/watch/" in request.path
+        if watches or "follow" in request.query or hdrs.UPGRADE in request.headers:
             task = asyncio.current_task()
             assert task is not None
             self._lasting[task] = request.proof
@@ -219,7 +220,7 @@ async def _upgrade(http: web.BaseRequest, answer: Upgrade) -> web.StreamResponse
     )
     await socket.prepare(http)
     try:
-        await answer.serve(_Socket(socket))
+        await answer.serve(_Socket(socket, is_text=answer.is_text))
     except ConnectionError:
         pass  # the client has gone
     except Exception as error:
@@ -255,7 +256,8 @@ async def _switched(http: web.BaseRequest, answer: Upgrade, switched: Switched) 
 class _Socket:
     """messages.Socket on aiohttp's."""
 
-    def __init__(self, socket: web.WebSocketResponse) -> None:
+    def __init__(self, socket: web.WebSocketResponse, *, is_text: bool) -> None:
+        self._is_text = is_text
         self._socket = socket
 
     @property
@@ -269,4 +271,7 @@ class _Socket:
         return message.data.encode() if message.type is WSMsgType.TEXT else None
 
     async def send(self, data: bytes) -> None:
-        await self._socket.send_bytes(data)
+        if self._is_text:
+            await self._socket.send_str(data.decode())
+        else:
+            await self._socket.send_bytes(data)

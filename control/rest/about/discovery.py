@@ -16,6 +16,7 @@ from holdfast.api import kinds
 from holdfast.api.customs.definitions import rank
 from holdfast.api.customs.kind import CustomKind
 from holdfast.api.kinds import SUBRESOURCES, Kind
+from holdfast.api.openapi.paths import root_of
 from holdfast.control.rest.paths import MEASURED
 
 Customs = tuple[CustomKind, ...]
@@ -24,6 +25,12 @@ Apis = Mapping[tuple[str, str], Sequence[dict[str, Any]] | None]
 """By group and version, what clients should prefer first: the resources as the one document has
 them, None = their server does not say."""
 _AGGREGATED = "apidiscovery.k8s.io"
+
+
+def roots(apis: Apis) -> set[str]:
+    """The paths of all documents of discovery."""
+    found = {f"/{root_of(*each)}" for each in apis}
+    return {"/apis", *found, *(path.rpartition("/")[0] for path in found)}
 
 
 def versions() -> dict[str, Any]:

@@ -21,10 +21,10 @@ from holdfast.control.access import allow
 from holdfast.control.aggregation.backends import root_of
 from holdfast.control.aggregation.catalog import Catalog
 from holdfast.control.audit import calls
+from holdfast.control.audit.policy import Asked
 from holdfast.control.cache import Cache
 from holdfast.control.registry.strategies.namespaces import terminating
 from holdfast.control.rest import paths, statuses
-from holdfast.control.rest.aggregated import requests
 from holdfast.control.rest.aggregated.listing import Listing
 from holdfast.control.rest.messages import Request, Response, Upgrade
 from holdfast.control.rest.streams import relay
@@ -99,16 +99,26 @@ class Aggregated:
 
     def _allow(self, request: Request, identity: Identity) -> str:
         """The verb that the caller may use. Raises ApiError."""
-        verb, found = relay.verb(request), paths.group_of(request.path)
-        if found is None or not found[2]:
-            allow(identity, request.method.lower(), "", path=request.path, view=self._cache)
-            return verb
-        asked = requests.about(request, verb, found[0], found[2])
-        calls.handed_on(asked)
-        resource = f"{asked.resource}.{asked.group}"
+        relay.verb(request)
+        if not {"", ".", ".."}.isdisjoint(request.path[1:].removesuffix("/").split("/")):
+            # The server might take it for another path than the one that is judged here.
+            raise ApiError(Reason.BAD_REQUEST, 'no part of the path may be empty, "." or ".."')
+        asked = paths.about(request)
+        resource, (plural, group) = asked.resource, asked.plural_and_group
+        calls.handed_on(
+            Asked(
+                asked.verb,
+                asked.path,
+                group,
+                plural,
+                asked.namespace,
+                asked.name,
+                asked.subresource,
+            )
+        )
         allow(
-            identity, asked.verb, resource, group=asked.group, namespace=asked.namespace,
-            name=asked.name, subresource=asked.subresource, view=self._cache,
+            identity, asked.verb, resource, group=group, namespace=asked.namespace,
+            name=asked.name, subresource=asked.subresource, path=asked.path, view=self._cache,
         )  # fmt: skip
         if asked.verb == "create" and not asked.name:
             # The server may hear of a namespace's end only after it was emptied.

@@ -17,15 +17,11 @@ from multidict import CIMultiDict
 from holdfast.api.errors import ApiError, Reason
 from holdfast.control.access import impersonation
 from holdfast.control.rest.messages import Request, Response, Socket, Upgrade
+from holdfast.control.rest.paths import VERBS
 from holdfast.control.webhooks import lines
 from holdfast.control.webhooks.lines import Line, Message
 from holdfast.control.webhooks.pool import Reply
 
-_VERBS = {
-    "DELETE": "delete", "GET": "get", "HEAD": "get", "OPTIONS": "get", "PATCH": "patch",
-    "POST": "create", "PUT": "update",
-}  # fmt: skip
-"""The right that each method needs."""
 WHOLE_BYTES_MAX = 64 << 10
 """An answer that says it is no longer is read before it is sent."""
 _EMPTY = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
@@ -42,9 +38,9 @@ client the server's."""
 
 def verb(request: Request) -> str:
     """The right that a request's method needs. Raises ApiError MethodNotAllowed."""
-    if request.method not in _VERBS:
+    if request.method not in VERBS:
         raise ApiError(Reason.METHOD_NOT_ALLOWED, f"{request.method} is not passed on")
-    return _VERBS[request.method]
+    return VERBS[request.method]
 
 
 def message(request: Request, path: str, *more: tuple[str, str]) -> Message:

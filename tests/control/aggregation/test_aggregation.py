@@ -12,6 +12,7 @@ from typing import Any
 
 import aiohttp
 import pytest
+from yarl import URL
 
 from holdfast.api.objects.apiservices import states
 from holdfast.api.objects.apiservices.rules import RESOURCE
@@ -49,7 +50,7 @@ class Scene:
     client: aiohttp.ClientSession
     shop: Shop
 
-    async def ask(self, path: str, method: str = "GET", status: int = 200, **how: Any) -> Any:
+    async def ask(self, path: str | URL, method: str = "GET", status: int = 200, **how: Any) -> Any:
         async with self.client.request(method, path, allow_redirects=False, **how) as answer:
             assert answer.status == status, await answer.text()
             return await answer.json() if "json" in answer.content_type else None
@@ -162,6 +163,8 @@ async def test_the_server_hears_who_calls_and_from_us_alone(scene: Scene) -> Non
     await scene.ask(f"{ROOT}/namespaces/default/jobs.batch/a/rate", headers=JANE)
     for other in (at, f"{at}/a/status", f"{ROOT}/namespaces/team/carts/a"):
         await scene.ask(other, status=403, headers=JANE)
+    for odd in ("a%2f..%2f..%2ftills", "a%2f%2fb"):
+        await scene.ask(URL(f"{at}/{odd}", encoded=True), status=400)
     assert "redirect" in (await scene.ask(f"{at}/moved", status=503))["message"]
 
 

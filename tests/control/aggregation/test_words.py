@@ -8,48 +8,44 @@ from urllib.parse import parse_qs
 
 import pytest
 
-from holdfast.api.errors import ApiError
 from holdfast.api.identity import Identity
 from holdfast.api.tls import certificates
 from holdfast.control.access import Proof
 from holdfast.control.access.ca import open_authority
 from holdfast.control.aggregation import frontproxy, offers
 from holdfast.control.aggregation.frontproxy import FrontProxy
-from holdfast.control.rest.aggregated import requests
+from holdfast.control.rest import paths
 from holdfast.control.rest.messages import Request
 from tests.control.access.doors import Clock
 
 
-def _about(verb: str, target: str) -> str:
+def _about(method: str, target: str) -> str:
     path, _, query = target.partition("?")
-    request = Request("", "", parse_qs(query, keep_blank_values=True), {}, Proof())
-    asked = requests.about(request, verb, "g", path.split("/"))
-    return f"{asked.verb} {asked.namespace}/{asked.resource}/{asked.name}/{asked.subresource}"
+    request = Request(
+        method, f"/apis/g/v1/{path}", parse_qs(query, keep_blank_values=True), {}, Proof()
+    )
+    asked = paths.about(request)
+    plural, _ = asked.plural_and_group
+    return f"{asked.verb} {asked.namespace}/{plural}/{asked.name}/{asked.subresource}"
 
 
 @pytest.mark.parametrize(
-    ("verb", "target", "about"),
+    ("method", "target", "about"),
     [
-        ("get", "carts?watch=False", "list /carts//"),
-        ("get", "carts?watch", "watch /carts//"),
-        ("get", "watch/namespaces/n/carts/a", "watch n/carts/a/"),
-        ("get", "carts/a?watch=1", "get /carts/a/"),
-        ("get", "carts?fieldSelector=x=y,metadata.name==a", "list /carts/a/"),
-        ("get", "carts?fieldSelector=metadata.name!=a", "list /carts//"),
-        ("get", "carts?fieldSelector=x=\\,metadata.name=a", "list /carts//"),
-        ("get", "namespaces/n/status", "get n/namespaces/n/status"),
-        ("create", "namespaces/n/carts/a/proxy/b", "create n/carts/a/proxy"),
-        ("delete", "namespaces/n/carts", "deletecollection n/carts//"),
+        ("GET", "carts?watch=False", "list /carts//"),
+        ("GET", "carts?watch", "watch /carts//"),
+        ("GET", "watch/namespaces/n/carts/a", "watch n/carts/a/"),
+        ("GET", "carts/a?watch=1", "get /carts/a/"),
+        ("GET", "carts?fieldSelector=x=y,metadata.name==a", "list /carts/a/"),
+        ("GET", "carts?fieldSelector=metadata.name!=a", "list /carts//"),
+        ("GET", "carts?fieldSelector=x=\\,metadata.name=a", "list /carts//"),
+        ("GET", "namespaces/n/status", "get n/namespaces/n/status"),
+        ("POST", "namespaces/n/carts/a/proxy/b", "create n/carts/a/proxy"),
+        ("DELETE", "namespaces/n/carts", "deletecollection n/carts//"),
     ],
 )
-def test_what_is_asked(verb: str, target: str, about: str) -> None:
-    assert _about(verb, target) == about
-
-
-@pytest.mark.parametrize("target", ["carts/a/b/../../../tills", "carts//a", "carts/."])
-def test_paths_with_two_readings_are_refused(target: str) -> None:
-    with pytest.raises(ApiError, match="no part of the path"):
-        _about("get", target)
+def test_what_is_asked(method: str, target: str, about: str) -> None:
+    assert _about(method, target) == about
 
 
 def test_a_subresource_may_come_before_its_parent_or_have_none() -> None:

@@ -19,7 +19,11 @@ from holdfast.control.rest.messages import Request
         ("GET", "/api/v1/pods?watch", Access("watch", "pods")),
         ("POST", "/api/v1/namespaces", Access("create", "namespaces")),
         ("PUT", "/api/v1/namespaces/a/status", Access("update", "namespaces", "a", "a", "status")),
-        ("DELETE", "/apis/a.io/v1/namespaces/a/cats", Access("deletecollection", "cats.a.io", "a")),
+        (
+            "DELETE",
+            "/apis/a.io/v1/namespaces/a/cats",
+            Access("deletecollection", "cats.a.io", "a", group="a.io"),
+        ),
         ("GET", "/api/v1/namespaces/a/pods/b/proxy/c", Access("get", "pods", "a", "b", "proxy")),
     ],
 )

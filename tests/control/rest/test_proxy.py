@@ -52,7 +52,7 @@ async def test_requests_and_websockets_pass(tmp_path: Path, scheme: str) -> None
         for page in ("<a href=/b>", f"<a title='{'x' * 60_000}' href=/b>" * 3):
             async with client.post(at, data=page, headers={"Content-Type": "text/html"}) as answer:
                 assert await answer.text() == page.replace("/b", f"{at}/b")
-        sent = {"authorization": "Bearer a", "impersonate-user": "b", "x-own": "c"}
+        sent = {"authorization": "Bearer admin", "impersonate-user": "b", "x-own": "c"}
         async with client.get(f"{at}/headers", headers=sent) as answer:
             assert sent.keys() & await answer.json() == {"x-own"}
         other = at.replace(scheme, "http" if tls else "https")

@@ -43,9 +43,10 @@ QUIET_S = 0.05
 
 async def _who(shown: Proof) -> Identity:
     """A token is its bearer's name."""
-    if shown.authorization is None:
+    name = (shown.authorization or ADMIN.name).removeprefix("Bearer ")
+    if name == ADMIN.name:
         return ADMIN
-    return authenticated(Identity(shown.authorization.removeprefix("Bearer ")))
+    return authenticated(Identity(name))
 
 
 @contextlib.asynccontextmanager
