@@ -38,7 +38,8 @@ async def clear(runtime: Containerd, socket: Path, data: Path, begun_s: float) -
     before, setup = shims.moment(settled), await runtime.setup()
     ended += await asyncio.to_thread(networks.release_forgotten, known, before, data, setup.plugins)
     where = setup.namespaces
-    if where and await asyncio.to_thread(namespaces.unused, where, before):
+    unused = await asyncio.to_thread(namespaces.unused, where, before) if where else set()
+    if where and unused:
         # Also a sandbox that was listed as ready: it may be in the middle of its end by now.
         kept = {await runtime.network_namespace(found.id) for found in sandboxes}
         ended += await asyncio.to_thread(namespaces.remove_forgotten, where, kept, before)
