@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from tests.clients.conformance.__main__ import PASSING
+from tests.clients.conformance.batches import dealt
+from tests.clients.conformance.classes import RACY
 from tests.clients.conformance.results import compared, outcomes
 
 
@@ -17,6 +19,16 @@ def test_the_list_is_in_order() -> None:
     names = PASSING.read_text().splitlines()
     assert names == sorted(set(names))
     assert all(name.endswith("[Conformance]") for name in names)
+    assert not set(names) & set(RACY)
+
+
+def test_each_test_runs_once_and_serial_ones_alone() -> None:
+    names = PASSING.read_text().splitlines()
+    clusters = dealt(names, 12)
+    assert sorted(name for each in clusters for batch in each for name in batch.names) == names
+    for batches in clusters:
+        if any("[Serial]" in name for batch in batches for name in batch.names):
+            assert [batch.processes for batch in batches] == [1]
 
 
 def test_a_run_is_compared_with_what_passed_before() -> None:

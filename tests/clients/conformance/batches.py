@@ -14,9 +14,9 @@ LIMIT_S = 180
 LONG_LIMIT_S = 660
 SERIAL_PER_CLUSTER = 12
 _LONG = re.compile(
-    r"CronJob should (not|replace|schedule)|should \*not\* be restarted|monotonically increasing"
-    r"|failing subpath expansion|compacted away|exists conflict between pods|NoExecuteTaintManager"
-    r"|EmptyDir wrapper volumes should not cause race|issue 500 podspec updates"
+    r"CronJob should (replace|schedule)|should \*not\* be restarted|monotonically increasing"
+    r"|exists conflict between pods|NoExecuteTaintManager"
+    r"|issue 500 podspec updates|\[Slow\]|rolling updates"
 )
 
 
