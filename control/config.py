@@ -45,13 +45,13 @@ class ControlConfig:
     name: str = ""
     join: str = ""
     peer_port: int = 0
-    rest_port: int | None = None
     store: str = ""
+    ranges: Ranges = field(default_factory=Ranges)
+    rest_port: int | None = None
     packs: bool = False
     moves_per_minute: int = 0
     audit: AuditConfig | None = None
     issuers: tuple[Issuer, ...] = ()
-    ranges: Ranges = field(default_factory=Ranges)
 
     @property
     def endpoints(self) -> tuple[str, ...]:

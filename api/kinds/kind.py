@@ -90,8 +90,8 @@ class Kind:
     subresources: tuple[str, ...] = ()
     columns: tuple[Column, ...] = (NAME, AGE)
     selectable: Mapping[str, Callable[[Any], str]] = field(default_factory=dict)
-    older: Mapping[str, str] = field(default_factory=dict)
     built: bool = False
+    older: Mapping[str, str] = field(default_factory=dict)
     singular: str = field(init=False)
     resource: str = field(init=False)
     api_version: str = field(init=False)

@@ -39,8 +39,8 @@ class Schema:
     key: str = ""
     replaces: bool = False
     retains: bool = False
-    null_entry: str | None = None
     message: Descriptor | None = None
+    null_entry: str | None = None
 
     def of(self, name: str) -> Schema:
         """The schema of a field of this object (or of an element of this list)."""

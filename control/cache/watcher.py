@@ -38,7 +38,7 @@ class Watcher:
 
     def __init__(
         self, hub: Hub, lens: Lens, after: int, initial: Sequence[Entry] | None, latest_only: bool,
-        sift: Sift | None,
+        sift: Sift | None = None,
     ) -> None:  # fmt: skip
         self._sift = sift
         self._hub = hub

@@ -60,17 +60,17 @@ class Rule:
     to: str = ""
     source: str = ""
     destination: str = ""
-    over_link: bool = False
     protocol: str = ""
     comment: str = ""
     port: int = 0
-    from_here: bool = False
     local: bool = False
     states: tuple[str, ...] = ()
     marked: bool | None = None
+    one_in: int = 1
+    over_link: bool = False
+    from_here: bool = False
     recent: str = ""
     within_s: int = 0
-    one_in: int = 1
 
 
 Lines = tuple[str, ...]
