@@ -65,6 +65,9 @@ class Strategy:
     def keep_foreign(self, _new: Any, _old: Any) -> None:
         """Put back what a node's agent must not change in a status that it sent."""
 
+    def note_foreign(self, _new: Any, _old: Any) -> None:
+        """Remember, for `keep_foreign`, what somebody who is no agent has put into a status."""
+
     def status_causes(self, _new: Any, _old: Any, _situation: Situation) -> list[Cause]:
         """What is wrong with a status that somebody wants to write."""
         return []

@@ -63,6 +63,8 @@ def _status(intent: Intent, kind: Kind, situation: Situation) -> Draft:
     if causes:
         raise invalid(kind.kind, target.key.name, causes)
     settling.settle(new, target.old, intent, kind, situation)
+    if not situation.caller.is_of_cluster:
+        strategy.note_foreign(new, target.old)
     return target.draft(new, kind, [])
 
 

@@ -1,4 +1,4 @@
-"""Conditions of a pod belong to those who write them; gates wait for them."""
+"""Conditions of pods and nodes belong to those who write them; gates wait for them."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import of_node
 from holdfast.api.objects import readiness
 from holdfast.control.registry import Intent, Verb
-from tests.control.registry.world import World, pod
+from tests.control.registry.world import World, node, pod
 
 NODE = of_node("n1")
 
@@ -90,3 +90,30 @@ async def test_a_pod_behind_gates_says_so_and_is_bound_to_no_node(there: World) 
     gated.metadata.name, gated.spec.nodeName = "placed", "n1"
     with pytest.raises(ApiError, match="cannot be set until all schedulingGates have been cleared"):
         await there.create("pods", gated)
+
+
+async def agent_offers(there: World, *resources: str) -> core.NodeStatus:
+    said = node()
+    said.status.conditions.add(type="Ready", status="True")
+    for name in resources:
+        said.status.capacity.get_or_create(name).string = "1"
+        said.status.allocatable.get_or_create(name).string = "1"
+    await there.registry.commit([Intent(Verb.UPDATE, "nodes", "", "n1", said, "status")], NODE)
+    return there.copy("nodes", "n1", "").status
+
+
+async def test_an_agent_leaves_what_others_have_added_to_its_node(there: World) -> None:
+    await there.create("nodes", node())
+    await agent_offers(there, "cpu", "a.io/gpu")
+    patched = there.copy("nodes", "n1", "")
+    patched.status.capacity.get_or_create("a.io/dongle").string = "4"
+    patched.status.conditions.add(type="KernelDeadlock", status="False")
+    await there.update("nodes", patched, "status")
+    status = await agent_offers(there, "cpu")  # what it offered itself goes
+    assert [each.type for each in status.conditions] == ["Ready", "KernelDeadlock"]
+    for offered in (status.capacity, status.allocatable):
+        assert {name: it.string for name, it in offered.items()} == {"cpu": "1", "a.io/dongle": "4"}
+    patched = there.copy("nodes", "n1", "")
+    del patched.status.capacity["a.io/dongle"]
+    written = (await there.update("nodes", patched, "status")).message
+    assert (list(written.status.allocatable), dict(written.metadata.annotations)) == (["cpu"], {})
