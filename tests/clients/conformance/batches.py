@@ -13,6 +13,8 @@ from typing import NamedTuple
 LIMIT_S = 180
 LONG_LIMIT_S = 660
 SERIAL_PER_CLUSTER = 12
+_SERIAL = re.compile(r"\[Serial\]|should mutate a Deployment \[")
+"""The second asks for 1,337 replicas, which fill every node before it ends."""
 _LONG = re.compile(
     r"CronJob should (replace|schedule)|should \*not\* be restarted|monotonically increasing"
     r"|exists conflict between pods|NoExecuteTaintManager"
@@ -30,7 +32,7 @@ class Batch(NamedTuple):
 
 def dealt(names: Sequence[str], processes: int) -> list[list[Batch]]:
     """For each cluster, the batches that run on it side by side."""
-    serial = [name for name in names if "[Serial]" in name]
+    serial = [name for name in names if _SERIAL.search(name)]
     long = [name for name in names if name not in serial and _LONG.search(name)]
     short = [name for name in names if name not in serial and name not in long]
     shared = [_batch(some, most) for some, most in ((long, len(long)), (short, processes)) if some]
