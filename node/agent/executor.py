@@ -24,6 +24,7 @@ from holdfast.node.machine import events, instructions
 from holdfast.node.machine.events import Event
 from holdfast.node.machine.instructions import Instruction
 from holdfast.node.machine.pod import PodMachine
+from holdfast.node.machine.state import Course
 from holdfast.node.specs.environment import ConfigError
 from holdfast.node.uplink.writer import Writer
 from holdfast.node.volumes import mounting
@@ -134,6 +135,8 @@ class Executor:
         return events.VolumesReady()
 
     async def _run_sandbox(self, machine: PodMachine, order: instructions.RunSandbox) -> Event:
+        if machine.course is Course.ENDING:  # those behind it shall not wait for it
+            return events.SandboxFailed(order.attempt, "the pod was deleted before its turn")
         devices = self._tools.devices
         if devices is not None and (why := await devices.admit(machine.pod)):
             return events.PodRefused("UnexpectedAdmissionError", why)

@@ -110,8 +110,9 @@ def _sandbox_failed(state: PodState, event: events.SandboxFailed, now: float, ou
     state.shell = Shell.NONE
     state.sandbox_attempt += 1
     state.sandbox_retry.fail(now)
-    message = f"Failed to create pod sandbox: {event.message}"
-    out.append(Record("Warning", "FailedCreatePodSandBox", message))
+    if state.course is not Course.ENDING:
+        message = f"Failed to create pod sandbox: {event.message}"
+        out.append(Record("Warning", "FailedCreatePodSandBox", message))
 
 
 def _sandbox_exited(state: PodState, event: events.SandboxExited, _now: float, out: Out) -> None:

@@ -58,6 +58,15 @@ async def test_a_pod_runs_and_ends(tmp_path):
         assert not hosts.parent.exists()
 
 
+async def test_a_pod_that_went_before_its_turn_gets_no_sandbox(tmp_path):
+    async with Stage(tmp_path) as stage:
+        stage.pods.upsert(pod())
+        machine = stage.pods.machines["uid-1"]
+        stage.pods.remove("uid-1")
+        await stage.until(lambda: not stage.pods.machines, "forgotten")
+        assert not machine.sandbox_id
+
+
 async def test_what_is_killed_comes_back_and_its_reason_is_told(tmp_path):
     async with Stage(tmp_path) as stage:
         stage.pods.upsert(pod())
