@@ -104,6 +104,8 @@ def named(kind: Kind, intent: Intent, metadata: Any) -> str:
 def generated(kind: Kind, metadata: Any, situation: Situation) -> str:
     """A name drawn from generateName. Raises ApiError Invalid when there is none."""
     prefix = metadata.generateName
+    if not prefix and kind.resource == "limitranges":  # as in Kubernetes, these alone need neither
+        return situation.ids.uid()
     if not prefix:
         cause = Cause(CauseReason.REQUIRED, "metadata.name", "name or generateName is required")
         raise invalid(kind.kind, "", [cause])

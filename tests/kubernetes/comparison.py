@@ -31,6 +31,7 @@ UID = "00000000-0000-4000-8000-000000000000"
 _SITUATION: Any = SimpleNamespace(caller=Identity(""))
 """Of that which a strategy prepares by: nobody asks there."""
 _RESOURCES = ("limits", "requests", "capacity", "overhead")
+_QUANTITIES = (".capacity", ".maximumVolumeSize")
 _INDEX = re.compile(r"\[\d+\]")
 _STEP = re.compile(r"\w+")
 
@@ -98,6 +99,8 @@ def _place(kind: kinds.Kind, metadata: Any) -> None:
     else:
         metadata.ClearField("namespace")
     metadata.name = metadata.name or (metadata.generateName and metadata.generateName + "bcdfg")
+    if kind.kind == "LimitRange":
+        metadata.name = metadata.name or UID
     for field in ("uid", "creationTimestamp", "generation", "resourceVersion", "selfLink"):
         metadata.ClearField(field)
 
@@ -128,7 +131,7 @@ def _is_same(ours: Any, theirs: Any, path: str) -> bool:
     """Whether two values mean the same, though they may be written otherwise."""
     if ours in (None, []) and theirs in (None, []):
         return True  # protobuf has one form for both
-    if theirs and path.rpartition(".")[0].endswith(_RESOURCES):
+    if theirs and (path in _QUANTITIES or path.rpartition(".")[0].endswith(_RESOURCES)):
         theirs = quantity.canonical(theirs)
     if path.endswith(".terminationGracePeriodSeconds"):
         theirs = max(1, theirs) if ours else theirs

@@ -38,7 +38,7 @@ SYSTEM_CLASSES = {
 
 def default_priority_class(item: scheduling.PriorityClass) -> None:
     """It preempts unless it says otherwise."""
-    if not item.preemptionPolicy:
+    if not item.HasField("preemptionPolicy"):
         item.preemptionPolicy = PREEMPT
 
 

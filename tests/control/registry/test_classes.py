@@ -47,6 +47,11 @@ async def test_the_priority_of_a_class(there: World) -> None:
     assert spec.preemptionPolicy == "PreemptLowerPriority"
 
 
+async def test_an_empty_policy_is_none_of_the_policies(there: World) -> None:
+    with pytest.raises(ApiError, match="preemptionPolicy"):
+        await priority(there, "batch", 1, preemptionPolicy="")
+
+
 async def test_a_default_class_holds_from_the_next_pod_on(there: World) -> None:
     """Though pods of the same spec share a validation."""
     await there.create("pods", pod("before"))

@@ -34,6 +34,13 @@ def shown(item: core.Pod) -> dict[str, Any]:
     return tree if isinstance(tree, dict) else {}
 
 
+async def test_one_without_a_name_is_given_one(there: World) -> None:
+    await limited(there, {"type": "Container", "default": {"cpu": "1"}}, name="")
+    await limited(there, {"type": "Container", "default": {"memory": "1Gi"}}, name="")
+    stored = (await there.create("pods", pod("plain"))).message
+    assert shown(stored)["limits"] == {"cpu": "1", "memory": "1Gi"}
+
+
 async def test_what_a_container_leaves_out_it_is_given(there: World) -> None:
     await limited(
         there,

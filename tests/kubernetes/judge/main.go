@@ -177,7 +177,7 @@ var (
 
 func main() {
 	capabilities.Setup(true, 0) // as clusters allow it: --allow-privileged
-	if err := feature.DefaultMutableFeatureGate.Set("ContainerStopSignals=true,HPAScaleToZero=true,MaxUnavailableStatefulSet=true"); err != nil {
+	if err := feature.DefaultMutableFeatureGate.Set("ContainerStopSignals=true,GenericWorkload=true,HPAScaleToZero=true,MaxUnavailableStatefulSet=true"); err != nil {
 		log.Fatal(err)
 	}
 	documents := utilyaml.NewYAMLReader(bufio.NewReader(os.Stdin))
@@ -237,6 +237,9 @@ func judge(tree []byte) (given answer) {
 	}
 	if metadata.GetName() == "" && metadata.GetGenerateName() != "" {
 		metadata.SetName(metadata.GetGenerateName() + "bcdfg")
+	}
+	if metadata.GetName() == "" && kind.Kind == "LimitRange" { // its strategy would draw one
+		metadata.SetName(uid)
 	}
 	rest.FillObjectMetaSystemFields(metadata)
 	metadata.SetUID(uid) // a Job writes it into its pods' labels
