@@ -233,8 +233,8 @@ class NodeAgent:
         containers = [termination.told(self._tools.place, pod, found) for found in containers]
         machine = adoption.adopt(pod, sandboxes, containers, now, self._crash_max_s)
         if not sandboxes:
-            tools = self._tools
-            for instruction in admission.admit(machine, tools.abilities, tools.place.dns, now):
+            can, dns = self._tools.abilities, self._tools.place.dns
+            for instruction in admission.admit(machine, can, dns, now, self.pods.machines.values()):
                 self._execute(machine, instruction)
         return machine
 

@@ -5,16 +5,19 @@ What it cannot do fails the pod for good, before anything of it is made.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.pods import sysctls
 from holdfast.api.objects.pods.sysctls import Namespace
+from holdfast.api.objects.readiness import pod_finished
 from holdfast.node.machine import events
 from holdfast.node.machine.instructions import Instruction, Record
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import Course
 from holdfast.node.specs import resolution
+from holdfast.node.specs.building import host_ports
 from holdfast.node.specs.resolution import ClusterDns
 
 # Settings that are the pod's alone and harm nobody else, and since which kernel they are.
@@ -54,12 +57,18 @@ class Refusal(NamedTuple):
     message: str
 
 
-def admit(machine: PodMachine, can: Abilities, dns: ClusterDns, now: float) -> list[Instruction]:
+def admit(
+    machine: PodMachine,
+    can: Abilities,
+    dns: ClusterDns,
+    now: float,
+    others: Iterable[PodMachine] = (),
+) -> list[Instruction]:
     """Tell the machine of a pod that is new here when it cannot run; returns what it orders."""
     pod = machine.pod
     if machine.course is not Course.LIVE:
         return []
-    if why := refusal(pod, can):
+    if why := refusal(pod, can) or _port_taken(pod, others):
         return machine.handle(events.PodRefused(why.reason, why.message), now)
     told = {"NoEffect": without_effect(pod, can), "DNSConfigForming": resolution.omitted(pod, dns)}
     return [Record("Warning", reason, message) for reason, message in told.items() if message]
@@ -78,6 +87,24 @@ def refusal(pod: core.Pod, can: Abilities) -> Refusal | None:
         message = "Cannot enforce AppArmor: AppArmor is not enabled on the host"
         return Refusal("AppArmor", message)
     return None
+
+
+def _port_taken(pod: core.Pod, others: Iterable[PodMachine]) -> Refusal | None:
+    """For pods that name their node, which no scheduler has judged. One that is ending does not
+    count: the scheduler may have given its ports away already."""
+    wanted = host_ports(pod.spec)
+    for other in others if wanted else ():
+        if other.course is not Course.LIVE or other.failure or pod_finished(other.pod):
+            continue
+        for port in host_ports(other.pod.spec):
+            if any(_clash(port, own) for own in wanted):
+                return Refusal("NodePorts", f"another pod has the host port {port.hostPort}")
+    return None
+
+
+def _clash(one: core.ContainerPort, other: core.ContainerPort) -> bool:
+    addresses = {one.hostIP, other.hostIP} - {"", "0.0.0.0"}  # noqa: S104 - either is all of them
+    return (one.hostPort, one.protocol) == (other.hostPort, other.protocol) and len(addresses) < 2
 
 
 def without_effect(pod: core.Pod, can: Abilities) -> str:

@@ -90,11 +90,9 @@ def sandbox(pod: core.Pod, attempt: int, place: Place, users: int = 0) -> Sandbo
             "the runtime of this node has no user namespaces (hostUsers: false): it needs"
             " containerd 2.0 and runc 1.2"
         )
-    lasting = (*filter(is_sidecar, spec.initContainers), *spec.containers)
-    ports = [port for item in lasting for port in item.ports if port.hostPort]
     mappings = tuple(
         PortMapping(port.protocol or "TCP", port.containerPort, port.hostPort, port.hostIP)
-        for port in ports
+        for port in host_ports(spec)
     )
     contexts = [item.securityContext for item in (*spec.containers, *spec.initContainers)]
     contexts += [each.ephemeralContainerCommon.securityContext for each in spec.ephemeralContainers]
@@ -165,3 +163,9 @@ def container(
         resources=limits.of_container(pod, wanted, place.memory_bytes, place.huge_pages),
         security=security.of_container(pod, wanted, image, place.seccomp_profiles),
     )
+
+
+def host_ports(spec: core.PodSpec) -> list[core.ContainerPort]:
+    """The ports of the machine that a pod has for as long as it runs."""
+    lasting = (*filter(is_sidecar, spec.initContainers), *spec.containers)
+    return [port for item in lasting for port in item.ports if port.hostPort]

@@ -90,3 +90,23 @@ def test_name_servers_beyond_what_is_read_are_told():
     (record,) = admission.admit(PodMachine(built, 1000.0), NEW, DNS, 1000.0)
     assert record.reason == "DNSConfigForming"
     assert record.message.endswith("nameserver line is: 10.96.0.10 192.0.2.1 192.0.2.2")
+
+
+@pytest.mark.parametrize(
+    ("port", "reasons"),
+    [
+        ({}, ["NodePorts"]),
+        ({"hostIP": ""}, ["NodePorts"]),
+        ({"hostIP": "192.0.2.2"}, []),
+        ({"protocol": "UDP"}, []),
+        ({"hostPort": 81}, []),
+    ],
+)
+def test_a_host_port_is_one_pods(port, reasons):
+    first, second, taken = pod(), pod(), {"hostPort": 80, "protocol": "TCP", "hostIP": "192.0.2.1"}
+    first.spec.containers[0].ports.add(**taken)
+    second.spec.containers[0].ports.add(**taken | port)
+    machine = PodMachine(second, 1000.0)
+    told = admission.admit(machine, NEW, DNS, 1000.0, [PodMachine(first, 1000.0)])
+    assert [record.reason for record in told] == reasons
+    assert not admission.admit(PodMachine(first, 1000.0), NEW, DNS, 1000.0, [machine])
