@@ -18,6 +18,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.notes import Telling
 from holdfast.api.objects.pods import mirrors
+from holdfast.api.objects.readiness import pod_finished
 from holdfast.node.machine import status
 from holdfast.node.machine.backoff import Retry
 from holdfast.node.machine.instructions import Record
@@ -86,6 +87,8 @@ class Writer:
             self._timers.at(self._timers.now(), self._gone, machine.uid)
             self._timers.at(self._timers.now(), self.mirrored)
             return
+        if _outlasts(machine):  # in the same batch, before the delete
+            self._statuses[machine.uid] = (0.0, machine)
         self._deletes[machine.uid] = machine
         self._arm(self._timers.now())
 
@@ -180,7 +183,7 @@ class Writer:
         taken = []
         for machine in due:
             del self._statuses[machine.uid]
-            if machine.course in (Course.CLEANING, Course.GONE):
+            if machine.course in (Course.CLEANING, Course.GONE) and not _outlasts(machine):
                 continue
             built = status.build(machine, self.host_ip, now)
             data = built.SerializeToString(deterministic=True)
@@ -226,6 +229,13 @@ class Writer:
             else:
                 self._sent.pop(machine.uid, None)
                 self._statuses.setdefault(machine.uid, (0.0, machine))
+
+
+def _outlasts(machine: PodMachine) -> bool:
+    """Whether somebody holds the pod's object, and has yet to read how it ended. That is a write,
+    so no other pod that was deleted tells."""
+    pod = machine.pod
+    return bool(pod.metadata.finalizers) and not machine.removed and not pod_finished(pod)
 
 
 def _status_write(machine: PodMachine, built: core.PodStatus) -> Write:

@@ -124,3 +124,27 @@ async def test_what_did_not_get_through_is_sent_again(tmp_path):
             return (await here.stored()).status.phase == "Running"
 
         await here.until(running)
+
+
+async def test_a_deleted_pod_that_somebody_holds_tells_how_it_ended(tmp_path):
+    async with desk(tmp_path) as here:
+        held = await here.stored()
+        held.metadata.finalizers.append("example.com/counting")
+        await here.at.client.update("pods", held)
+        here.run()
+        await here.at.client.delete("pods", "web", "default")
+        for event in (
+            events.PodChanged(await here.stored()),
+            events.ServicesLeft(),
+            events.ContainerExited("main", "c", 0, "Completed", "", 1000.0, 1001.0),
+            events.PodCleaned(),
+        ):
+            here.machine.handle(event, 1001.0)
+        assert here.machine.deleting
+        here.writer.delete(here.machine)
+
+        async def deleted():
+            return not (await here.stored()).metadata.deletionGracePeriodSeconds
+
+        await here.until(deleted)
+        assert (await here.stored()).status.phase == "Succeeded"
