@@ -25,7 +25,7 @@ from holdfast.netproxy.dns.upstream import Upstream
 from holdfast.netproxy.dns.zone import Zone
 from holdfast.netproxy.filters import FilterError, PacketFilter
 from holdfast.netproxy.following import Following
-from holdfast.netproxy.forwarding import Forwarding, ServicePort, Site
+from holdfast.netproxy.forwarding import Forwarding, ServicePort, Site, beyond
 from holdfast.netproxy.health import HealthServer
 from holdfast.netproxy.picture import Picture
 from holdfast.netproxy.routes import kernel, neighbours, sysctls
@@ -172,6 +172,9 @@ class Agent:
     async def _set_routes(self) -> None:
         node_ip = self._node_ip()
         routes = wanted(self.picture.nodes, self._config.name, node_ip, self._config.service_cidr)
+        if node_ip:
+            more = beyond(self._config.service_cidr, self._ports)
+            routes |= {Route(f"{address}/32", source=node_ip) for address in more}
         routes = sent_from(routes, node_ip, self._config.dns_address)
         if routes == self._routes:
             return

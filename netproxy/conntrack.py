@@ -24,7 +24,7 @@ from ipaddress import IPv4Address, IPv4Network
 
 import structlog
 
-from holdfast.netproxy.forwarding import Protocol, ServicePort
+from holdfast.netproxy.forwarding import Protocol, ServicePort, is_within
 
 FORGET_MAX = 256
 """Flows or targets forgotten one by one. Beyond it all of UDP to the service range is, in one
@@ -127,7 +127,10 @@ async def forget(flows: list[Flow], service_cidr: str) -> None:
     if len(flows) > FORGET_MAX:
         log.info("many udp flows are stale, all are forgotten", flows=len(flows))
         commands = [("conntrack", "-D", "-p", "udp", "--orig-dst", service_cidr)]
-        commands += [flow.command for flow in flows if not flow.address][:FORGET_MAX]
+        others = [
+            each for each in flows if not (each.address and is_within(each.address, service_cidr))
+        ]
+        commands += [flow.command for flow in others][:FORGET_MAX]
     await _run_all(commands)
 
 

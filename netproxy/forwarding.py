@@ -73,11 +73,23 @@ class ServicePort:
     affinity_s: int = 0
 
 
+def beyond(service_cidr: str, ports: Iterable[ServicePort]) -> list[str]:
+    """The addresses that Services have from other ServiceCIDRs. Each is forwarded by itself, so
+    proxies need not know those ranges."""
+    return sorted({port.address for port in ports if not is_within(port.address, service_cidr)})
+
+
+@lru_cache(maxsize=65536)
+def is_within(address: str, cidr: str) -> bool:
+    """Whether an address is of a range."""
+    return ipaddress.ip_address(address) in ipaddress.ip_network(cidr)
+
+
 @dataclass(frozen=True, slots=True)
 class Site:
     """This machine's place in the cluster.
 
-    cluster_cidr: all pods. service_cidr: all service addresses. pod_cidr: the pods of this
+    cluster_cidr: all pods. service_cidr: the configured range. pod_cidr: the pods of this
     machine, "" when it runs none. dns_address: where this machine's own DNS answers, "" = none.
     gateway_for: addresses of machines whose traffic passes through this one (several nodes in
     namespaces of one machine). pooled: addresses of load balancers that are nobody's own, so what

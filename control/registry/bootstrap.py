@@ -26,6 +26,7 @@ from holdfast.api.scheduling.v1 import scheduling_pb2
 from holdfast.api.storage.v1 import storage_pb2
 from holdfast.control.access.roles import defaults
 from holdfast.control.access.roles.upkeep import is_of_another_role, mended
+from holdfast.control.registry.addresses import cidrs
 from holdfast.control.registry.intents import Intent, Verb
 from holdfast.control.registry.registry import Registry
 from holdfast.control.registry.strategies.classes import PRIORITIES
@@ -69,7 +70,7 @@ async def bootstrap(registry: Registry) -> None:
     await registry.make_once(found, IDENTITY)
     cidr = networking_pb2.ServiceCIDR()
     cidr.spec.cidrs.append(str(registry.ranges.services))
-    await registry.make_once(Intent(Verb.CREATE, CIDRS, "", "kubernetes", cidr), IDENTITY)
+    await registry.make_once(Intent(Verb.CREATE, CIDRS, "", cidrs.FIRST, cidr), IDENTITY)
     if registry.ranges.dns_ip:
         await registry.reserve_service_ip(registry.ranges.dns_ip, "the cluster DNS")
 

@@ -22,7 +22,7 @@ from dataclasses import replace
 from functools import lru_cache
 from hashlib import sha256
 
-from holdfast.netproxy.forwarding import EVERYBODY, Forwarding, ServicePort, Site, Target
+from holdfast.netproxy.forwarding import EVERYBODY, Forwarding, ServicePort, Site, Target, beyond
 from holdfast.netproxy.iptables.rules import FILTER, NAT, Lines, Rule, Table, Tables, Verb
 from holdfast.netproxy.iptables.text import line
 
@@ -111,9 +111,16 @@ def _dispatch(site: Site, ports: list[ServicePort]) -> dict[str, Lines]:
         line(Rule(Verb.JUMP, _part_chain(part), destination=part)) for part in sorted(parts)
     ]
     outside = [entry for port in ports if port.targets for entry in _balanced(port)]
+    outside += _lines(*_beyond(site, ports, SERVICES))
     chains = {SERVICES: tuple(services), NODE_PORTS: tuple(node_ports), OUTSIDE: tuple(outside)}
     chains |= {_part_chain(part): tuple(lines) for part, lines in parts.items()}
     return chains
+
+
+def _beyond(site: Site, ports: list[ServicePort], chain: str) -> list[Rule]:
+    """Into a chain of the service range, for the addresses that are outside of that."""
+    found = beyond(site.service_cidr, ports)
+    return [Rule(Verb.JUMP, chain, destination=f"{address}/32") for address in found]
 
 
 @lru_cache(maxsize=65536)
@@ -258,6 +265,7 @@ def _filter(site: Site, ports: list[ServicePort]) -> Table:
         ),
         OUTSIDE: _lines(
             # Whoever was let through has another destination by now.
+            *_beyond(site, ports, UNSERVED),
             *(
                 _refusal(port, f"{address}/32", port.port)
                 for port in ports

@@ -14,6 +14,9 @@ if TYPE_CHECKING:
     from holdfast.control.registry.addresses.ranges import Ranges
     from holdfast.control.registry.drafts import Situation
 
+FIRST = "kubernetes"
+"""The one that stands for the configured range."""
+
 
 def network_of(entry: Entry) -> IPv4Network:
     """The range of a ServiceCIDR."""
@@ -30,5 +33,11 @@ def offered(situation: Situation) -> list[Ranges]:
     """Where new addresses come from, in order; the configured range if no ServiceCIDR gives any. A
     restored backup may have those of a cluster that was configured otherwise."""
     whole = situation.ranges
-    found = [each for each in staying(situation.view.list(CIDRS)) if each.subnet_of(whole.services)]
-    return [replace(whole, services=each) for each in found] or [whole]
+    found = staying(
+        each
+        for each in situation.view.list(CIDRS)
+        if each.key.name != FIRST or network_of(each).subnet_of(whole.services)
+    )
+    return [replace(whole, services=each) for each in found if not each.overlaps(whole.pods)] or [
+        whole
+    ]

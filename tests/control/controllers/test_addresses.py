@@ -70,14 +70,14 @@ async def test_addresses_come_from_the_ranges_that_there_are(world: World) -> No
         await _service(world, f"a{number}")
     with pytest.raises(ApiError, match="/28 is full"):
         await _service(world, "b")
-    await _cidr(world, "more", "10.96.7.0/24")
-    assert (await _service(world, "b")).startswith("10.96.7.")
+    await _cidr(world, "more", "10.97.7.0/24")
+    assert (await _service(world, "b")).startswith("10.97.7.")
 
     await world.delete(CIDRS, "more")
     await world.settle()
     assert "default/b" in world.get(CIDRS, "more").status.conditions[0].message
     with pytest.raises(ApiError, match="not in the valid range"):
-        await _service(world, "c", "10.96.7.3")
+        await _service(world, "c", "10.97.7.3")
     await world.delete("services", "b")
     await world.settle()
     assert world.get(CIDRS, "more") is None

@@ -195,3 +195,15 @@ def test_only_ready_endpoints_evenly_at_any_size(counts: list[int], source: str)
                 assert fate.probability == pytest.approx(1 / len(port.targets), abs=1e-6)
         else:
             assert [fate.verdict for fate in found] == [Verdict.REJECTED]
+
+
+@pytest.mark.parametrize(("source", "made_here"), [(POD, False), (NODE[0], True)])
+async def test_an_address_of_another_range_is_served_alike(source: str, made_here: bool) -> None:
+    ports = ports_of(service("web", "10.97.0.5"), [endpoints("web", "10.244.2.7")])
+    fake = await applied(Forwarding(SITE, ports))
+    served, closed, foreign = (
+        fates(fake, Packet(source, address, "tcp", port), made_here=made_here)[0]
+        for address, port in (("10.97.0.5", 80), ("10.97.0.5", 81), ("10.97.0.6", 80))
+    )
+    assert (served.destination, served.masqueraded) == (("10.244.2.7", 8080), made_here)
+    assert (closed.verdict, foreign.verdict) == (Verdict.REJECTED, Verdict.DELIVERED)

@@ -9,12 +9,14 @@ from holdfast.api.errors import invalid
 from holdfast.api.objects import Findings
 from holdfast.api.objects.conditions import set_condition
 from holdfast.api.objects.strategies.addresses import IN_USE, is_shown
-from holdfast.control.registry.addresses.ranges import PREFIX_MAX
+from holdfast.control.registry.addresses.cidrs import FIRST
+from holdfast.control.registry.addresses.ranges import PREFIX_MAX, holds
 from holdfast.control.registry.addresses.services import ip_pool
 from holdfast.control.registry.drafts import Situation
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store.commands import Write
 
+_SPECIAL = tuple(map(IPv4Network, ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/4")))
 _RESERVED = "an IPAddress"
 
 
@@ -33,10 +35,25 @@ class CidrStrategy(Strategy):
         network, at, found = IPv4Network(new.spec.cidrs[0]), "spec.cidrs[0]", Findings()
         if network.prefixlen > PREFIX_MAX:
             found.invalid(at, network, f"is too small: /{PREFIX_MAX} at least")
-        if not network.subnet_of(whole := situation.ranges.services):
-            found.not_built(at, f"proxies forward only what is within {whole} (--service-cidr)")
+        if new.metadata.name == FIRST and not network.subnet_of(situation.ranges.services):
+            found.invalid(at, network, f'"{FIRST}" must be within {situation.ranges.services}')
+        elif not network.subnet_of(situation.ranges.services) and (
+            what := _rival(network, situation)
+        ):
+            found.invalid(at, network, f"overlaps {what}")
         if found:
             raise invalid("ServiceCIDR", new.metadata.name, found)
+
+
+def _rival(network: IPv4Network, situation: Situation) -> str:
+    """What Services of this range would take traffic from, "" = nothing that is known."""
+    for other in (situation.ranges.pods, *_SPECIAL):
+        if network.overlaps(other):
+            return f"{other}, which is not for Services"
+    for node in situation.view.list("nodes"):
+        if any(holds(network, each.address) for each in node.message.status.addresses):
+            return f'the address of node "{node.key.name}"'
+    return ""
 
 
 class AddressStrategy(Strategy):
