@@ -11,7 +11,7 @@ from typing import NamedTuple
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.pods import sysctls
 from holdfast.api.objects.pods.sysctls import Namespace
-from holdfast.api.objects.readiness import pod_finished
+from holdfast.api.objects.readiness import is_true, pod_finished
 from holdfast.node.machine import events
 from holdfast.node.machine.instructions import Instruction, Record
 from holdfast.node.machine.pod import PodMachine
@@ -90,8 +90,10 @@ def refusal(pod: core.Pod, can: Abilities) -> Refusal | None:
 
 
 def _port_taken(pod: core.Pod, others: Iterable[PodMachine]) -> Refusal | None:
-    """For pods that name their node, which no scheduler has judged. One that is ending does not
-    count: the scheduler may have given its ports away already."""
+    """For pods that name their node, which no scheduler has judged. A scheduler knows better: after
+    a gap in the watch a new pod may be heard of before the end of the one that it replaces."""
+    if is_true(pod.status.conditions, "PodScheduled"):
+        return None
     wanted = host_ports(pod.spec)
     for other in others if wanted else ():
         if other.course is not Course.LIVE or other.failure or pod_finished(other.pod):

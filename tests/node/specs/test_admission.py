@@ -110,3 +110,12 @@ def test_a_host_port_is_one_pods(port, reasons):
     told = admission.admit(machine, NEW, DNS, 1000.0, [PodMachine(first, 1000.0)])
     assert [record.reason for record in told] == reasons
     assert not admission.admit(PodMachine(first, 1000.0), NEW, DNS, 1000.0, [machine])
+
+
+def test_a_scheduled_pod_may_be_heard_of_before_the_end_of_the_one_it_replaces():
+    first, second = pod(), pod()
+    for each in (first, second):
+        each.spec.containers[0].ports.add(hostPort=80, protocol="TCP")
+    second.status.conditions.add(type="PodScheduled", status="True")
+    others = [PodMachine(first, 1000.0)]
+    assert not admission.admit(PodMachine(second, 1000.0), NEW, DNS, 1000.0, others)
