@@ -50,8 +50,9 @@ if TYPE_CHECKING:
 LEFT_OUT = frozenset(
     (
         "node-lifecycle", "cronjob-controller", "event-expiry", "endpointslice-controller",
-        "loadbalancer-controller", "csi-node-places", "csi-provisioner", "csi-resizer",
-        "csi-volume-removal", "csi-attacher", "csi-capacity", "ipaddress-controller",
+        "load-balancer-controller", "csi-node-places", "csi-provisioner", "csi-resizer",
+        "csi-volume-removal", "csi-volume-modifier", "csi-attacher", "csi-capacity",
+        "ipaddress-controller",
     )
 )  # fmt: skip
 """Controllers that wait for nodes, drivers or the time of day, or change nothing about pods."""

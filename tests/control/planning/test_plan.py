@@ -265,3 +265,8 @@ async def test_no_time_is_jumped_over_while_a_thread_works() -> None:
     for task in tasks:
         task.result()
     assert told == ["answer", "timer"]
+
+
+def test_a_rehearsal_leaves_out_controllers_that_exist_and_all_that_ask_drivers() -> None:
+    names = {each.name for each in every()}
+    assert {name for name in names if name.startswith("csi-")} <= LEFT_OUT <= names
