@@ -23,7 +23,7 @@ from holdfast.control.access.proof import Proof
 from holdfast.control.audit.auditor import Auditor
 from holdfast.control.rest import statuses
 from holdfast.control.rest.gateway import Gateway, nothing
-from holdfast.control.rest.http.listener import Listener, sockets
+from holdfast.control.rest.http.handshakes import Handshakes
 from holdfast.control.rest.http.sending import send
 from holdfast.control.rest.messages import Request, Upgrade
 from holdfast.control.rest.streams.switched import Switched
@@ -37,6 +37,8 @@ FIRST_REQUEST_S = 20.0
 IDLE_S = 120.0
 """A connection that was used is kept so long for the next request."""
 HEADER_BYTES_MAX = 64 << 10
+BACKLOG = 4096
+"""Connections that wait to be accepted; the kernel drops or resets those beyond."""
 MESSAGE_BYTES_MAX = 4 << 20
 """Of a WebSocket."""
 CLOSE_BYTES_MAX = 120
@@ -61,7 +63,8 @@ class Server:
             auto_decompress=False,
         )
         self._runner = web.ServerRunner(self._http, shutdown_timeout=STOP_S)
-        self._listeners: list[Listener] = []
+        self._listeners: list[asyncio.Server] = []
+        self._handshakes: Handshakes | None = None
 
     async def listen(
         self, addresses: Sequence[tuple[str, int]], tls: ssl.SSLContext | None
@@ -69,10 +72,11 @@ class Server:
         """Open the listeners, (host, port). tls: None = none, for tests. Raises OSError that names
         the address; then none is open."""
         await self._runner.setup()
+        self._handshakes = None if tls is None else Handshakes(tls, self._http)
+        opened = partial(asyncio.get_running_loop().create_server, self._handshakes or self._http)
         try:
             for host, port in addresses:
-                opened = await sockets(host, port)
-                self._listeners += [Listener(one, self._http, tls) for one in opened]
+                self._listeners.append(await opened(host, port, backlog=BACKLOG))
         except OSError as error:
             await self.stop()
             why = "the port is taken" if error.errno == errno.EADDRINUSE else error.strerror
@@ -81,7 +85,7 @@ class Server:
     @property
     def ports(self) -> list[int]:
         """As listened on."""
-        return [listener.port for listener in self._listeners]
+        return [one.getsockname()[1] for listener in self._listeners for one in listener.sockets]
 
     def expel(self, refused: Callable[[Proof], ApiError | None]) -> None:
         """End the watches and streams of callers who are not welcome any more. refused: why, None =
@@ -93,7 +97,9 @@ class Server:
     async def stop(self) -> None:
         """End: answers under way may finish for a moment."""
         while self._listeners:
-            await self._listeners.pop().close()
+            self._listeners.pop().close()
+        if self._handshakes is not None:
+            self._handshakes.close()
         await self._runner.cleanup()
 
     async def _audited(self, auditor: Auditor, http: web.BaseRequest) -> web.StreamResponse:

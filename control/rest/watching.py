@@ -36,8 +36,8 @@ INITIAL_END = "k8s.io/initial-events-end"
 _BOOKMARK = wire.EventType.BOOKMARK
 SHARED = 64
 """Batches whose lines are kept for the next watcher."""
-SHARED_BYTES_MAX = 64 << 10
-"""Larger ones are first lists, which few ask for at a time."""
+SHARED_BYTES_MAX = 16 << 10
+"""Larger ones are first lists, or what one watcher has missed: few ask for the same."""
 
 
 class Watching:

@@ -1,0 +1,99 @@
+"""Connections that come in, over real TLS, on the standard loop and on uvloop: each has its own."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ssl
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import uvloop
+
+from bench.transport import certify
+from holdfast.control.rest.http import handshakes as module
+from holdfast.control.rest.http.handshakes import Handshakes
+
+pytestmark = pytest.mark.parametrize("loop", [asyncio.new_event_loop, uvloop.new_event_loop])
+
+
+def run(loop: Any, work: Any) -> None:
+    with asyncio.Runner(loop_factory=loop) as runner:
+        runner.run(work)
+
+
+class _Echo(asyncio.Protocol):
+    def connection_made(self, transport: Any) -> None:
+        self._transport = transport
+
+    def data_received(self, data: bytes) -> None:
+        self._transport.write(data)
+
+
+@contextlib.asynccontextmanager
+async def listening(folder: Path) -> AsyncIterator[tuple[int, ssl.SSLContext]]:
+    certify(folder)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(folder / "cert.pem", folder / "key.pem")
+    handshakes = Handshakes(tls, _Echo)
+    listener = await asyncio.get_running_loop().create_server(handshakes, "127.0.0.1", 0)
+    port = listener.sockets[0].getsockname()[1]
+    yield port, ssl.create_default_context(cafile=folder / "cert.pem")
+    listener.close()
+    handshakes.close()
+
+
+async def is_served(port: int, tls: ssl.SSLContext, size: int = 5) -> bool:
+    """What it sends follows the last of its handshake at once."""
+    reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=tls)
+    writer.write(b"x" * size)
+    found = await reader.readexactly(size)
+    writer.close()
+    await writer.wait_closed()
+    return found == b"x" * size
+
+
+async def ended(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    with contextlib.suppress(ConnectionResetError):
+        await reader.read()
+    writer.close()
+
+
+def test_all_of_a_burst_come_in(tmp_path: Path, loop: Any) -> None:
+    async def burst() -> None:
+        async with listening(tmp_path) as server:
+            assert all(await asyncio.gather(*(is_served(*server, 1 << n) for n in range(22))))
+
+    run(loop, burst())
+
+
+def test_handshakes_that_stall_or_fail_keep_nobody_out(
+    tmp_path: Path, loop: Any, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def beside() -> None:
+        others = []
+        async with listening(tmp_path) as (port, tls):
+            for said in (b"", b"\x16\x03", b"GET / HTTP/1.1\r\n\r\n") * 5:
+                others.append(await asyncio.open_connection("127.0.0.1", port))
+                others[-1][1].write(said)
+            with pytest.raises(ssl.SSLCertVerificationError):
+                await is_served(port, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+            assert await is_served(port, tls)
+        for other in others:
+            await ended(*other)
+
+    run(loop, beside())
+    assert not caplog.records
+
+
+def test_a_connection_that_says_nothing_is_closed(
+    tmp_path: Path, loop: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def silent() -> None:
+        async with listening(tmp_path) as (port, _):
+            await ended(*await asyncio.open_connection("127.0.0.1", port))
+
+    monkeypatch.setattr(module, "HANDSHAKE_S", 0.01)
+    run(loop, silent())
