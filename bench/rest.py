@@ -41,6 +41,8 @@ CONNECTIONS = 32
 PODS = 5_000
 GETS, CREATES = 10_000, 3_000
 WATCHERS, CHANGES, CHANGES_PER_S = 1_000, 20, 10
+OPENED = 50
+"""Watchers that connect at a time: a connection that asks for nothing is not kept for long."""
 BURST = 400
 TIMEOUT_S = 120
 MAPS = "/api/v1/namespaces/default/configmaps"
@@ -157,11 +159,13 @@ async def watches(server: Server) -> Figures:
         return https.lines(heard)
 
     watch = request("GET", f"{MAPS}?watch=1&fieldSelector=metadata.name%3Dtold")
-    async with connected(server, WATCHERS + 1) as (writer, *others):
-        for other in others:
-            other.ask(watch, watcher())
-        for _ in others:
+    async with AsyncExitStack() as staying:
+        for _ in range(WATCHERS // OPENED):
+            for other in await staying.enter_async_context(connected(server, OPENED)):
+                other.ask(watch, watcher())
+        for _ in range(WATCHERS):
             await level.acquire()
+        (writer,) = await staying.enter_async_context(connected(server, 1))
         await quiet(server)
         cpu_s = server.cpu_s()
         for _ in range(CHANGES):
