@@ -6,14 +6,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 import zlib
 from collections.abc import AsyncGenerator, Iterator
-from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
 
 from aiohttp import HttpVersion11, hdrs, web
+from aiohttp.helpers import rfc822_formatted_time
 from multidict import CIMultiDict
 
 from holdfast.control.rest.media import PROTOBUF
@@ -36,7 +35,7 @@ class _Plain(web.StreamResponse):
 
     def __init__(self, answer: Response, body: bytes) -> None:
         super().__init__(status=answer.status)
-        head = _head(answer.status, answer.content_type, int(time.time()))
+        head = _head(answer.status, answer.content_type, rfc822_formatted_time())
         self._whole = b"%s%d\r\n\r\n%s" % (head, len(body), body)
 
     async def prepare(self, request: web.BaseRequest) -> None:
@@ -49,10 +48,10 @@ class _Plain(web.StreamResponse):
 
 
 @lru_cache(maxsize=4)
-def _head(status: int, content_type: str, now: int) -> bytes:
+def _head(status: int, content_type: str, date: str) -> bytes:
     return (
         f"HTTP/1.1 {status} {HTTPStatus(status).phrase}\r\nContent-Type: {content_type}\r\n"
-        f"Date: {formatdate(now, usegmt=True)}\r\nContent-Length: "
+        f"Date: {date}\r\nContent-Length: "
     ).encode()
 
 
