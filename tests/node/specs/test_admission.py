@@ -104,6 +104,8 @@ def test_name_servers_beyond_what_is_read_are_told():
 )
 def test_a_host_port_is_one_pods(port, reasons):
     first, second, taken = pod(), pod(), {"hostPort": 80, "protocol": "TCP", "hostIP": "192.0.2.1"}
+    for named in (first, second):
+        named.status.ClearField("conditions")
     first.spec.containers[0].ports.add(**taken)
     second.spec.containers[0].ports.add(**taken | port)
     machine = PodMachine(second, 1000.0)
@@ -116,6 +118,5 @@ def test_a_scheduled_pod_may_be_heard_of_before_the_end_of_the_one_it_replaces()
     first, second = pod(), pod()
     for each in (first, second):
         each.spec.containers[0].ports.add(hostPort=80, protocol="TCP")
-    second.status.conditions.add(type="PodScheduled", status="True")
     others = [PodMachine(first, 1000.0)]
     assert not admission.admit(PodMachine(second, 1000.0), NEW, DNS, 1000.0, others)
