@@ -165,7 +165,8 @@ async def test_a_cluster_from_a_backup_of_a_working_one(room: Path) -> None:
         tree = json.loads(old.holdfast("backup", "inspect", str(file), "-o", "json"))
         revision = tree["revision"]
         kept = {name for name, at in written if at <= revision}
-        own = tree["resources"]["namespaces"]  # the API's certificate, in each
+        # The API's certificate in each namespace, and what aggregated APIs trust.
+        own = tree["resources"]["namespaces"] + 1
         assert before <= len(kept) == tree["resources"]["configmaps"] - own < len(written)
 
         new.holdfast("backup", "restore", str(file), "--data-dir", str(new.data_dir))
@@ -175,7 +176,7 @@ async def test_a_cluster_from_a_backup_of_a_working_one(room: Path) -> None:
         assert int(status["Revision"].split()[0]) > revision + GAP
         async with new.connect() as client:
             maps = await listed(client, "configmaps")
-            del maps["kube-root-ca.crt"]
+            del maps["kube-root-ca.crt"], maps["extension-apiserver-authentication"]
             assert set(maps) == kept
             wanted = {name: str(at) for name, at in written if at <= revision}
             assert {name: m.metadata.resourceVersion for name, m in maps.items()} == wanted
