@@ -32,8 +32,8 @@ from holdfast.control.store.commands import Change
 WAKES_MAX = 32
 """Watchers woken in one turn of the loop: each then takes ~100 µs with its reply."""
 WAKES_EVERY_S = 0.006
-"""A large fan-out pauses so long between two turns: it holds half of the loop, not all of it, and
-what happens meanwhile reaches those who still wait in the same message."""
+"""While commits keep coming, a large fan-out pauses so long between two turns: it holds half of the
+loop, not all of it, and what happens meanwhile reaches those who still wait in the same message."""
 BOOKMARK_S = 60.0
 HISTORY_READERS_MAX = 4
 """Watchers that read old changes at the same time."""
@@ -55,6 +55,7 @@ class Hub:
         self.history_readers = asyncio.Semaphore(HISTORY_READERS_MAX)
         self._waiting: dict[Topic, dict[Watcher, None]] = {}
         self._due: deque[Watcher] = deque()  # publish adds, _wake_some takes
+        self._woke_at = 0  # the revision at the last _wake_some
         self._watchers: dict[Watcher, None] = {}
         cache.follow(self._publish)
         cache.subscribe(DEFINITIONS, self._redefined)
@@ -158,8 +159,10 @@ class Hub:
     def _wake_some(self) -> None:
         for _ in range(min(WAKES_MAX, len(self._due))):
             self._due.popleft().wake()
+        pause_s = 0 if self._woke_at == self.ring.revision else WAKES_EVERY_S
+        self._woke_at = self.ring.revision
         if self._due:
-            asyncio.get_running_loop().call_later(WAKES_EVERY_S, self._wake_some)
+            asyncio.get_running_loop().call_later(pause_s, self._wake_some)
 
     def _tick(self) -> None:
         """Wake those who have been quiet for long; they say their bookmark."""

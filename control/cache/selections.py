@@ -84,8 +84,8 @@ class Lens:
         self._selection = selection
         self._decode = decode
         self._node = selection.node
-        # What is left to judge when the namespace and the node are right.
-        terms = len(selection.fields.terms) - (self._node is not None)
+        # What is left to judge when the namespace, the name and the node are right.
+        terms = len(selection.fields.terms) - (self._node is not None) - (self._name is not None)
         self._plain = selection.labels.empty and terms == 0
 
     def event(self, record: Record) -> Event | None:
