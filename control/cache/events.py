@@ -97,6 +97,10 @@ class Record:
             self._events[type_] = event
         return event
 
+    def forget_events(self) -> None:
+        """They are made anew for whoever asks."""
+        self._events = None
+
 
 class Batch(NamedTuple):
     """What `Watcher.next` gives. revision: a watch resumed after it misses nothing; 0 while the

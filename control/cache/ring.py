@@ -16,6 +16,9 @@ from holdfast.control.cache.selections import Topic
 
 RECORDS_MAX = 16_384
 BYTES_MAX = 48 << 20
+FRESH_MAX = 2_048
+"""The newest records keep the events that were made of them. Few watchers read older ones, whose
+events would be 14 MB of a ring full of pods."""
 
 
 class Ring:
@@ -31,6 +34,7 @@ class Ring:
         self._bytes_max = bytes_max
         self._bytes = 0
         self._records: deque[Record] = deque()
+        self._fresh: deque[Record] = deque()  # the end of _records
         self._topics: dict[Topic, deque[Record]] = {}
 
     def add(self, commit: Sequence[Record]) -> dict[Topic, None]:
@@ -48,6 +52,9 @@ class Ring:
         self.revision = commit[-1].end
         while len(self._records) > self._records_max or self._bytes > self._bytes_max:
             self._evict()
+        self._fresh.extend(commit)
+        while len(self._fresh) > min(FRESH_MAX, len(self._records)):
+            self._fresh.popleft().forget_events()
         return touched
 
     def _evict(self) -> None:

@@ -35,7 +35,7 @@ class Retries:
     have it. Ids are 16 bytes of the client, longer for the parts of a split batch."""
 
     def __init__(self, rows: Iterable[Remembered] = (), last: int = 0) -> None:
-        self._results: dict[bytes, Result] = {}
+        self._results: OrderedDict[bytes, Result] = OrderedDict()
         self._spent: OrderedDict[bytes, None] = OrderedDict()
         self._outcomes = 0
         self.last = last  # position of the newest row ever
@@ -72,8 +72,8 @@ class Retries:
         while len(self._results) > 1 and (
             len(self._results) > RESULTS_MAX or self._outcomes > OUTCOMES_MAX
         ):
-            oldest = next(iter(self._results))
-            self._outcomes -= len(self._results.pop(oldest).outcomes)
+            oldest, pruned = self._results.popitem(last=False)
+            self._outcomes -= len(pruned.outcomes)
             self._spent[oldest] = None
         while len(self._spent) > SPENT_MAX:
             self._spent.popitem(last=False)
