@@ -40,7 +40,8 @@ def _recipes() -> dict[str, Recipe]:
             ),
         ),
         # Debian's build of its shell, unlike the public one, drops variables with names like a-b.
-        "busybox": Recipe(packages=("bash",), files=(Entry("bin/sh", link="bash"),)),
+        # So `sh` is bash; /bin/sh stays, for one test compares its words.
+        "busybox": Recipe(packages=("bash",), files=(Entry("usr/bin/sh", link="/bin/bash"),)),
         "etcd": Recipe(
             packages=("etcd-server",), files=(Entry("usr/local/bin/etcd", link="/usr/bin/etcd"),)
         ),
