@@ -50,7 +50,7 @@ from holdfast.node.streams.termination import Messages
 from holdfast.node.timers import Timers
 from holdfast.node.uplink.link import Moments, Uplink
 from holdfast.node.uplink.node_object import LACKING, NodeFacts
-from holdfast.node.uplink.recorder import Recorder
+from holdfast.node.uplink.recorder import MACHINE_SCALE, Recorder
 from holdfast.node.uplink.writer import Writer
 from holdfast.node.volumes import claimed, mounting
 from holdfast.node.volumes.files import VolumeError
@@ -99,7 +99,7 @@ class NodeAgent:
         self._crash_max_s = bounds.crash_max_s
         self._collector = Collector(tools.runtime, bounds.disuse, timers.now)
         self.moments = Moments()
-        self._recorder = Recorder(facts.name)
+        self._recorder = Recorder(facts.name, MACHINE_SCALE)
         self._stock: Stock = {}
         self._trouble = "container runtime was not reached yet"
         self._unready = "container runtime status check may not have completed yet"

@@ -17,6 +17,9 @@ from holdfast.node.machine.instructions import Record
 COMPONENT = "holdfast-node"
 BURST = 10.0
 REFILL_PER_S = 1.0
+MACHINE_SCALE = 10
+"""A real machine's bucket is so many times as large and as fast. A hollow node's is not: it starts
+pods far faster than a machine can, and thousands share a process."""
 REMEMBERED_MAX = 128
 WAITING_MAX = 500
 TAKEN_MAX = 100
@@ -30,9 +33,10 @@ whole story, one that starts many tells of each that it started."""
 class Recorder:
     """Collects one node's events; `take` hands them over."""
 
-    def __init__(self, node_name: str) -> None:
+    def __init__(self, node_name: str, scale: int = 1) -> None:
         self._source = events.Source(COMPONENT, node_name)
         self._tokens = BURST
+        self._cost = 1 / scale
         self._filled_at = 0.0
         self._number = 0
         self._quiet_until = 0.0
@@ -82,9 +86,10 @@ class Recorder:
     def _has_room(self, reason: str, now: float) -> bool:
         self._tokens = min(BURST, self._tokens + (now - self._filled_at) * REFILL_PER_S)
         self._filled_at = now
-        if now < self._quiet_until or self._tokens < (_CHEAP_FLOOR if reason in _CHEAP else 1.0):
+        least = _CHEAP_FLOOR if reason in _CHEAP else self._cost
+        if now < self._quiet_until or self._tokens < least:
             return False
-        self._tokens -= 1.0
+        self._tokens -= self._cost
         return True
 
     def _suffix(self) -> str:

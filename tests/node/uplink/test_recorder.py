@@ -5,7 +5,7 @@ from __future__ import annotations
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.node.machine.instructions import Record
-from holdfast.node.uplink.recorder import BURST, Recorder
+from holdfast.node.uplink.recorder import BURST, MACHINE_SCALE, Recorder
 
 POD = core.ObjectReference(apiVersion="v1", kind="Pod", namespace="d", name="web", uid="u")
 BACK_OFF = Record("Warning", "BackOff", "again", "main")
@@ -95,3 +95,11 @@ def test_cheap_news_go_first():
     ]
     assert kinds.count("Started") == 4
     assert kinds.count("Created") < 4
+
+
+def test_a_machine_that_starts_three_pods_a_second_tells_of_each():
+    recorder = Recorder("node-1", MACHINE_SCALE)
+    for number in range(100):
+        pod = core.ObjectReference(kind="Pod", name=f"web-{number}")
+        for reason in ("Pulled", "Created", "Started"):
+            assert recorder.record(pod, Record("Normal", reason, "so", "main"), number / 3)
