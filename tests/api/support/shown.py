@@ -50,7 +50,7 @@ _MODES = f"{_FILES}::test_the_mode_of_files_that_name_none"
 _STORAGE_RULES = "tests/api/objects/test_storage_rules.py"
 _OWN_SECURITY = f"{_SPECS}::test_security_of_the_container_wins_over_the_pods"
 _PREFERRED = f"{_PLACEMENT}::test_prefers_what_the_pod_prefers_and_nodes_without_soft_taints"
-_FROM = f"{_ENVIRONMENT}::test_env_from_comes_first_with_prefix_and_without_bad_names"
+_FROM = f"{_ENVIRONMENT}::test_env_from_comes_first_with_prefix"
 _REDIRECT = f"{_PROBES}::test_a_redirect_on_the_same_host_is_followed_to_its_end"
 _SILENCE = (
     f"{_PROBES}::test_an_answer_that_does_not_come_is_a_failure_and_one_that_does_not_end_is_none"
