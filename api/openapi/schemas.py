@@ -50,14 +50,18 @@ _SPECIAL: Mapping[str, Schema] = MappingProxyType(
 """Types of meta/v1 whose JSON is not an object with their fields."""
 
 _EXTENSIONS = "holdfast.api.apiextensions.v1."
-_EXTENSIONS_HOME = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1."
+_ELSEWHERE = (
+    (_EXTENSIONS, "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1."),
+    ("holdfast.api.apiregistration.v1.", "io.k8s.kube-aggregator.pkg.apis.apiregistration.v1."),
+)
+"""Packages that Kubernetes has outside of k8s.io/api: our name and its own."""
 _ANYTHING = (
     "JSON",
     "JSONSchemaPropsOrArray",
     "JSONSchemaPropsOrBool",
     "JSONSchemaPropsOrStringArray",
 )
-"""Types among those whose JSON may be of several types."""
+"""Types of _EXTENSIONS whose JSON may be of several types."""
 _LISTS = ("ExtraValue", "Verbs")  # messages that JSON writes as a list of strings
 _TEXT: Schema = {"type": "string", "default": ""}
 _SCALARS: Mapping[Form, Schema] = MappingProxyType(
@@ -73,8 +77,9 @@ _SCALARS: Mapping[Form, Schema] = MappingProxyType(
 def name_of(descriptor: Descriptor) -> str:
     """Kubernetes' own name of a type: "io.k8s.api.core.v1.Pod"."""
     full: str = descriptor.full_name
-    if full.startswith(_EXTENSIONS):
-        return _EXTENSIONS_HOME + descriptor.name
+    for ours, theirs in _ELSEWHERE:
+        if full.startswith(ours):
+            return theirs + descriptor.name
     if not full.startswith(_META):
         return full.replace("holdfast.", "io.k8s.", 1)
     return _HOMES.get(descriptor.name, "io.k8s.apimachinery.pkg.apis.meta.v1.") + descriptor.name
@@ -85,8 +90,9 @@ def schema_named(name: str) -> Schema:
     home, _, own = name.rpartition(".")
     here = home.replace("io.k8s.", "holdfast.", 1) + "."
     full = (here if home.startswith("io.k8s.api.") else _META) + own
-    if name.startswith(_EXTENSIONS_HOME):
-        full = _EXTENSIONS + own
+    for ours, theirs in _ELSEWHERE:
+        if name.startswith(theirs):
+            full = ours + own
     return schema_of(descriptor_pool.Default().FindMessageTypeByName(full))
 
 
@@ -190,7 +196,7 @@ def _property(field: Field) -> Schema:
     if text := descriptions.of_field(field.descriptor):
         schema["description"] = text
     if rules.list_type:
-        what = "list" if field.many is Many.LIST else "map"
+        what = "list" if field.many is Many.LIST or field.form is Form.BYTES else "map"
         schema[f"x-kubernetes-{what}-type"] = rules.list_type
     if rules.list_key:
         schema["x-kubernetes-list-map-keys"] = list(rules.list_key)
