@@ -37,6 +37,7 @@ ALONE = 60
 IDLE_S = 60.0
 SETTLE_S = 5.0
 WAIT_S = 60.0
+QUIET_PERCENT, QUIET_S_MAX = 15.0, 15.0
 
 
 def pod(name: str) -> core.Pod:
@@ -79,6 +80,10 @@ class Pods:
 
     def __getitem__(self, name: str) -> core.Pod:
         return self._found[name]
+
+    @property
+    def names(self) -> list[str]:
+        return list(self._found)
 
     async def create(self, names: Iterable[str]) -> float:
         """Seconds until all are ready."""
@@ -154,6 +159,14 @@ def load(name: str) -> None:
     emit(f"node.{name}.load", busy, "cores")
 
 
+async def quiet() -> None:
+    """Wait until the pods that were removed are cleared away, by the agent and by the kernel."""
+    ends_at = time.monotonic() + QUIET_S_MAX
+    while time.monotonic() < ends_at:
+        if await asyncio.to_thread(psutil.cpu_percent, 1.0) < QUIET_PERCENT:
+            return
+
+
 async def alone(pods: Pods, reference: Reference) -> None:
     """One pod at a time."""
     load("one_pod")
@@ -175,8 +188,10 @@ async def together(pods: Pods, reference: Reference) -> None:
     load("together")
     ours, theirs = [], []
     for last in (False, False, True):
+        await quiet()
         theirs.append(await reference.create(names))
         await reference.remove(names)
+        await quiet()
         ours.append(await pods.create(names))
         if not last:
             await pods.remove(names)
@@ -198,25 +213,37 @@ async def idle(here: Cluster) -> None:
     emit("node.idle.agent_memory_mb", agent.memory_info().rss / 1e6, "MB")
 
 
+async def killed(here: Cluster, pods: Pods, name: str) -> float:
+    """Kill a container: milliseconds until a watch says that it ended or that another one runs."""
+    before = pods[name].status.containerStatuses[0].containerID
+
+    def ended(found: core.Pod | None) -> bool:
+        assert found is not None
+        status = found.status.containerStatuses[0]
+        return status.containerID != before or not status.state.HasField("running")
+
+    (pid,) = here.processes_of(pods[name].metadata.uid, b"/serve")
+    started = time.monotonic()
+    os.kill(pid, signal.SIGKILL)
+    return (await pods.when([name], ended) - started) * 1e3
+
+
 async def ends(here: Cluster, pods: Pods) -> None:
-    """A container is killed: until a watch says that it ended or that another one runs."""
-    load("end")
-    delays = []
-    for number in range(TOGETHER):
-        name = f"many-{number}"
-        before = pods[name].status.containerStatuses[0].containerID
-
-        def ended(found: core.Pod | None, before: str = before) -> bool:
-            assert found is not None
-            status = found.status.containerStatuses[0]
-            return status.containerID != before or not status.state.HasField("running")
-
-        (pid,) = here.processes_of(pods[name].metadata.uid, b"/serve")
-        started = time.monotonic()
-        os.kill(pid, signal.SIGKILL)
-        delays.append((await pods.when([name], ended) - started) * 1e3)
-    emit("node.end.seen_p50_ms", percentile(delays, 0.5), "ms")
-    emit("node.end.seen_p99_ms", percentile(delays, 0.99), "ms")
+    """Containers are killed one by one: each when the one before runs again, then in a row, while
+    those before are restarted. Both with new pods, whose first restart comes at once."""
+    for figure, apart in (("end", True), ("ends_in_a_row", False)):
+        names = [f"{figure.replace('_', '-')}-{number}" for number in range(TOGETHER)]
+        await pods.remove(pods.names)
+        await pods.create(names)
+        await quiet()
+        load(figure)
+        delays = []
+        for name in names:
+            delays.append(await killed(here, pods, name))
+            if apart:
+                await pods.when([name], is_ready)
+        emit(f"node.{figure}.seen_p50_ms", percentile(delays, 0.5), "ms")
+        emit(f"node.{figure}.seen_p99_ms", percentile(delays, 0.99), "ms")
 
 
 async def measure(here: Cluster) -> None:
