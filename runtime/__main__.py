@@ -19,9 +19,9 @@ import click
 from holdfast.runtime import containerd, hostports, shims
 from holdfast.runtime.cri import CriRuntime
 from holdfast.runtime.interface import RuntimeFault
+from holdfast.runtime.leftovers import sandboxes
 
 READY_TIMEOUT_S = 15.0
-STOPPING_MAX = 16
 
 
 @click.group()
@@ -79,16 +79,8 @@ def remove_pods(socket: Path) -> None:
 async def _remove_pods(socket: Path) -> None:
     await containerd.wait_ready(socket, READY_TIMEOUT_S)
     runtime = CriRuntime(socket)
-    gate = asyncio.Semaphore(STOPPING_MAX)
-
-    async def remove(sandbox_id: str) -> None:
-        async with gate:
-            await runtime.stop_sandbox(sandbox_id)
-            await runtime.remove_sandbox(sandbox_id)
-
     try:
-        found = await runtime.list_sandboxes()
-        await asyncio.gather(*(remove(sandbox.id) for sandbox in found))
+        await sandboxes.remove_all(runtime)
         # Nothing is left that could need one: also those go that this containerd never knew.
         for shim in await asyncio.to_thread(shims.of, socket):
             shims.end(shim)

@@ -1,7 +1,7 @@
 """`holdfast down`: stop the cluster on this machine; with --purge, leave nothing behind.
 
-A supervisor that runs is asked to stop and does the work itself. Where it was killed, this
-command starts each containerd once more, to end the pods it left.
+A supervisor that runs is asked to stop and does the work itself. Where it was killed or failed at
+that, this command starts each containerd once more, to end the pods it left.
 """
 
 from __future__ import annotations
@@ -37,11 +37,11 @@ def command(data_dir: Path, purge: bool) -> None:
 
 
 async def _down(settings: Settings, purge: bool) -> None:
-    from holdfast.cli.cluster import teardown
+    from holdfast.cli.cluster import leftovers, teardown
 
     with settings.lock.open("a+") as lock:
         stopped = await asyncio.to_thread(_stop_supervisor, lock.fileno(), settings)
-        if not stopped:
+        if not stopped or any(each.name == "containerd" for each in leftovers.find(settings)):
             await _stop_leftovers(settings)
         await teardown.remove_network(settings)
         click.echo("stopped")

@@ -1,1 +1,2 @@
-"""What a given-up start left behind, when no sandbox names it any more (see also `shims`)."""
+"""What is left behind: by a given-up start, when no sandbox names it any more (see also `shims`),
+and by an agent that has gone for good."""

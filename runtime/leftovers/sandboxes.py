@@ -1,0 +1,42 @@
+"""The end of every pod of a runtime, when its agent has gone."""
+
+from __future__ import annotations
+
+import asyncio
+
+from holdfast.runtime.interface import Runtime, RuntimeFault
+from holdfast.runtime.shims import CLEANING_S
+
+STOPPING_MAX = 16
+AGAIN_S = 0.25
+
+
+async def remove_all(runtime: Runtime, patience_s: float = CLEANING_S) -> None:
+    """Stop and remove them. A start that the agent asked for may still be under way, and its
+    sandbox cannot be removed until that has ended: what fails is tried again for so long.
+
+    Raises RuntimeFault for one that stays; the others are gone then.
+    """
+    gate, time = asyncio.Semaphore(STOPPING_MAX), asyncio.get_running_loop().time
+
+    async def remove(sandbox_id: str) -> RuntimeFault | None:
+        async with gate:
+            try:
+                await runtime.stop_sandbox(sandbox_id)
+                await runtime.remove_sandbox(sandbox_id)
+            except RuntimeFault as fault:
+                return fault
+        return None
+
+    async def remove_listed() -> RuntimeFault | None:
+        found = await runtime.list_sandboxes()
+        faults = await asyncio.gather(*(remove(sandbox.id) for sandbox in found))
+        return next(filter(None, faults), None)
+
+    fault = await remove_listed()
+    ends_at = time() + patience_s
+    while fault is not None:
+        if time() >= ends_at:
+            raise fault
+        await asyncio.sleep(AGAIN_S)
+        fault = await remove_listed()
