@@ -24,6 +24,7 @@ _MOUNTS = "tests/node/specs/test_mounts.py"
 _NFS = "tests/node/volumes/test_nfs.py"
 _FILES = "tests/node/volumes/test_volumes.py"
 _MACHINE = "tests/node/machine/test_pod.py"
+_DELETION = "tests/node/machine/test_deletion.py"
 _PROBING = "tests/node/machine/test_probing.py"
 _PROBES = "tests/node/agent/handlers/test_probes.py"
 _HOOKS = "tests/node/agent/handlers/test_hooks.py"
@@ -85,7 +86,7 @@ _TESTS: Mapping[str, Mapping[str, str]] = {
         f"{_ENVIRONMENT}::test_services_of_the_namespace_and_the_api": "enableServiceLinks",
         f"{_MACHINE}::test_a_deadline_for_the_whole_pod": "activeDeadlineSeconds",
         f"{_MACHINE}::test_restart_policies": "restartPolicy",
-        f"{_MACHINE}::test_a_shorter_grace_is_passed_on": "terminationGracePeriodSeconds",
+        f"{_DELETION}::test_a_shorter_grace_is_passed_on": "terminationGracePeriodSeconds",
         f"{_CLASSES}::test_the_priority_of_a_class": "priority priorityClassName",
         _GANGS: "schedulingGroup",
         "tests/control/scheduler/test_preemption.py"

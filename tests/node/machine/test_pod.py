@@ -11,7 +11,6 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.node.machine import events
 from holdfast.node.machine.noting import NOTE
 from holdfast.node.machine.pod import PodMachine
-from holdfast.node.machine.state import Course
 from tests.node.machine.script import Story, deleted, pod
 
 
@@ -232,79 +231,6 @@ def test_only_the_run_that_lacked_memory_says_so():
     assert story.shown().lastState.terminated.reason == "OOMKilled"
     story.exited(attempt=1, code=137)
     assert story.shown().lastState.terminated.reason == "Error"
-
-
-def test_a_deleted_pod_stops_cleans_and_only_then_lets_go_of_its_object():
-    story = Story(pod("a", "b"))
-    story.run("a", "b")
-    assert story.tell(events.PodChanged(deleted(story.built))) == ["stop a 30", "stop b 30"]
-    assert story.condition("Ready").status == "False"
-    assert story.exited("a", code=0) == []
-    assert story.exited("b", code=0) == ["CleanPod"]
-    assert story.tell(events.CleanFailed("busy")) == []
-    assert story.wait() == ["CleanPod"]
-    assert story.tell(events.PodCleaned()) == ["DeletePod"]
-    assert story.tell(events.PodRemoved()) == []
-    assert story.machine.course is Course.GONE
-
-
-def test_a_deleted_pod_serves_until_nobody_is_led_to_it():
-    story = Story(pod())
-    story.run()
-    story.served = True
-    assert story.tell(events.PodChanged(deleted(story.built))) == ["LeaveServices"]
-    assert story.condition("Ready").status == "True"
-    assert story.tell(events.PodChanged(deleted(story.built))) == []
-    assert story.tell(events.ServicesLeft()) == ["stop main 30"]
-    assert story.condition("Ready").status == "False"
-
-
-def test_who_must_end_at_once_waits_for_nobody():
-    story = Story(pod())
-    story.run()
-    story.served = True
-    assert story.tell(events.PodChanged(deleted(story.built))) == ["LeaveServices"]
-    assert story.tell(events.PodChanged(deleted(story.built, 0))) == ["stop main 0"]
-    assert story.tell(events.ServicesLeft()) == []
-
-
-def test_who_is_not_ready_waits_for_nobody():
-    built = pod()
-    built.spec.containers[0].readinessProbe.handler.httpGet.path = "/"
-    story = Story(built)
-    story.run()
-    story.served = True
-    assert story.tell(events.PodChanged(deleted(built))) == ["stop main 30"]
-
-
-def test_a_shorter_grace_is_passed_on():
-    story = Story(pod())
-    story.run()
-    assert story.tell(events.PodChanged(deleted(story.built))) == ["stop main 30"]
-    assert story.tell(events.PodChanged(deleted(story.built, 1))) == ["stop main 1"]
-
-
-def test_a_stop_that_failed_is_tried_again():
-    story = Story(pod())
-    story.run()
-    story.tell(events.PodChanged(deleted(story.built)))
-    assert story.tell(events.StopFailed("main", "main-0", "runtime is away")) == []
-    assert story.wait() == ["stop main 30"]
-
-
-def test_a_pod_deleted_while_it_starts_waits_for_what_is_under_way():
-    story = Story(pod())
-    story.begin()
-    assert story.tell(events.PodChanged(deleted(story.built))) == []
-    assert story.sandbox() == ["CleanPod"]
-
-
-def test_a_pod_removed_from_the_cluster_ends_without_a_delete():
-    story = Story(pod())
-    story.run()
-    assert story.tell(events.PodRemoved()) == ["stop main 2"]
-    assert story.exited() == ["CleanPod"]
-    assert story.tell(events.PodCleaned()) == []
 
 
 def test_a_changed_image_replaces_the_container_whatever_the_policy():
