@@ -8,11 +8,13 @@ The suites are built once, from the versions in go.mod, and kept in the user's c
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import re
 import shutil
 import sys
 import zlib
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
@@ -22,6 +24,9 @@ from tests.api.transport.serving import ours
 from tests.integration.transport import interop
 
 HERE = Path(__file__).parent
+GATHER_S = 0.05
+PIECE_BYTES = 4096
+"""Far less than opens as many streams as the server allows (5.1.2/1)."""
 pytestmark = [
     pytest.mark.integration,
     pytest.mark.timeout(600),
@@ -113,12 +118,43 @@ def known(exceptions: dict[str, str]) -> set[str]:
     return {case for cases in exceptions.values() for case in cases.split()}
 
 
+async def pass_on(source: asyncio.StreamReader, to: asyncio.StreamWriter, pause_s: float) -> None:
+    """What comes within a pause goes on as one piece, and a piece in each turn of the loop."""
+    with contextlib.suppress(ConnectionError), contextlib.closing(to):
+        while not to.is_closing() and (data := await source.read(PIECE_BYTES)):
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(pause_s):
+                    while more := await source.read(PIECE_BYTES - len(data)):
+                        data += more
+            to.write(data)
+            await asyncio.sleep(0)
+
+
+@contextlib.asynccontextmanager
+async def gathered(host: str, port: str) -> AsyncIterator[str]:
+    """A port that leads to this one, where the frames of a case arrive together.
+
+    h2spec asks for no gRPC, so our server ends its stream as soon as it has read the HEADERS. Cases
+    that go on to misuse the open stream would pass or fail by who is faster.
+    """
+
+    async def join(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        back, onward = await asyncio.open_connection(host, port)
+        await asyncio.gather(pass_on(reader, onward, GATHER_S), pass_on(back, writer, 0))
+
+    async with asyncio.TaskGroup() as joins:
+        relay = await asyncio.start_server(lambda *ends: joins.create_task(join(*ends)), host)
+        async with relay:
+            yield str(relay.sockets[0].getsockname()[1])
+
+
 async def test_our_server(suites: Path) -> None:
     h2spec = await program(suites, "h2spec")
     async with ours() as (_, address, _server):
-        host, _, port = address.partition(":")
-        where = ("-h", host, "-p", port, "-P", "/t.T/Echo")
-        assert await failing(known(SERVER), h2spec, *where) == known(SERVER)
+        host, _, own = address.partition(":")
+        async with gathered(host, own) as port:
+            where = ("-h", host, "-p", port, "-P", "/t.T/Echo")
+            assert await failing(known(SERVER), h2spec, *where) == known(SERVER)
 
 
 async def test_our_client(suites: Path) -> None:
