@@ -80,6 +80,7 @@ class Gateway:
     def __init__(self, parts: Parts) -> None:
         self._answers = answers = Answers(parts.clock)
         self._parts = parts
+        self.clock = parts.clock
         self._objects = Objects(parts.verbs, parts.leader, answers)
         self._opening = Opening(parts.pods, parts.leader)
         self._metrics = Metrics(parts.usage, parts.leader, parts.clock)

@@ -16,7 +16,7 @@ import yaml
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.meta.v1 import meta_pb2 as meta
-from holdfast.control.rest.server import BODY_BYTES_MAX
+from holdfast.control.rest.http.connections import BODY_BYTES_MAX
 from tests.cli.running import Cluster
 
 MAPS = "/api/v1/namespaces/default/configmaps"

@@ -1,1 +1,1 @@
-"""The parts of `server`: how connections come in, and how answers go out."""
+"""The parts of `server`: how connections and requests come in, and how answers go out."""

@@ -8,16 +8,13 @@ import asyncio
 import contextlib
 import zlib
 from collections.abc import AsyncGenerator, Iterator
+from email.utils import formatdate
 from functools import lru_cache
-from http import HTTPStatus
 
-from aiohttp import HttpVersion11, hdrs, web
-from aiohttp.helpers import rfc822_formatted_time
-from multidict import CIMultiDict
-
-from holdfast.control.rest.media import PROTOBUF
-from holdfast.control.rest.messages import JSON, Response
-from holdfast.control.verbs.refusals import refusal
+from holdfast.control.rest.http import heads
+from holdfast.control.rest.http.connections import Connection
+from holdfast.control.rest.http.reading import Incoming
+from holdfast.control.rest.messages import Response
 
 ANSWER_S = 60.0
 """Who has not taken a large answer by then is cut off."""
@@ -25,100 +22,63 @@ GZIP_FROM_BYTES = 128 << 10
 """Compressing less costs more than it saves, on the networks where clusters are."""
 PORTION_BYTES = 128 << 10
 """Encrypted in one turn of the loop. A connection keeps a buffer as large as its largest write."""
+_EMPTY = (204, 304)
 
 
-class _Plain(web.StreamResponse):
-    """A success with a small body and no headers of its own, on a connection that stays. Its head
-    is made once a second, where aiohttp's would be a sixth of what reading an object costs."""
-
-    _keep_alive = True
-
-    def __init__(self, answer: Response, body: bytes) -> None:
-        super().__init__(status=answer.status)
-        head = _head(answer.status, answer.content_type, rfc822_formatted_time())
-        self._whole = b"%s%d\r\n\r\n%s" % (head, len(body), body)
-
-    async def prepare(self, request: web.BaseRequest) -> None:
-        # The answers of one turn are written together, once all are made: 7 % more reads a second.
-        await asyncio.sleep(0)
-        await request.writer.write(self._whole)
-        if request.protocol.writing_paused:  # who does not read gets no further answer
-            await request.writer.drain()
-
-    async def write_eof(self, data: bytes = b"") -> None:
-        """All is written."""
-
-
-@lru_cache(maxsize=4)
-def _head(status: int, content_type: str, date: str) -> bytes:
-    return (
-        f"HTTP/1.1 {status} {HTTPStatus(status).phrase}\r\nContent-Type: {content_type}\r\n"
-        f"Date: {date}\r\nContent-Length: "
-    ).encode()
-
-
-async def send(http: web.BaseRequest, answer: Response) -> web.StreamResponse:
-    """The answer for aiohttp to finish; a large one or a stream is sent by then."""
+async def send(connection: Connection, asked: Incoming, answer: Response) -> None:
+    """Raises ConnectionError, and what a stream raises: the answer is then cut short."""
     body = answer.body
-    if isinstance(body, bytes) and len(body) < GZIP_FROM_BYTES and answer.close is None:
-        if _is_plain(http, answer):
-            return _Plain(answer, body)
-        return _ending(
-            http, web.Response(body=body, status=answer.status, headers=_headers(answer))
-        )
-    response = _ending(http, web.StreamResponse(status=answer.status, headers=_headers(answer)))
     try:
-        if isinstance(body, bytes | list):
-            await _large(http, response, [body] if isinstance(body, bytes) else body)
+        if isinstance(body, bytes) and len(body) < GZIP_FROM_BYTES:
+            head = _head(connection, asked, answer, heads.LENGTH % len(body))
+            # The answers of one turn are written together, once all are made: 7 % more reads a
+            # second. And who sends many requests at once has one answered in each turn.
+            await asyncio.sleep(0)
+            connection.write(head + body if _has_body(asked, answer) else head)
+        elif isinstance(body, bytes | list):
+            await _large(connection, asked, answer, [body] if isinstance(body, bytes) else body)
         else:
-            await _stream(http, response, body, answer.lasts_s)
-    except ConnectionError:
-        pass  # the client has gone
-    except Exception as error:  # too late for a status: the client sees an answer cut short
-        refusal("REST", error)
-        http.protocol.force_close()
+            await _stream(connection, asked, answer, body)
     finally:
         if answer.close is not None:
             answer.close()
-    return response
 
 
-def _is_plain(http: web.BaseRequest, answer: Response) -> bool:
-    return (
-        answer.status in (200, 201)
-        and answer.content_type in (JSON, PROTOBUF)
-        and not (answer.headers or answer.warnings or http.can_read_body)
-        and http.keep_alive
-        and http.version == HttpVersion11
-        and http.method != "HEAD"
+def _has_body(asked: Incoming, answer: Response) -> bool:
+    return asked.method != "HEAD" and answer.status not in _EMPTY
+
+
+def _head(connection: Connection, asked: Incoming, answer: Response, framing: bytes) -> bytes:
+    if answer.status in _EMPTY:
+        framing = b""
+    return heads.head(
+        answer, framing if asked.keeps else framing + heads.CLOSE, _date(int(connection.clock()))
     )
 
 
-def _ending(http: web.BaseRequest, response: web.StreamResponse) -> web.StreamResponse:
-    """It ends the connection after a body that nobody wanted, or not to its end."""
-    if http.can_read_body:
-        response.force_close()
-    return response
+@lru_cache(maxsize=1)
+def _date(now_s: int) -> str:
+    return formatdate(now_s, usegmt=True)
 
 
-async def _large(http: web.BaseRequest, response: web.StreamResponse, pieces: list[bytes]) -> None:
-    """Return when the client has taken it, or was cut off."""
-    size = sum(map(len, pieces))
-    if size >= GZIP_FROM_BYTES and "gzip" in http.headers.get(hdrs.ACCEPT_ENCODING, ""):
-        pieces = await asyncio.to_thread(_packed, pieces)
-        size = sum(map(len, pieces))
-        response.headers[hdrs.CONTENT_ENCODING] = "gzip"
-    response.content_length = size
+async def _large(
+    connection: Connection, asked: Incoming, answer: Response, pieces: list[bytes]
+) -> None:
+    """Return when the client has taken it."""
+    packing = b""
+    wanted = "gzip" in asked.headers.get("Accept-Encoding", "")
+    if wanted and sum(map(len, pieces)) >= GZIP_FROM_BYTES:
+        pieces, packing = await asyncio.to_thread(_packed, pieces), heads.GZIP
+    head = _head(connection, asked, answer, packing + heads.LENGTH % sum(map(len, pieces)))
     try:
         async with asyncio.timeout(ANSWER_S):
-            await response.prepare(http)
-            for portion in () if http.method == "HEAD" else _portions(pieces):
-                await response.write(portion)
+            for portion in _portions([head, *pieces] if _has_body(asked, answer) else [head]):
+                connection.write(portion)
+                await connection.drain()
                 await asyncio.sleep(0)
-            await response.write_eof()
     except TimeoutError:
-        if http.transport is not None:
-            http.transport.abort()
+        connection.abort()
+        raise ConnectionAbortedError from None
 
 
 def _portions(pieces: list[bytes]) -> Iterator[memoryview]:
@@ -139,31 +99,22 @@ def _packed(pieces: list[bytes]) -> list[bytes]:
 
 
 async def _stream(
-    http: web.BaseRequest, response: web.StreamResponse, parts: AsyncGenerator[bytes, None],
-    lasts_s: float | None,
-) -> None:  # fmt: skip
-    response.enable_chunked_encoding()
+    connection: Connection, asked: Incoming, answer: Response, parts: AsyncGenerator[bytes, None]
+) -> None:
+    """HTTP/1.0 has no chunks: there the body ends with the connection."""
+    chunked = not asked.is_old
     async with contextlib.aclosing(parts):
-        writer = await response.prepare(http)
-        assert writer is not None
+        connection.write(_head(connection, asked, answer, heads.CHUNKED if chunked else b""))
+        if not _has_body(asked, answer):
+            return
         try:
-            async with asyncio.timeout(lasts_s) as limit:
+            async with asyncio.timeout(answer.lasts_s) as limit:
                 async for part in parts:
-                    await writer.write(part)  # whole: it waits only afterwards
+                    if part:  # an empty chunk would be the last
+                        connection.write(b"%x\r\n%s\r\n" % (len(part), part) if chunked else part)
+                        await connection.drain()
         except TimeoutError:
             if not limit.expired():
                 raise
-        await response.write_eof()
-
-
-def _headers(answer: Response) -> CIMultiDict[str]:
-    headers = CIMultiDict([*answer.headers.items(), ("Content-Type", answer.content_type)])
-    for text in answer.warnings:
-        headers.add("Warning", f'299 - "{_quoted(text)}"')
-    return headers
-
-
-def _quoted(text: str) -> str:
-    """For a Warning header (RFC 7234 5.5): no end of line, quotes escaped."""
-    plain = " ".join(text.split()).encode("ascii", "replace").decode()
-    return plain.replace("\\", "\\\\").replace('"', '\\"')
+        if chunked:
+            connection.write(b"0\r\n\r\n")

@@ -13,9 +13,9 @@ import pytest
 from aiohttp import ClientSession
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.control.rest import server as module
 from holdfast.control.rest import statuses
 from holdfast.control.rest.gateway import Read
+from holdfast.control.rest.http import connections
 from holdfast.control.rest.messages import Request, Response, Socket, Upgrade
 from holdfast.control.rest.server import Server
 
@@ -27,6 +27,7 @@ class _Gateway:
 
     def __init__(self, handle: Handle) -> None:
         self._handle = handle
+        self.clock = lambda: 86400.0
 
     async def handle(self, request: Request, read: Read) -> Response | Upgrade:
         try:
@@ -78,7 +79,7 @@ async def test_a_warning_is_one_line() -> None:
 
 
 async def test_a_connection_that_says_nothing_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "FIRST_REQUEST_S", 0.01)
+    monkeypatch.setattr(connections, "FIRST_REQUEST_S", 0.01)
     async with served(_hello) as (server, _):
         reader, writer = await asyncio.open_connection("127.0.0.1", server.ports[0])
         with contextlib.suppress(ConnectionResetError):

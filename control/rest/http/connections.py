@@ -1,0 +1,198 @@
+"""One connection: its requests are answered one after the other, by a task that ends with it.
+
+Neither side runs ahead: nothing more is read while much waits to be asked for, and who does not
+read gets no further answer.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+from collections.abc import Callable, Coroutine
+from socket import SO_KEEPALIVE, SOL_SOCKET
+from typing import Any, cast
+
+from holdfast.api.errors import ApiError, Reason
+from holdfast.control.rest.http.reading import Incoming, Reader
+
+BODY_BYTES_MAX = 3 << 20
+"""As Kubernetes' own; an object is at most 1.5 MiB."""
+BODY_S = 60.0
+FIRST_REQUEST_S = 20.0
+"""A connection that has not asked for anything by then is closed."""
+IDLE_S = 120.0
+"""A connection that was used is kept so long for the next request."""
+LINGER_S = 10.0
+UNASKED_BYTES_MAX = 64 << 10
+
+
+class Connection(asyncio.Protocol):
+    """serve: takes its requests by `next`. It is cancelled when the client has gone; when it ends,
+    the connection is closed. clock: Unix seconds, for the dates of answers."""
+
+    def __init__(
+        self, serve: Callable[[Connection], Coroutine[Any, Any, None]], clock: Callable[[], float]
+    ) -> None:
+        self.clock = clock
+        self._serve = serve
+        self._loop = asyncio.get_running_loop()
+        self._woken: asyncio.Future[None] | None = None  # settled when bytes come; _more waits
+        self._unasked = 0  # bytes that came since somebody last waited for some
+        self._writable = asyncio.Event()
+        self._writable.set()
+        self._patience_s = FIRST_REQUEST_S
+        self._due_at = math.inf  # loop time by which the client must have done its part
+        self._task: asyncio.Task[None] | None = None  # None: there is no connection
+        self._successor: asyncio.Protocol | None = None
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether no request is being answered."""
+        return self._due_at < math.inf
+
+    async def next(self) -> Incoming:
+        """The next request. Raises ApiError BadRequest for bytes that are none."""
+        reader = self._reader
+        self._due_at = self._loop.time() + self._patience_s
+        if not self._writable.is_set():
+            await self.drain()
+        while not reader.waiting:
+            await self._more()
+        self._due_at, self._patience_s = math.inf, IDLE_S
+        return reader.waiting.popleft()
+
+    async def body(self, incoming: Incoming) -> bytes:
+        """Raises ApiError for one that is too large, too slow, broken or packed."""
+        if incoming.headers.get("Content-Encoding", "identity") != "identity":
+            raise ApiError(Reason.UNSUPPORTED_MEDIA_TYPE, "send the body without Content-Encoding")
+        whole = b"".join(incoming.body) if incoming.is_whole else await self._awaited(incoming)
+        _check_size(len(whole))
+        incoming.body.clear()
+        return whole
+
+    async def _awaited(self, incoming: Incoming) -> bytes:
+        """A body that did not come with its head."""
+        headers, parts = incoming.headers, incoming.body
+        _check_size(int(headers.get("Content-Length", "0").lstrip("0") or 0))
+        if headers.get("Expect", "").lower() == "100-continue" and not incoming.is_old:
+            self.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+        whole = bytearray()
+        try:
+            async with asyncio.timeout(BODY_S):
+                while not incoming.is_whole:
+                    await self._more()
+                    whole += b"".join(parts)
+                    parts.clear()
+                    _check_size(len(whole))
+        except TimeoutError:
+            raise ApiError(Reason.TIMEOUT, f"the body took longer than {BODY_S:g} s") from None
+        return bytes(whole)
+
+    async def linger(self, incoming: Incoming) -> None:
+        """Pass over the rest of a request that was answered. To close at once would reset the
+        connection of a client that still sends, before it has read the answer."""
+        self._due_at = self._loop.time() + IDLE_S
+        try:
+            async with asyncio.timeout(LINGER_S):
+                while not incoming.is_whole:
+                    incoming.body.clear()
+                    await self._more()
+        except (TimeoutError, ApiError):
+            return
+
+    def write(self, data: bytes | memoryview) -> None:
+        """Raises ConnectionError."""
+        if self.transport.is_closing():
+            raise ConnectionResetError
+        self.transport.write(data)
+
+    async def drain(self) -> None:
+        """Return when the client has taken most of what was written."""
+        await self._writable.wait()
+
+    def abort(self) -> None:
+        """End it at once, with what is not sent yet."""
+        if self._task is not None:
+            self.transport.abort()
+
+    def hand_over(self, successor: asyncio.Protocol, head: bytes) -> None:
+        """Another protocol has it from now on, and hears of this head first."""
+        self._successor = successor
+        self._read_on()
+        successor.connection_made(self.transport)
+        successor.data_received(head + (self._reader.rest or b""))
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast(asyncio.Transport, transport)
+        self._reader = Reader()
+        self._timer = self._loop.call_later(FIRST_REQUEST_S, self._look)
+        self._task = self._loop.create_task(self._serve(self))
+        self._task.add_done_callback(self._close)
+        with contextlib.suppress(OSError):  # it is gone already
+            # A quiet watch whose client's machine has vanished ends by this.
+            transport.get_extra_info("socket").setsockopt(SOL_SOCKET, SO_KEEPALIVE, 1)
+
+    def data_received(self, data: bytes) -> None:
+        if self._successor is not None:
+            self._successor.data_received(data)
+            return
+        self._reader.receive(data)
+        if self._woken is not None and not self._woken.done():
+            self._woken.set_result(None)
+            return
+        self._unasked += len(data)
+        if self._unasked > UNASKED_BYTES_MAX:
+            self.transport.pause_reading()
+
+    def pause_writing(self) -> None:
+        self._writable.clear()
+        if self._successor is not None:
+            self._successor.pause_writing()
+
+    def resume_writing(self) -> None:
+        self._writable.set()
+        if self._successor is not None:
+            self._successor.resume_writing()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._timer.cancel()
+        self._reader.close()
+        assert self._task is not None
+        self._task.cancel()
+        self._task = None  # its error will hold this connection, in a cycle
+        if self._successor is not None:
+            self._successor.connection_lost(exc)
+            self._successor = None
+
+    def _more(self) -> asyncio.Future[None]:
+        """Settled when more has come. Raises ApiError when nothing more can be read."""
+        if self._reader.fault:
+            raise self._reader.refusal()
+        if self._unasked:
+            self._read_on()
+        self._woken = self._loop.create_future()
+        return self._woken
+
+    def _read_on(self) -> None:
+        if self._unasked > UNASKED_BYTES_MAX and not self.transport.is_closing():
+            self.transport.resume_reading()
+        self._unasked = 0
+
+    def _look(self) -> None:
+        """End it if the client is overdue. One timer a request would cost more than these looks."""
+        left_s = self._due_at - self._loop.time()
+        if left_s <= 0:
+            self.transport.abort()
+        else:
+            self._timer = self._loop.call_later(min(left_s, IDLE_S), self._look)
+
+    def _close(self, _task: object) -> None:
+        self._due_at = self._loop.time() + IDLE_S  # for what is not sent yet
+        if not self.transport.is_closing():
+            self.transport.close()
+
+
+def _check_size(size: int) -> None:
+    if size > BODY_BYTES_MAX:
+        raise ApiError(Reason.TOO_LARGE, f"the body is larger than {BODY_BYTES_MAX} bytes")

@@ -1,0 +1,43 @@
+"""The heads of answers, as they are sent. Pure module."""
+
+from __future__ import annotations
+
+import re
+from functools import lru_cache
+from http import HTTPStatus
+
+from holdfast.control.rest.messages import Response
+
+CHUNKED = b"Transfer-Encoding: chunked\r\n"
+CLOSE = b"Connection: close\r\n"
+GZIP = b"Content-Encoding: gzip\r\n"
+LENGTH = b"Content-Length: %d\r\n"
+_PHRASES = {status.value: status.phrase for status in HTTPStatus}
+_CONTROL = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
+
+
+def head(answer: Response, framing: bytes, date: str) -> bytes:
+    """framing: lines that say where body and connection end."""
+    if answer.headers or answer.warnings:
+        date = answer.headers.get("Date", date)  # another server's answer has its own
+        lines = [_line(*each) for each in answer.headers.items() if each[0].lower() != "date"]
+        lines += [_line("Warning", f'299 - "{_quoted(text)}"') for text in answer.warnings]
+        framing += b"".join(lines)
+    return b"%s%s\r\n" % (_start(answer.status, answer.content_type, date), framing)
+
+
+@lru_cache(maxsize=8)  # those of this second
+def _start(status: int, content_type: str, date: str) -> bytes:
+    first = f"HTTP/1.1 {status} {_PHRASES.get(status, '')}\r\n".encode()
+    return first + _line("Content-Type", content_type) + _line("Date", date)
+
+
+def _line(name: str, value: str) -> bytes:
+    """One line, whatever the value holds."""
+    return _CONTROL.sub(" ", f"{name}: {value}").encode(errors="replace") + b"\r\n"
+
+
+def _quoted(text: str) -> str:
+    """For a Warning header (RFC 7234 5.5): no end of line, quotes escaped."""
+    plain = " ".join(text.split()).encode("ascii", "replace").decode()
+    return plain.replace("\\", "\\\\").replace('"', '\\"')
