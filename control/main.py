@@ -325,7 +325,7 @@ class ControlNode:
         to = Destinations(self.cache, self._rng)
         parts = RestParts(
             verbs, pods, to, usage, self._to_leader, level.authenticate, level.check, time.time,
-            Aggregated(self.cache, catalog, verbs.turns),
+            Aggregated(self.cache, catalog, verbs.turns), self._store.alone,
         )  # fmt: skip
         server = RestServer(Gateway(parts), self._auditor)
         try:

@@ -48,7 +48,8 @@ def from_json(
     then lacks them); not strict: unknown fields are returned as warnings, a wrong value raises
     ApiError BadRequest.
     """
-    message, causes = message_type(), list[Cause]()
+    message = message_type()
+    causes: list[Cause] = []
     place = (None, path) if path else None
     if isinstance(message, CustomObject):
         _fill_custom(message, tree, place, causes)

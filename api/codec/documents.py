@@ -13,10 +13,12 @@ import codecs
 import json
 import math
 import re
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NoReturn
 
+import orjson
 import yaml
 
 from holdfast.api.codec import scalars
@@ -286,8 +288,10 @@ def load_json(data: str | bytes, twice: list[str] | None = None) -> Any:
     """
     if len(data) > JSON_MAX_BYTES:
         raise _refused(0, f"a JSON document may have at most {JSON_MAX_BYTES} bytes")
+    if isinstance(data, bytes) and (tree := _compact(data)) is not None:
+        return tree
     text = decode_text(data)
-    doubled: list[tuple[dict[str, Any], str]] | None = None if twice is None else []
+    doubled: list[tuple[dict[str, Any], list[str]]] | None = None if twice is None else []
     try:
         tree = _json_decoder(1, doubled).decode(text)
     except RecursionError:
@@ -299,11 +303,20 @@ def load_json(data: str | bytes, twice: list[str] | None = None) -> Any:
     if text.count("{") + text.count("[") > DEPTH_MAX and _depth(tree) > DEPTH_MAX:
         raise _refused(0, f"nested deeper than {DEPTH_MAX}")
     if twice is not None and doubled:
-        keys = {
-            id(found): [key for other, key in doubled if other is found] for found, _ in doubled
-        }
-        twice += _paths(tree, "", keys)
+        twice += _paths(tree, "", {id(found): keys for found, keys in doubled})
     return tree
+
+
+def _compact(data: bytes) -> Any:
+    """The tree of JSON as Go's clients send it, in a third of the time; None = it is another text.
+    orjson drops a key that is given twice and rounds long numbers: writing it back shows both."""
+    try:
+        tree = orjson.loads(data)
+        if orjson.dumps(tree) != data.rstrip():
+            return None
+    except (orjson.JSONDecodeError, orjson.JSONEncodeError):
+        return None
+    return tree if data.count(b"{") + data.count(b"[") <= DEPTH_MAX else None
 
 
 def _paths(tree: Any, path: str, keys: Mapping[int, list[str]]) -> Iterator[str]:
@@ -319,10 +332,10 @@ def _paths(tree: Any, path: str, keys: Mapping[int, list[str]]) -> Iterator[str]
 
 def _load_json(text: str) -> list[Document] | None:
     """The JSON documents that stand one after the other, None when it is not JSON."""
-    documents, line, at = [], 1, _end_of_blank(text, 0)
+    documents, line, counted, at = [], 1, 0, _end_of_blank(text, 0)
     try:
         while at < len(text):
-            line = text.count("\n", 0, at) + 1
+            line, counted = line + text.count("\n", counted, at), at
             tree, end = _json_decoder(line).raw_decode(text, at)
             if _depth(tree) > DEPTH_MAX:
                 raise _refused(line, f"nested deeper than {DEPTH_MAX}")
@@ -336,23 +349,22 @@ def _load_json(text: str) -> list[Document] | None:
 
 
 def _json_decoder(
-    line: int, doubled: list[tuple[dict[str, Any], str]] | None = None
+    line: int, doubled: list[tuple[dict[str, Any], list[str]]] | None = None
 ) -> json.JSONDecoder:
     """A decoder that refuses what the standard allows but no object may have.
 
     line: where the document begins, for messages. doubled: takes the objects with a key that is
-    given twice, and the key, in place of a refusal.
+    given twice, and those keys, in place of a refusal.
     """
 
     def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         found = dict(pairs)
         if len(found) != len(pairs):
-            keys = [key for key, _ in pairs]
-            twice = next(key for key in keys if keys.count(key) > 1)
+            keys = [key for key, times in Counter(key for key, _ in pairs).items() if times > 1]
             if doubled is not None:
-                doubled.extend((found, key) for key in found if keys.count(key) > 1)
+                doubled.append((found, keys))
                 return found
-            raise _refused(line, f'in the JSON that starts here the key "{twice}" is given twice')
+            raise _refused(line, f'in the JSON that starts here the key "{keys[0]}" is given twice')
         return found
 
     return json.JSONDecoder(object_pairs_hook=unique, parse_constant=_number, parse_float=_number)

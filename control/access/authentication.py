@@ -74,7 +74,7 @@ class Authenticator:
         Raises ApiError. Unauthorized: no certificate, two of them, or one that is expired,
         revoked or of another cluster. Forbidden: it may not act as that one.
         """
-        caller = await self._login(shown) or self.identify(shown)
+        caller = (shown.authorization and await self._login(shown)) or self.identify(shown)
         calls.identified(caller, None)
         if not shown.acting_as:
             return caller

@@ -101,6 +101,11 @@ def open_(call: Call) -> None:
     _OPEN.set(call)
 
 
+def is_open() -> bool:
+    """Whether this task answers a request of which the audit log is told."""
+    return _OPEN.get() is not None
+
+
 def identified(caller: Identity, acting_as: Identity | None) -> None:
     """It is known who calls."""
     if (call := _OPEN.get()) is not None:

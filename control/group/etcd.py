@@ -137,6 +137,10 @@ class EtcdStore:
         """Have a callback told of every change of leadership. Must not await or raise."""
         self._watches.append(watch)
 
+    def alone(self) -> bool:
+        """Whether it decides by itself: etcd has the last word."""
+        return False
+
     def rows(self, _cache: Cache) -> EtcdStore:
         """What tells that the list changed."""
         return self

@@ -77,6 +77,10 @@ class OwnStore:
         """Close the store."""
         await self.engine.stop()
 
+    def alone(self) -> bool:
+        """Whether it decides by itself."""
+        return self.engine.alone
+
     def rows(self, cache: Cache) -> Cache:
         """What tells that the list of members changed."""
         return cache

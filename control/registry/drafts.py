@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from holdfast.api.errors import ApiError
 from holdfast.api.identity import Identity
-from holdfast.control.registry.intents import Done
+from holdfast.control.registry.intents import Done, Intent
 from holdfast.control.store.commands import Key, Write
 
 if TYPE_CHECKING:
@@ -61,6 +61,16 @@ class Situation:
     fresh: list[Key] = field(default_factory=list)
     showing: bool = False
     converted: Mapping[Key, Entry] = field(default_factory=dict)
+
+    def of(self, intent: Intent) -> Situation:
+        """The same with the intent's own caller."""
+        caller = intent.caller
+        if caller is None or caller is self.caller:
+            return self
+        return Situation(
+            self.view, self.now, self.ids, self.manager, self.ranges, self.proven, self.reserved,
+            self.creating, caller, self.fresh, self.showing, self.converted,
+        )  # fmt: skip
 
     def current(self, resource: str, namespace: str, name: str) -> Entry | None:
         """The object that is there, in the version that is stored now."""

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from holdfast.api.objects.conditions import BY_EVICTION
 
 if TYPE_CHECKING:
+    from holdfast.api.identity import Identity
     from holdfast.control.cache import Entry
 
 
@@ -66,6 +67,7 @@ class Intent(NamedTuple):
     an eviction is in any case.
     sole: the message was read for this intent alone and is in normal form, so the registry may
     make what it stores out of it.
+    caller: who wants it, in a commit that several share; None = the commit's own.
     """
 
     verb: Verb
@@ -82,6 +84,7 @@ class Intent(NamedTuple):
     disruption: str = ""
     within_budget: bool = False
     applied: Applied | None = None
+    caller: Identity | None = None
 
     @property
     def spends(self) -> bool:

@@ -23,16 +23,18 @@ from holdfast.control.store.commands import Key
 class Preparation:
     """Prepares the intents of one group of writes, while their namespaces are kept."""
 
-    __slots__ = ("_creations", "_situation")
+    __slots__ = ("_creations", "_shared", "_situation")
 
     def __init__(self, situation: Situation) -> None:
-        self._situation = situation
+        self._shared = self._situation = situation
         self._creations: dict[str, Creation] = {}  # by resource
 
     def draft(self, intent: Intent, key: Key) -> Draft:
         """The draft of one intent. key: `key_of` it. Raises ApiError; then every address it chose
         is free again."""
-        situation = self._situation
+        situation = self._shared.of(intent)
+        if situation.caller is not self._situation.caller:
+            self._situation, self._creations = situation, {}
         situation.fresh.clear()
         try:
             if intent.verb is Verb.CREATE:

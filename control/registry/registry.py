@@ -32,7 +32,7 @@ from holdfast.control.registry.drafts import Draft, Situation, probe, refused
 from holdfast.control.registry.ids import Ids
 from holdfast.control.registry.intents import CREATING, Done, Intent
 from holdfast.control.registry.metadata import MANAGER_CHARACTERS_MAX
-from holdfast.control.registry.preparation import key_of
+from holdfast.control.registry.preparation import key_of, stands_alone
 from holdfast.control.registry.proven import ProvenTemplates
 from holdfast.control.registry.quotas.keeping import Quotas, Ticket
 from holdfast.control.registry.strategies import classes
@@ -135,6 +135,18 @@ class Registry:
     def awaits(self, intent: Intent) -> bool:
         """Whether this one may have to: it then takes as long as they do."""
         return intent.resource in self.conversions.resources or self.admission.awaits(intent)
+
+    def are_quick(self, intents: Sequence[Intent]) -> bool:
+        """Whether none waits for anybody, takes long to judge or needs a commit of its own."""
+        asks = self.has_webhooks
+        for intent in intents:
+            if (
+                intent.resource in drafting.LONG
+                or stands_alone(intent)
+                or (asks and self.awaits(intent))
+            ):
+                return False
+        return True
 
     def has(self, intent: Intent) -> bool:
         """Whether the object that an intent is about is there."""

@@ -109,6 +109,8 @@ def _opened(body: bytes, kind: tuple[str, str]) -> bytes:
 
 
 def _check_kind(said: tuple[Any, Any], wanted: tuple[str, str]) -> None:
+    if said in (wanted, ("", "")):
+        return
     for what, one, other in zip(("apiVersion", "kind"), said, wanted, strict=True):
         if one and other and one != other:
             message = f'the {what} in the data ("{one}") is not the one of this path ("{other}")'

@@ -61,7 +61,8 @@ async def nothing() -> bytes:
 @dataclass(frozen=True)
 class Parts:
     """What the gateway works with. authenticate: raises ApiError Unauthorized. ready: raises
-    ApiError while this control node must not be asked. clock: Unix seconds."""
+    ApiError while this control node must not be asked. clock: Unix seconds. alone: whether its
+    store decides by itself."""
 
     verbs: Verbs
     pods: PodStreams
@@ -72,6 +73,7 @@ class Parts:
     ready: Callable[[], None]
     clock: Callable[[], float]
     aggregated: Aggregated
+    alone: Callable[[], bool]
 
 
 class Gateway:
@@ -81,7 +83,7 @@ class Gateway:
         self._answers = answers = Answers(parts.clock)
         self._parts = parts
         self.clock = parts.clock
-        self._objects = Objects(parts.verbs, parts.leader, answers)
+        self._objects = Objects(parts.verbs, parts.leader, answers, parts.alone)
         self._opening = Opening(parts.pods, parts.leader)
         self._metrics = Metrics(parts.usage, parts.leader, parts.clock)
         self._agents = Agents(parts.to, self._metrics)

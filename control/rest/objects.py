@@ -6,6 +6,7 @@ What the leader alone may do is sent on to it when this control node does not le
 
 from __future__ import annotations
 
+import os
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple
 
@@ -67,7 +68,10 @@ class Asked(NamedTuple):
 class Objects:
     """get, list, create, update, patch, delete and deletecollection."""
 
-    def __init__(self, verbs: Verbs, leader: Leader, answers: Answers) -> None:
+    def __init__(
+        self, verbs: Verbs, leader: Leader, answers: Answers, alone: Callable[[], bool]
+    ) -> None:
+        self._alone = alone
         self._verbs = verbs
         self._leader = leader
         self._answers = answers
@@ -279,7 +283,12 @@ class Objects:
         self, name: str, verb: Callable[[Any, Identity], Awaitable[Any]], message: Any, asked: Asked
     ) -> Any:
         """Do it here or, if another control node leads, have it done there. The request's id lets
-        it happen once, whoever has begun with it."""
+        it happen once, whoever has begun with it. Where nobody could take over it needs none, and
+        can share a commit."""
+        if self._alone():
+            return await verb(message, asked.identity)
+        how = message.options
+        (how.write if isinstance(how, wire.DeleteOptions) else how).request_id = os.urandom(16)
         try:
             return await verb(message, asked.identity)
         except ApiError as error:

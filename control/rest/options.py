@@ -1,13 +1,12 @@
 """What may stand in the query or body beside an object: the options of lists, writes and deletions.
 
-Values that make no sense are refused as Kubernetes refuses them, by the option's name. Pure but for
-the ids of requests.
+Values that make no sense are refused as Kubernetes refuses them, by the option's name. Pure module.
 """
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterable
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, invalid
@@ -63,15 +62,17 @@ def listing(request: Request) -> Listing:
 
 def writing(request: Request) -> wire.WriteOptions:
     """Raises ApiError Invalid."""
-    manager = request.one("fieldManager")
-    if not manager:  # as Kubernetes does: the first word of who calls
-        manager = request.headers.get("User-Agent", "").partition("/")[0]
-        manager = "".join(filter(str.isprintable, manager))[:MANAGER_CHARACTERS_MAX]
+    manager = request.one("fieldManager") or _manager(request.headers.get("User-Agent", ""))
     return wire.WriteOptions(
         dry_run="dryRun" in request.query and _is_dry(request.query["dryRun"], _kind(request)),
         field_manager=manager,
-        request_id=os.urandom(16),
     )
+
+
+@lru_cache(maxsize=32)
+def _manager(agent: str) -> str:
+    """As Kubernetes does: the first word of who calls."""
+    return "".join(filter(str.isprintable, agent.partition("/")[0]))[:MANAGER_CHARACTERS_MAX]
 
 
 def validation(request: Request) -> Validation:

@@ -59,6 +59,8 @@ class Leading:
     async def require(self) -> None:
         """Return when this control node leads. Raises ApiError NotLeader, with the addresses of
         the one that does; without any when there was none for a while."""
+        if self._view().leads:
+            return
         loop = asyncio.get_running_loop()
         until = loop.time() + WAIT_S
         while not (view := self._view()).leads and not self.alone:

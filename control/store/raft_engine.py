@@ -329,6 +329,11 @@ class RaftEngine:
         return self._open().driver.view
 
     @property
+    def alone(self) -> bool:
+        """Whether this member decides by itself."""
+        return self._open().alone
+
+    @property
     def term(self) -> int:
         """See Engine.term."""
         return self.view.term

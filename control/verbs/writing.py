@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
 
 from holdfast.api.customs.served import by_resource
 from holdfast.api.errors import ApiError, Reason
@@ -18,6 +18,7 @@ from holdfast.control.registry.preparation import key_of
 from holdfast.control.verbs import requests
 from holdfast.control.verbs.reading import Reader, shown
 from holdfast.control.verbs.selection import Selection
+from holdfast.control.verbs.sharing import SharedCommits
 
 BATCH_WRITES_MAX = 1000
 EVENTS = "events"
@@ -41,6 +42,7 @@ class Writer:
         self, registry: Registry, cache: Cache, reader: Reader, event_share: EventShare
     ) -> None:
         self._registry = registry
+        self._shared = SharedCommits(registry)
         self.conversions = registry.conversions
         self._cache = cache
         self._reader = reader
@@ -130,13 +132,7 @@ class Writer:
     ) -> resources_pb2.ObjectReply:
         """Commit one intent. Raises ApiError when it is refused."""
         missing = intent.verb is Verb.APPLY and not self._registry.has(intent)
-        answers = await self._registry.commit(
-            [intent],
-            identity,
-            request_id=options.request_id,
-            dry_run=options.dry_run,
-            field_manager=options.field_manager,
-        )
+        answers = await self._commit([intent], identity, options)
         answer = answers[0]
         if isinstance(answer, ApiError):
             raise answer
@@ -153,18 +149,22 @@ class Writer:
         identity: Identity,
         request: resources_pb2.BatchRequest,
     ) -> Sequence[Done | ApiError]:
-        options = request.options
-        told = iter(
-            await self._registry.commit(
-                [item for item in items if isinstance(item, Intent)],
-                identity,
-                atomic=request.atomic,
-                request_id=options.request_id,
-                dry_run=options.dry_run,
-                field_manager=options.field_manager,
-            )
-        )
+        intents = [item for item in items if isinstance(item, Intent)]
+        told = iter(await self._commit(intents, identity, request.options, atomic=request.atomic))
         return [item if isinstance(item, ApiError) else next(told) for item in items]
+
+    def _commit(
+        self, intents: Sequence[Intent], identity: Identity, options: resources_pb2.WriteOptions,
+        *, atomic: bool = False,
+    ) -> Awaitable[list[Done | ApiError]]:  # fmt: skip
+        """With others, unless it has an id: by that the store knows one commit."""
+        request_id, dry_run, manager = options.request_id, options.dry_run, options.field_manager
+        if not (request_id or dry_run or atomic) and self._shared.takes(intents):
+            return self._shared.add(intents, identity, manager)
+        return self._registry.commit(
+            intents, identity, atomic=atomic, request_id=request_id, dry_run=dry_run,
+            field_manager=manager,
+        )  # fmt: skip
 
     def _item(
         self, write: resources_pb2.BatchWrite, identity: Identity, *, admin: bool

@@ -145,6 +145,8 @@ class Session:
         message = sessions_pb2.NodeMessage()
         message.writes.number = self._number
         self._client.fill(message.writes.batch, writes)
+        # It is never sent twice, and without an id it can share a commit with other nodes'.
+        message.writes.batch.options.ClearField("request_id")
         self._written = asyncio.get_running_loop().create_future()
         try:
             async with asyncio.timeout(WRITTEN_TIMEOUT_S):

@@ -99,7 +99,7 @@ class Admission:
                 for operation in operations_of(intent)
             ):
                 continue
-            mutation = Mutation(self._mutators, situation, dry_run=dry_run)
+            mutation = Mutation(self._mutators, situation.of(intent), dry_run=dry_run)
             if awaits:
                 waiting[at] = mutation  # no coroutine yet: this may be cancelled before the end
             else:
@@ -134,6 +134,7 @@ class Admission:
         """The places of drafts that are refused, and why. Warnings are left in the drafts."""
         refused: list[tuple[int, ApiError]] = []
         asked: dict[int, tuple[Request, Sequence[Webhook]]] = {}
+        anybody = self._policies.any or self.has_webhooks
         loop = asyncio.get_running_loop()
         slice_ends_at = loop.time() + SLICE_S
         for at, (draft, intent) in enumerate(zip(drafts, intents, strict=True)):
@@ -146,11 +147,13 @@ class Admission:
                 draft.warnings += security.judge(
                     draft, intent.subresource, self._cache, calls.annotated
                 )
+                if not anybody:
+                    continue
                 kind = self._kind(draft.key.resource)
                 about = (kind, operation_of(draft, intent), part_of(intent))
                 hooks, webhooks = self._policies.concerned(*about), self._outside(*about)
                 if hooks or webhooks:
-                    request = request_of(draft, intent, situation, dry_run=dry_run)
+                    request = request_of(draft, intent, situation.of(intent), dry_run=dry_run)
                     draft.warnings += await self._policies.judge(hooks, request)
                     if webhooks:
                         asked[at] = request, webhooks

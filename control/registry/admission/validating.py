@@ -38,6 +38,11 @@ class Policies:
         self._access = access
         self._hooks = Hooks(cache, POLICIES, BINDINGS)
 
+    @property
+    def any(self) -> bool:
+        """Whether there is one."""
+        return bool(self._hooks.all)
+
     def concerned(self, kind: Kind | None, operation: str, subresource: str) -> list[Hook]:
         """A first look."""
         return self._hooks.concerned(kind, operation, subresource)

@@ -74,7 +74,7 @@ def gateway_of(there: World, path: Path, nodes: Any) -> Iterator[tuple[Gateway, 
     leader: Any = None  # this one leads
     parts = Parts(
         verbs, PodStreams(cache, nodes), to, usage, leader, _who, lambda: None, time.time,
-        Aggregated(cache, catalog, verbs.turns),
+        Aggregated(cache, catalog, verbs.turns), lambda: True,
     )  # fmt: skip
     yield Gateway(parts), catalog
     hub.close()

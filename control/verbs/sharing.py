@@ -1,0 +1,75 @@
+"""Requests that come in one turn of the loop share a commit, each with its own answers.
+
+Most of what a small write costs is the way of its commit, not the object. Only a caller's own
+requests are joined, and those of nodes with each other, so that no user waits for another's.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from holdfast.api.errors import ApiError
+from holdfast.api.identity import Identity
+from holdfast.control.audit import calls
+from holdfast.control.registry import Done, Intent, Registry, Verb
+
+Answers = list[Done | ApiError]
+_Party = tuple[Identity | None, str]
+"""Who may share: a caller, None = any node, and the field manager."""
+
+
+class _Share(NamedTuple):
+    intents: Sequence[Intent]
+    answers: asyncio.Future[Answers]
+
+
+class SharedCommits:
+    """What waits here is bounded by the requests that are under way."""
+
+    def __init__(self, registry: Registry) -> None:
+        self._registry = registry
+        self._open: dict[_Party, list[_Share]] = {}
+        self._commits: set[asyncio.Task[None]] = set()
+
+    def takes(self, intents: Sequence[Intent]) -> bool:
+        """Not what would hold up the others: a node's batch with a deletion may need two commits.
+        Nor what is audited, for admission's notes go to the call of the task that commits."""
+        if len(intents) > 1 and any(intent.verb is Verb.DELETE for intent in intents):
+            return False
+        return not calls.is_open() and self._registry.are_quick(intents)
+
+    def add(
+        self, intents: Sequence[Intent], identity: Identity, manager: str
+    ) -> asyncio.Future[Answers]:
+        """As `Registry.commit`. Cancelled before its commit begins, nothing of it is written."""
+        loop = asyncio.get_running_loop()
+        party: _Party = identity, manager
+        if identity.node and manager:  # without one, each is its own manager
+            party, intents = (None, manager), [one._replace(caller=identity) for one in intents]
+        shares = self._open.get(party)
+        if shares is None:
+            shares = self._open[party] = []
+            commit = loop.create_task(self._commit(party, identity))
+            self._commits.add(commit)
+            commit.add_done_callback(self._commits.discard)
+        answers: asyncio.Future[Answers] = loop.create_future()
+        shares.append(_Share(intents, answers))
+        return answers
+
+    async def _commit(self, party: _Party, identity: Identity) -> None:
+        shares = [share for share in self._open.pop(party) if not share.answers.done()]
+        intents = [intent for share in shares for intent in share.intents]
+        try:
+            answers = await self._registry.commit(intents, identity, field_manager=party[1])
+        except Exception as error:
+            for share in shares:
+                if not share.answers.done():
+                    share.answers.set_exception(error)
+            return
+        end = 0
+        for share in shares:
+            start, end = end, end + len(share.intents)
+            if not share.answers.done():
+                share.answers.set_result(answers[start:end])
