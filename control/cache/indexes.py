@@ -10,6 +10,7 @@ from typing import Any
 
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.objects.roles import subjects
+from holdfast.api.objects.storage import tokens
 from holdfast.api.objects.storage.claims import used_by
 
 NAME = "metadata.name"
@@ -21,6 +22,8 @@ INVOLVED = "involved"
 CLAIM = "claim"
 """Of pods, the claims they mount; of volumes, the claim they are for, or FREE."""
 FREE = "-"
+LACKS = "lacks"
+"""Of nodes: tokens.FEATURE, where the agent does not declare it."""
 
 PODS = "pods"
 VOLUMES = "persistentvolumes"
@@ -63,6 +66,10 @@ def _claim(message: Any) -> str:
     return f"{reference.namespace}/{reference.name}" if message.spec.HasField("claimRef") else FREE
 
 
+def _lacks(message: Any) -> str:
+    return "" if tokens.FEATURE in message.status.declaredFeatures else tokens.FEATURE
+
+
 def _claims(message: Any) -> Sequence[str]:
     """namespace/name of the claims that a pod mounts."""
     found = used_by(message) if message.spec.volumes else ()
@@ -75,6 +82,7 @@ _MORE: dict[str, tuple[tuple[str, Index], ...]] = {
     VOLUMES: ((NODE, node_of), (CLAIM, _claim)),
     ATTACHMENTS: ((NODE, _node),),
     "endpointslices.discovery.k8s.io": ((SERVICE, _service),),
+    "nodes": ((LACKS, _lacks),),
     "events": ((INVOLVED, _involved),),
 }
 _LISTS: dict[str, tuple[tuple[str, Several], ...]] = {

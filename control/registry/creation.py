@@ -41,6 +41,7 @@ class Creation:
     __slots__ = (
         "_in_place",
         "_is_pod",
+        "_is_volume_due",
         "_kind",
         "_message",
         "_open",
@@ -56,6 +57,7 @@ class Creation:
         self._message: type[Message] = kind.message
         self._strategy = strategies.of(kind)
         self._is_pod = kind.resource == "pods"
+        self._is_volume_due = self._is_pod and accounts.is_volume_due(situation)
         # Not where a second try needs what was sent: to know its spec, or to choose an address.
         self._in_place = not (self._is_pod or self._strategy.has_addresses)
         counted = has_spec(self._message)
@@ -74,6 +76,7 @@ class Creation:
         ranges: Sequence[core.LimitRange] = ()
         if self._is_pod:
             sent = accounts.completed(sent, key[1], situation.view)
+            sent = accounts.with_volume(sent, is_due=self._is_volume_due)
             ranges = limits.of(key[1], situation.view)
             sent = limits.completed(sent, ranges) if ranges else sent
         rest = situation.proven.find(sent.spec) if self._is_pod else b""
@@ -126,6 +129,7 @@ class Creation:
         sent, (_, namespace, name) = self._sent(intent), key
         if self._is_pod:
             sent = accounts.completed(sent, namespace, situation.view)
+            sent = accounts.with_volume(sent, is_due=self._is_volume_due)
             sent = limits.completed(sent, limits.of(namespace, situation.view))
         new: Any = self._message()
         new.CopyFrom(sent)

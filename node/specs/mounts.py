@@ -10,6 +10,7 @@ from typing import NamedTuple
 from holdfast.api import names
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.pods import mirrors
+from holdfast.api.objects.storage import tokens
 from holdfast.node.specs.environment import ConfigError, expand
 from holdfast.runtime.interface import Device, Mount, Propagation
 
@@ -19,9 +20,8 @@ _PROPAGATIONS = {
     "HostToContainer": Propagation.HOST_TO_CONTAINER,
     "Bidirectional": Propagation.BIDIRECTIONAL,
 }
-ACCOUNT_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"
 ACCOUNT_FILES = "service account"
-"""Among a pod's volumes: what every container finds at ACCOUNT_PATH that mounts nothing there. No
+"""Among a pod's volumes: what every container finds at tokens.PATH that mounts nothing there. No
 volume of a pod's author can have this name."""
 
 _FIXED = ("configMap", "secret", "downwardAPI", "projected", "image")
@@ -43,9 +43,7 @@ class Part(NamedTuple):
 def has_account_files(pod: core.Pod) -> bool:
     """Whether the pod's containers find them. What its account says of that was written into the
     pod when it was created. A static pod runs when nobody could give it any."""
-    spec = pod.spec
-    wanted = spec.automountServiceAccountToken or not spec.HasField("automountServiceAccountToken")
-    return wanted and not mirrors.is_static(pod)
+    return tokens.are_wanted(pod.spec) and not mirrors.is_static(pod)
 
 
 def of_container(
@@ -88,8 +86,8 @@ def of_container(
     if "/etc/hosts" not in taken:
         found.append(Mount("/etc/hosts", str(directory / "etc-hosts"), relabel=True))
     account = volumes.get(ACCOUNT_FILES)
-    if account is not None and ACCOUNT_PATH not in taken:
-        found.append(Mount(ACCOUNT_PATH, str(account), readonly=True, relabel=True))
+    if account is not None and tokens.PATH not in taken:
+        found.append(Mount(tokens.PATH, str(account), readonly=True, relabel=True))
     return tuple(found)
 
 

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.authentication.v1 import authentication_pb2
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.pods.defaults import SERVICE_ACCOUNT
+from holdfast.api.objects.storage.tokens import TOKEN_S
 from holdfast.api.tls import jwt
 from holdfast.node.volumes import files, projection
 from holdfast.node.volumes.files import File, VolumeError
@@ -23,8 +24,6 @@ if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.node.agent.objects import ObjectSource
 
-TOKEN_S = 3607
-"""How long the token lives that every pod is given: Kubernetes' own number."""
 REPLACED_AFTER = 0.8
 """Of a token's life, as in the kubelet."""
 REPLACED_AFTER_S = 24 * 3600

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 from holdfast.api import quantity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects.storage import claims, own
+from holdfast.api.objects.storage import claims, own, tokens
 from holdfast.node.agent.objects import UNREACHED, ObjectSource
 from holdfast.node.csi import folders
 from holdfast.node.csi.publishing import Publisher
@@ -54,12 +54,19 @@ def paths(pod: core.Pod, directory: Path) -> dict[str, Path]:
         source = volume.volumeSource
         if source.HasField("hostPath"):
             found[volume.name] = folders.here(source.hostPath.path, directory.parents[1])
+        elif _is_account(pod, volume):
+            found[volume.name] = accounts.directory(directory)
         elif claims.is_claim(volume) or own.is_own(volume):
             found[volume.name] = claimed.target(_link(directory, volume.name))
         else:
             kind = next((field.name for field, _ in source.ListFields()), "emptyDir")
             found[volume.name] = directory / "volumes" / kind / volume.name
     return found
+
+
+def _is_account(pod: core.Pod, volume: core.Volume) -> bool:
+    """Whether the volume is only a name for the files that every container finds."""
+    return tokens.is_standard(volume) and mounts.has_account_files(pod)
 
 
 class Supply(NamedTuple):
@@ -83,7 +90,7 @@ async def mount(pod: core.Pod, directory: Path, supply: Supply) -> None:
                 await _mount_claim(pod, volume, directory, supply)
             elif own.is_own(volume):
                 await _mount_own(pod, volume, directory, supply)
-            else:
+            elif not _is_account(pod, volume):
                 await _mount_one(pod, volume, where[volume.name], supply)
         except (VolumeError, ConfigError, OSError, ApiError) as error:
             why = error.strerror if isinstance(error, OSError) else str(error)
@@ -127,6 +134,8 @@ async def refresh(pod: core.Pod, directory: Path, supply: Supply) -> list[str]:
     failures: list[VolumeError | ApiError | OSError] = []
     where = paths(pod, directory)
     for volume in pod.spec.volumes:
+        if _is_account(pod, volume):
+            continue
         path = where[volume.name]
         try:
             wanted = await _wanted(pod, volume, path, supply)

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects.pods.resources import HUGE_MEDIUM
+from holdfast.api.objects.storage import tokens
 from holdfast.api.objects.storage.claims import CLAIMS_FEATURE, is_claim
 
 if TYPE_CHECKING:
@@ -27,7 +28,7 @@ TERMINATION_MESSAGES = "TerminationMessages"
 
 DECLARED = (
     READINESS_GATES, STOP_SIGNALS, TERMINATION_MESSAGES, CLAIMS_FEATURE, HUGE_PAGES, TOKENS,
-    OWN_USERS, WHOLE_PODS, FILE_VARIABLES, *_KINDS.values(),
+    OWN_USERS, WHOLE_PODS, FILE_VARIABLES, tokens.FEATURE, *_KINDS.values(),
 )  # fmt: skip
 
 _MESSAGE_PATHS = ("", "/dev/termination-log")
@@ -46,6 +47,9 @@ def needed(spec: core.PodSpec) -> frozenset[str]:
     for container in (*spec.initContainers, *spec.containers):
         found.update(_of_container(container))
     for volume in spec.volumes:
+        if tokens.is_standard(volume):
+            found.add(tokens.FEATURE)
+            continue
         if is_claim(volume):
             found.add(CLAIMS_FEATURE)
         if volume.volumeSource.emptyDir.medium.startswith(HUGE_MEDIUM):

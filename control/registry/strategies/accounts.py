@@ -9,7 +9,9 @@ from __future__ import annotations
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.pods.defaults import SERVICE_ACCOUNT
-from holdfast.control.registry.drafts import View
+from holdfast.api.objects.storage import tokens
+from holdfast.control.cache.indexes import LACKS
+from holdfast.control.registry.drafts import Situation, View
 
 
 def completed(pod: core.Pod, namespace: str, view: View) -> core.Pod:
@@ -36,4 +38,24 @@ def completed(pod: core.Pod, namespace: str, view: View) -> core.Pod:
     whole.spec.imagePullSecrets.extend(secrets)
     if declines:
         whole.spec.automountServiceAccountToken = False
+    return whole
+
+
+def is_volume_due(situation: Situation) -> bool:
+    """Whether new pods get the volume of their token: where a client or whoever changes them in
+    admission is shown them, once every agent knows it. The first release's refuse such pods."""
+    if situation.caller.is_controller and not situation.showing:
+        return False
+    view = situation.view
+    return bool(view.count("nodes")) and not view.by_index("nodes", LACKS, tokens.FEATURE)
+
+
+def with_volume(pod: core.Pod, *, is_due: bool) -> core.Pod:
+    """The pod with that volume, as a copy. One that has it gets the mounts in any case: a webhook
+    may have added a container."""
+    if not (is_due or tokens.are_declared(pod.spec)) or mirrors.is_mirror(pod):
+        return pod
+    whole = core.Pod()
+    whole.CopyFrom(pod)
+    tokens.declare(whole.spec)
     return whole

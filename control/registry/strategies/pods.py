@@ -17,6 +17,7 @@ from holdfast.api.objects.budgets import spending
 from holdfast.api.objects.findings import Findings
 from holdfast.api.objects.pods import placement
 from holdfast.api.objects.pods.defaults import SCHEDULER
+from holdfast.api.objects.storage import tokens
 from holdfast.control.registry.addresses import nodes
 from holdfast.control.registry.drafts import Situation
 from holdfast.control.registry.intents import Intent
@@ -76,6 +77,8 @@ class PodStrategy(Strategy):
             new.spec.automountServiceAccountToken = old.spec.automountServiceAccountToken
         if not new.spec.imagePullSecrets:
             new.spec.imagePullSecrets.extend(old.spec.imagePullSecrets)
+        if tokens.are_declared(old.spec):
+            tokens.declare(new.spec)
 
     def keep_foreign(self, new: Any, old: Any) -> None:
         """Of the conditions an agent writes its own. It sends along the others as it last saw them,
