@@ -88,7 +88,9 @@ class Timers:
             self._handle = None
         self._armed_for = when
         if when < math.inf:
-            self._handle = self._loop.call_later(max(0.0, when - self._clock()), self._fire)
+            # uvloop rounds to milliseconds: what it makes 0 of would spin until the time has come.
+            wait_ms = math.ceil(max(0.0, when - self._clock()) * 1000)
+            self._handle = self._loop.call_later(wait_ms / 1000, self._fire)
 
     def _fire(self) -> None:
         self._armed_for = -math.inf  # calls made now need not arm again

@@ -184,9 +184,9 @@ def _many(owner: str, field: Field) -> list[str]:
     if field.many is Many.MAP:
         value = f"{{k: {_value(field, 'v[k]')} for k in sorted(v)}}"
     elif field.form in (Form.MESSAGE, Form.BYTES):
-        value = f"[{_value(field, 'x')} for x in v]"
+        value = f"[{_value(field, 'x')} for x in v[:]]"  # its iterator ends by an exception
     else:
-        value = "list(v)"
+        value = "v[:]"
     lines = [f"v = {_get(owner, field)}", f"if v: {out} {value}"]
     return [*lines, f"else: {out} None"] if field.always else lines
 

@@ -128,10 +128,11 @@ def pod_trigger(tally: Tally, resource: str) -> Trigger:
         before, after = tally.count(update)
         if before is after:
             return ()
-        # Most pods are another kind's, and every kind hears of each.
+        if after and after.kind not in ("", kind) and (before is None or before.kind != kind):
+            return ()  # most pods are another kind's, and every kind hears of each
         places = [place for place in (before, after) if place is not None and place.kind == kind]
         entry = update.new or update.old
-        if entry is None or (not places and (after is None or after.kind)):
+        if entry is None:
             return ()
         keys = dict.fromkeys(Key(entry.key.namespace, place.name) for place in places)
         if after is not None and not after.kind:

@@ -1,4 +1,4 @@
-"""Requests that come in one turn of the loop share a commit, each with its own answers.
+"""Requests that are under way together share a commit, each with its own answers.
 
 Most of what a small write costs is the way of its commit, not the object. Only a caller's own
 requests are joined, and those of nodes with each other, so that no user waits for another's.
@@ -51,18 +51,26 @@ class SharedCommits:
         shares = self._open.get(party)
         if shares is None:
             shares = self._open[party] = []
-            commit = loop.create_task(self._commit(party, identity))
+            commit = loop.create_task(self._work(party, identity))
             self._commits.add(commit)
             commit.add_done_callback(self._commits.discard)
         answers: asyncio.Future[Answers] = loop.create_future()
         shares.append(_Share(intents, answers))
         return answers
 
-    async def _commit(self, party: _Party, identity: Identity) -> None:
-        shares = [share for share in self._open.pop(party) if not share.answers.done()]
+    async def _work(self, party: _Party, identity: Identity) -> None:
+        """One commit at a time: what comes meanwhile is the next."""
+        try:
+            while shares := [share for share in self._open[party] if not share.answers.done()]:
+                self._open[party] = []
+                await self._commit(shares, identity, party[1])
+        finally:
+            del self._open[party]
+
+    async def _commit(self, shares: list[_Share], identity: Identity, manager: str) -> None:
         intents = [intent for share in shares for intent in share.intents]
         try:
-            answers = await self._registry.commit(intents, identity, field_manager=party[1])
+            answers = await self._registry.commit(intents, identity, field_manager=manager)
         except Exception as error:
             for share in shares:
                 if not share.answers.done():

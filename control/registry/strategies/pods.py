@@ -83,8 +83,10 @@ class PodStrategy(Strategy):
     def keep_foreign(self, new: Any, old: Any) -> None:
         """Of the conditions an agent writes its own. It sends along the others as it last saw them,
         which may be out of date."""
-        sent = [each for each in new.status.conditions if not _is_nodes(each)]
-        own = [each for each in new.status.conditions if _is_nodes(each)]
+        own: list[Any] = []
+        sent: list[Any] = []
+        for each in new.status.conditions:
+            (own if _is_nodes(each) else sent).append(each)
         said = {each.type for each in own}
         kept = [
             each
