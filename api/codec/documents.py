@@ -9,25 +9,23 @@ Pure module.
 
 from __future__ import annotations
 
-import codecs
 import json
 import math
 import re
-from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any, NoReturn
 
-import orjson
 import yaml
 
 from holdfast.api.codec import scalars
 from holdfast.api.codec.forms import word
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.codec.jsontext import JSON_MAX_BYTES, decoder, depth_of, load_json
+from holdfast.api.codec.texts import DEPTH_MAX, decode_text, refused
 
-JSON_MAX_BYTES = 3 * 512 * 1024  # of a request's body: what one object may be, 1.5 MiB
+__all__ = ["JSON_MAX_BYTES", "Document", "decode_text", "load_json", "load_yaml"]
+
 TEXT_MAX_BYTES = 64 * 1024 * 1024
-DEPTH_MAX = 100  # nested lists and objects
 ALIASED_MAX = 100_000  # values that aliases may copy, in all
 SHOWN_MAX = 40  # characters of a scalar in a message
 
@@ -40,7 +38,6 @@ _SCALAR_TAGS: dict[str, tuple[type, ...]] = {
 }
 _COLLECTION_TAGS = (None, "!", _TAG + "map", _TAG + "seq")
 _BLANK = re.compile(r"\s*")
-_MARK = re.compile("^\ufeff", re.MULTILINE)  # text inside a document is indented
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,48 +55,13 @@ def load_yaml(text: str | bytes) -> list[Document]:
     key that is neither text nor a plain number, an unknown tag or alias, too much of anything.
     """
     if len(text) > TEXT_MAX_BYTES:
-        raise _refused(0, f"text of more than {TEXT_MAX_BYTES >> 20} MiB is not read")
+        raise refused(0, f"text of more than {TEXT_MAX_BYTES >> 20} MiB is not read")
     decoded = decode_text(text)
     if decoded.lstrip()[:1] in ("{", "["):
         found = _load_json(decoded)
         if found is not None:
             return found
     return _load(decoded)
-
-
-def decode_text(text: str | bytes) -> str:
-    """As text, without the byte-order marks that editors put before a file: where files were
-    joined, one stands before each of their documents.
-
-    Raises ApiError BadRequest with the line that is neither UTF-8 nor UTF-16."""
-    if isinstance(text, str):
-        try:
-            text.encode()
-        except UnicodeEncodeError as error:
-            line = text.count("\n", 0, error.start) + 1
-            raise _refused(line, "half of a surrogate pair is not valid text") from None
-        return _unmarked(text)
-    encoding = _encoding(text)
-    try:
-        return _unmarked(text.decode(encoding))
-    except UnicodeDecodeError as error:
-        line = text[: error.start].decode(encoding, "replace").count("\n") + 1
-        raise _refused(line, f"this is not {encoding.upper()} text") from None
-
-
-def _unmarked(text: str) -> str:
-    return _MARK.sub("", text) if "\ufeff" in text else text
-
-
-def _encoding(data: bytes) -> str:
-    """UTF-16 if a mark says so, or a first character of two bytes (Windows' PowerShell writes it
-    with `>`); else UTF-8."""
-    start = data[:2]
-    if start in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE):
-        return "utf-16"
-    if len(start) == 2 and 0 in start:
-        return "utf-16-be" if start[0] == 0 else "utf-16-le"
-    return "utf-8"
 
 
 def _load(text: str) -> list[Document]:
@@ -113,12 +75,12 @@ def _load(text: str) -> list[Document]:
                     documents.append(document)
     except yaml.reader.ReaderError as error:
         before = text.encode()[: error.position]
-        raise _refused(before.count(b"\n") + 1, str(error.reason)) from None
+        raise refused(before.count(b"\n") + 1, str(error.reason)) from None
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         why = " ".join(filter(None, (error.problem, error.context)))
         line = mark.line + 1 if mark else 1
-        raise _refused(*(_odd_space(text, line) or (line, why))) from None
+        raise refused(*(_odd_space(text, line) or (line, why))) from None
     return documents
 
 
@@ -276,58 +238,7 @@ class _Builder:
         top.merging = False
 
     def _fail(self, event: Any, why: str) -> NoReturn:
-        raise _refused(event.start_mark.line + 1, why)
-
-
-def load_json(data: str | bytes, twice: list[str] | None = None) -> Any:
-    """The tree of one JSON text, as a request's body or a patch brings it. twice: takes the paths
-    of keys that are given more than once, of which the last one counts; None = they are refused.
-
-    Raises ApiError BadRequest: no UTF-8, no JSON (with line and column), a duplicate key, nested
-    too deep, too large.
-    """
-    if len(data) > JSON_MAX_BYTES:
-        raise _refused(0, f"a JSON document may have at most {JSON_MAX_BYTES} bytes")
-    if isinstance(data, bytes) and (tree := _compact(data)) is not None:
-        return tree
-    text = decode_text(data)
-    doubled: list[tuple[dict[str, Any], list[str]]] | None = None if twice is None else []
-    try:
-        tree = _json_decoder(1, doubled).decode(text)
-    except RecursionError:
-        raise _refused(0, f"nested deeper than {DEPTH_MAX}") from None
-    except json.JSONDecodeError as error:
-        raise _refused(error.lineno, f"not JSON: {error.msg} at column {error.colno}") from None
-    except ValueError as error:
-        raise _refused(0, f"not JSON: {error}") from None
-    if text.count("{") + text.count("[") > DEPTH_MAX and _depth(tree) > DEPTH_MAX:
-        raise _refused(0, f"nested deeper than {DEPTH_MAX}")
-    if twice is not None and doubled:
-        twice += _paths(tree, "", {id(found): keys for found, keys in doubled})
-    return tree
-
-
-def _compact(data: bytes) -> Any:
-    """The tree of JSON as Go's clients send it, in a third of the time; None = it is another text.
-    orjson drops a key that is given twice and rounds long numbers: writing it back shows both."""
-    try:
-        tree = orjson.loads(data)
-        if orjson.dumps(tree) != data.rstrip():
-            return None
-    except (orjson.JSONDecodeError, orjson.JSONEncodeError):
-        return None
-    return tree if data.count(b"{") + data.count(b"[") <= DEPTH_MAX else None
-
-
-def _paths(tree: Any, path: str, keys: Mapping[int, list[str]]) -> Iterator[str]:
-    """Where the keys of these objects are, by the objects' ids."""
-    if isinstance(tree, dict):
-        yield from (f"{path}.{key}".lstrip(".") for key in keys.get(id(tree), ()))
-        for key, value in tree.items():
-            yield from _paths(value, f"{path}.{key}".lstrip("."), keys)
-    elif isinstance(tree, list):
-        for index, value in enumerate(tree):
-            yield from _paths(value, f"{path}[{index}]", keys)
+        raise refused(event.start_mark.line + 1, why)
 
 
 def _load_json(text: str) -> list[Document] | None:
@@ -336,62 +247,22 @@ def _load_json(text: str) -> list[Document] | None:
     try:
         while at < len(text):
             line, counted = line + text.count("\n", counted, at), at
-            tree, end = _json_decoder(line).raw_decode(text, at)
-            if _depth(tree) > DEPTH_MAX:
-                raise _refused(line, f"nested deeper than {DEPTH_MAX}")
+            tree, end = decoder(line).raw_decode(text, at)
+            if depth_of(tree) > DEPTH_MAX:
+                raise refused(line, f"nested deeper than {DEPTH_MAX}")
             documents.append(Document(tree, line))
             at = _end_of_blank(text, end)
     except RecursionError:
-        raise _refused(line, f"nested deeper than {DEPTH_MAX}") from None
+        raise refused(line, f"nested deeper than {DEPTH_MAX}") from None
     except ValueError:
         return None
     return documents
-
-
-def _json_decoder(
-    line: int, doubled: list[tuple[dict[str, Any], list[str]]] | None = None
-) -> json.JSONDecoder:
-    """A decoder that refuses what the standard allows but no object may have.
-
-    line: where the document begins, for messages. doubled: takes the objects with a key that is
-    given twice, and those keys, in place of a refusal.
-    """
-
-    def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-        found = dict(pairs)
-        if len(found) != len(pairs):
-            keys = [key for key, times in Counter(key for key, _ in pairs).items() if times > 1]
-            if doubled is not None:
-                doubled.append((found, keys))
-                return found
-            raise _refused(line, f'in the JSON that starts here the key "{keys[0]}" is given twice')
-        return found
-
-    return json.JSONDecoder(object_pairs_hook=unique, parse_constant=_number, parse_float=_number)
-
-
-def _number(text: str) -> float:
-    number = float(text)
-    if not math.isfinite(number):
-        raise ValueError(f"{text} is not a number in JSON")
-    return number
 
 
 def _end_of_blank(text: str, at: int) -> int:
     match = _BLANK.match(text, at)
     assert match is not None
     return match.end()
-
-
-def _depth(tree: Any) -> int:
-    """How deep lists and objects are nested in a tree, level by level."""
-    depth, level = 0, [tree]
-    while level := [item for item in level if isinstance(item, dict | list)]:
-        depth += 1
-        level = [
-            child for item in level for child in (item.values() if isinstance(item, dict) else item)
-        ]
-    return depth
 
 
 def _copy(value: Any) -> Any:
@@ -402,8 +273,3 @@ def _copy(value: Any) -> Any:
 
 def _shown(value: Any) -> str:
     return f"the {word(value)} {json.dumps(value)}" if value is not None else "null"
-
-
-def _refused(line: int, why: str) -> ApiError:
-    where = f"line {line}: " if line else ""
-    return ApiError(Reason.BAD_REQUEST, f"{where}{why}")

@@ -13,7 +13,7 @@ import errno
 import ssl
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any
+from typing import cast
 from urllib.parse import parse_qs, unquote
 
 from multidict import CIMultiDict
@@ -46,7 +46,7 @@ class Server:
         """auditor: None = there is no audit log."""
         self._gateway = gateway
         self._auditor = auditor
-        self._serving: dict[Connection, asyncio.Task[Any]] = {}
+        self._serving: dict[Connection, asyncio.Task[None]] = {}
         self._lasting: dict[Connection, Proof] = {}  # watches, streams: who asked
         self._listeners: list[asyncio.Server] = []
         self._handshakes: Handshakes | None = None
@@ -99,9 +99,8 @@ class Server:
             connection.abort()
 
     async def _serve(self, connection: Connection) -> None:
-        task = asyncio.current_task()
-        assert task is not None
-        self._serving[connection] = task
+        # In no variable: a cancelled task holds its frames.
+        self._serving[connection] = cast(asyncio.Task[None], asyncio.current_task())
         try:
             shown = _shown(connection.transport)
             while not self._stopped:

@@ -6,12 +6,14 @@ so what an account gives is part of the template that is compared.
 
 from __future__ import annotations
 
+from holdfast.api import release
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.pods.defaults import SERVICE_ACCOUNT
 from holdfast.api.objects.storage import tokens
 from holdfast.control.cache.indexes import LACKS
 from holdfast.control.registry.drafts import Situation, View
+from holdfast.control.store import formats
 
 
 def completed(pod: core.Pod, namespace: str, view: View) -> core.Pod:
@@ -47,6 +49,9 @@ def is_volume_due(situation: Situation) -> bool:
     if situation.caller.is_controller and not situation.showing:
         return False
     view = situation.view
+    row = view.get(*formats.KEY)
+    if formats.written(row.data if row else None) == release.FIRST:  # a machine may still go back
+        return False
     return bool(view.count("nodes")) and not view.by_index("nodes", LACKS, tokens.FEATURE)
 
 

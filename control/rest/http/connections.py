@@ -158,6 +158,7 @@ class Connection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._timer.cancel()
         self._reader.close()
+        self._writable.set()
         assert self._task is not None
         self._task.cancel()
         self._task = None  # its error will hold this connection, in a cycle

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from http import HTTPStatus
 
@@ -12,6 +13,8 @@ CHUNKED = b"Transfer-Encoding: chunked\r\n"
 CLOSE = b"Connection: close\r\n"
 GZIP = b"Content-Encoding: gzip\r\n"
 LENGTH = b"Content-Length: %d\r\n"
+WARNINGS_MAX = 64
+"""Python's clients take no answer with more than 100 headers."""
 _PHRASES = {status.value: status.phrase for status in HTTPStatus}
 _CONTROL = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 
@@ -19,17 +22,29 @@ _CONTROL = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 def head(answer: Response, framing: bytes, date: str) -> bytes:
     """framing: lines that say where body and connection end."""
     if answer.headers or answer.warnings:
-        date = answer.headers.get("Date", date)  # another server's answer has its own
-        lines = [_line(*each) for each in answer.headers.items() if each[0].lower() != "date"]
-        lines += [_line("Warning", f'299 - "{_quoted(text)}"') for text in answer.warnings]
+        if "date" in map(str.lower, answer.headers):  # another server's answer has its own
+            date = ""
+        lines = [_line(*each) for each in answer.headers.items()]
+        lines += [_line("Warning", f'299 - "{_quoted(text)}"') for text in _few(answer.warnings)]
         framing += b"".join(lines)
     return b"%s%s\r\n" % (_start(answer.status, answer.content_type, date), framing)
+
+
+def switching(headers: Mapping[str, str]) -> bytes:
+    """That of status 101."""
+    lines = b"".join(_line(*each) for each in headers.items())
+    return b"HTTP/1.1 101 Switching Protocols\r\n%s\r\n" % lines
 
 
 @lru_cache(maxsize=8)  # those of this second
 def _start(status: int, content_type: str, date: str) -> bytes:
     first = f"HTTP/1.1 {status} {_PHRASES.get(status, '')}\r\n".encode()
-    return first + _line("Content-Type", content_type) + _line("Date", date)
+    return first + _line("Content-Type", content_type) + (_line("Date", date) if date else b"")
+
+
+def _few(warnings: Sequence[str]) -> Sequence[str]:
+    more = len(warnings) - WARNINGS_MAX
+    return (*warnings[:WARNINGS_MAX], f"and {more} more") if more > 0 else warnings
 
 
 def _line(name: str, value: str) -> bytes:

@@ -4,56 +4,38 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from typing import Any
 
-from aiohttp import hdrs, web
+from holdfast.control.rest.http import heads
+from holdfast.control.rest.http.connections import Connection
 
 READ_BYTES = 64 << 10
 WAITING_BYTES_MAX = 1 << 20
 """Of a client that sends faster than the pod reads; then its connection waits."""
 
 
-class Switched(web.StreamResponse):
+class Switched(asyncio.Protocol):
     """messages.Socket on a connection that is not HTTP any more."""
 
-    _length_check = False  # what follows is no body
-
-    def __init__(self, headers: Mapping[str, str], protocol: str = "") -> None:
-        super().__init__(status=101, headers=headers)
-        self.force_close()
+    def __init__(self, connection: Connection, protocol: str = "") -> None:
         self.protocol = protocol
+        self._connection = connection
         self._bytes = asyncio.StreamReader(WAITING_BYTES_MAX)
+        self._bytes.set_transport(connection.transport)
 
-    @classmethod
-    def to_spdy(cls, version: str) -> Switched:
-        """One that speaks this stream protocol over SPDY."""
-        headers = {
-            hdrs.CONNECTION: "Upgrade",
-            hdrs.UPGRADE: "SPDY/3.1",
-            "X-Stream-Protocol-Version": version,
-        }
-        return cls(headers, f"SPDY/3.1+{version}")
+    def begin(self, headers: Mapping[str, str]) -> None:
+        """Answer the request, and take all that comes after it. Raises ConnectionError."""
+        self._connection.write(heads.switching(headers))
+        self._connection.hand_over(self, b"")
 
-    async def begin(self, http: web.BaseRequest) -> None:
-        """Answer the request, and take all that comes after it."""
-        assert http.transport is not None
-        self._bytes.set_transport(http.transport)
-        parser: Any = self
-        http.protocol.set_parser(parser)
-        http.protocol.keep_alive(False)
-        await self.prepare(http)
-
-    def feed_data(self, data: bytes) -> tuple[bool, bytes]:
-        """See aiohttp's parsers."""
+    def data_received(self, data: bytes) -> None:
         self._bytes.feed_data(data)
-        return False, b""
 
-    def feed_eof(self) -> None:
-        """See aiohttp's parsers."""
+    def connection_lost(self, _exc: Exception | None) -> None:
         self._bytes.feed_eof()
 
     async def receive(self) -> bytes | None:
         return await self._bytes.read(READ_BYTES) or None
 
     async def send(self, data: bytes) -> None:
-        await self.write(data)
+        self._connection.write(data)
+        await self._connection.drain()

@@ -1,4 +1,4 @@
-"""Connections that go on as a WebSocket or with SPDY: they are handed to aiohttp, for good."""
+"""Connections that go on with another protocol. WebSockets are handed to aiohttp."""
 
 from __future__ import annotations
 
@@ -19,57 +19,64 @@ MESSAGE_BYTES_MAX = 4 << 20
 """Of a WebSocket."""
 CLOSE_BYTES_MAX = 120
 """What the last frame of a WebSocket has room for (RFC 6455, 5.5)."""
-_HANDSHAKE = ("connection", "sec-websocket-", "upgrade", "x-stream-")
+_HANDSHAKE = ("connection", "sec-websocket-", "upgrade")
+_SPDY, _VERSION = "SPDY/3.1", "X-Stream-Protocol-Version"
 
 
 async def upgrade(connection: Connection, asked: Incoming, answer: Upgrade) -> int:
     """Speak the other protocol until its end; the status that the request got. Raises
-    ConnectionError."""
-    loop = asyncio.get_running_loop()
-    came: asyncio.Future[web.BaseRequest] = loop.create_future()
+    ConnectionError, and what `answer.serve` raises."""
+    try:
+        try:
+            socket = await _opened(connection, asked, answer)
+        except ApiError as error:
+            await send(connection, asked, statuses.refused(error))
+            return error.code
+        await (socket.carry(answer) if isinstance(socket, _WebSocket) else answer.serve(socket))
+        return 101
+    finally:
+        if answer.close is not None:
+            answer.close()
+
+
+async def _opened(
+    connection: Connection, asked: Incoming, answer: Upgrade
+) -> Switched | _WebSocket:
+    """Raises ApiError when the two sides have nothing in common."""
+    headers, protocol = answer.agreed, ""
+    if headers is None:
+        if asked.headers.get(hdrs.UPGRADE, "").upper() != _SPDY:
+            return await _websocket(await _handed_over(connection, asked), answer)
+        offered = ",".join(asked.headers.getall(_VERSION, ())).replace(" ", "")
+        if offered and answer.spdy not in offered.split(","):
+            message = f"of the stream protocols, only {answer.spdy} is spoken over SPDY"
+            raise ApiError(Reason.FORBIDDEN, message)
+        headers = {"Connection": "Upgrade", "Upgrade": _SPDY, _VERSION: answer.spdy}
+        protocol = f"{_SPDY}+{answer.spdy}"
+    switched = Switched(connection, protocol)
+    switched.begin(headers)
+    return switched
+
+
+async def _handed_over(connection: Connection, asked: Incoming) -> web.BaseRequest:
+    """The request as aiohttp's, with what a WebSocket needs of it."""
+    came: asyncio.Queue[web.BaseRequest] = asyncio.Queue(1)
 
     async def lend(http: web.BaseRequest) -> web.StreamResponse:
         """Cancelled at the connection's end. The work stays in the connection's own task."""
-        if not came.done():
-            came.set_result(http)
+        came.put_nowait(http)
         return await asyncio.Future[web.StreamResponse]()
 
     server = web.Server(
         lend, handler_cancellation=True, access_log=None, max_field_size=HEADER_BYTES_MAX
     )
-    try:
-        connection.hand_over(server(), _head(asked))
-        await _speak(await came, answer)
-    except ApiError as error:
-        await send(connection, asked, statuses.refused(error))
-        return error.code
-    finally:
-        if answer.close is not None:
-            answer.close()
-    return 101
-
-
-def _head(asked: Incoming) -> bytes:
-    """The request once more, with what the change of protocol needs of it."""
     found = (each for each in asked.headers.items() if each[0].lower().startswith(_HANDSHAKE))
     lines = "".join(f"{name}: {value}\r\n" for name, value in found)
-    return f"GET / HTTP/1.1\r\nHost: holdfast\r\n{lines}\r\n".encode()
+    connection.hand_over(server(), f"GET / HTTP/1.1\r\nHost: holdfast\r\n{lines}\r\n".encode())
+    return await came.get()
 
 
-async def _speak(http: web.BaseRequest, answer: Upgrade) -> None:
-    if answer.agreed is not None:
-        await _switched(http, answer, Switched(answer.agreed))
-    elif http.headers.get(hdrs.UPGRADE, "").lower() == "spdy/3.1":
-        offered = ",".join(http.headers.getall("X-Stream-Protocol-Version", ())).replace(" ", "")
-        if offered and answer.spdy not in offered.split(","):
-            message = f"of the stream protocols, only {answer.spdy} is spoken over SPDY"
-            raise ApiError(Reason.FORBIDDEN, message)
-        await _switched(http, answer, Switched.to_spdy(answer.spdy))
-    else:
-        await _websocket(http, answer)
-
-
-async def _websocket(http: web.BaseRequest, answer: Upgrade) -> None:
+async def _websocket(http: web.BaseRequest, answer: Upgrade) -> _WebSocket:
     offered = http.headers.get(hdrs.SEC_WEBSOCKET_PROTOCOL, "").replace(" ", "").split(",")
     best = next((name for name in answer.protocols if name in offered), None)
     socket = web.WebSocketResponse(
@@ -83,27 +90,10 @@ async def _websocket(http: web.BaseRequest, answer: Upgrade) -> None:
     except web.HTTPBadRequest as error:
         why = " ".join(str(error.text).split())
         raise ApiError(Reason.BAD_REQUEST, f"no WebSocket can be opened: {why}") from None
-    try:
-        await answer.serve(_Socket(socket, is_text=answer.is_text))
-    except ConnectionError:
-        pass  # the client has gone
-    except Exception as error:
-        last = refusal("REST", error).message.encode()[:CLOSE_BYTES_MAX]
-        await socket.close(code=WSCloseCode.INTERNAL_ERROR, message=last)
-    await socket.close()
+    return _WebSocket(socket, is_text=answer.is_text)
 
 
-async def _switched(http: web.BaseRequest, answer: Upgrade, switched: Switched) -> None:
-    try:
-        await switched.begin(http)
-        await answer.serve(switched)
-    except ConnectionError:
-        pass  # the client has gone
-    except Exception as error:
-        refusal("REST", error)
-
-
-class _Socket:
+class _WebSocket:
     """messages.Socket on aiohttp's."""
 
     def __init__(self, socket: web.WebSocketResponse, *, is_text: bool) -> None:
@@ -113,6 +103,17 @@ class _Socket:
     @property
     def protocol(self) -> str:
         return self._socket.ws_protocol or ""
+
+    async def carry(self, answer: Upgrade) -> None:
+        """Serve, then close; the last frame says what went wrong. Raises ConnectionError."""
+        try:
+            await answer.serve(self)
+        except ConnectionError:
+            raise
+        except Exception as error:
+            why = refusal("REST", error).message.encode()[:CLOSE_BYTES_MAX]
+            await self._socket.close(code=WSCloseCode.INTERNAL_ERROR, message=why)
+        await self._socket.close()
 
     async def receive(self) -> bytes | None:
         message = await self._socket.receive()

@@ -162,6 +162,7 @@ def test_json_is_read_as_json() -> None:
         (b"", "not JSON"),
         (b"\xff", "not UTF-8"),
         (b'{"a": 1, "a": 2}', "is given twice"),
+        (b'{"a":1,"a":1}', "is given twice"),
         (b"[1e999]", "not a number in JSON"),
         (b"[" * 101 + b"]" * 101, "nested deeper"),
         (b"[" * 100_000, "nested deeper"),
@@ -176,6 +177,21 @@ def test_bodies_that_are_no_json(data: bytes, why: str) -> None:
 
 def test_a_body_is_one_tree() -> None:
     assert codec.load_json(b' [{"op": "test"}] ') == [{"op": "test"}]
+
+
+@pytest.mark.parametrize(
+    "text", ["[1180591620717411303424]", "[-0]", "[1.0,1e2]", "null", '["é"]\n']
+)
+def test_a_body_without_spaces_is_read_as_any_other(text: str) -> None:
+    assert repr(codec.load_json(text.encode())) == repr(json.loads(text))
+
+
+def test_the_largest_body_may_give_every_key_twice() -> None:
+    """At a cost that grows with the square of their number this would take minutes."""
+    keys = [f"{number:x}" for number in range(80_000)]
+    twice: list[str] = []
+    codec.load_json("{" + ",".join(f'"{key}":0' for key in keys * 2) + "}", twice)
+    assert twice == keys
 
 
 def test_yaml_is_printed_as_kubernetes_does() -> None:

@@ -9,6 +9,7 @@ import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason, not_found
+from holdfast.api.objects.storage import tokens
 from holdfast.api.tls import jwt, keys
 from holdfast.node.agent.objects import ObjectSource
 from holdfast.node.volumes import accounts, mounting, projection
@@ -126,3 +127,14 @@ async def test_one_volume_that_cannot_be_had_does_not_hold_up_the_others(tmp_pat
 
 async def _nothing(*_: str) -> None:
     return None
+
+
+def test_the_declared_volume_is_what_every_container_finds_unless_the_pod_declines(
+    tmp_path: Path,
+) -> None:
+    pod = web()
+    pod.spec.containers.add(name="main")
+    tokens.declare(pod.spec)
+    assert mounting.paths(pod, tmp_path) == {tokens.NAME: accounts.directory(tmp_path)}
+    pod.spec.automountServiceAccountToken = False
+    assert mounting.paths(pod, tmp_path)[tokens.NAME] != accounts.directory(tmp_path)

@@ -1,0 +1,100 @@
+"""Which new pods say that they mount their account's token."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from holdfast.api import release
+from holdfast.api.identity import of_controller
+from holdfast.api.objects.pods import features
+from holdfast.api.objects.storage import tokens
+from holdfast.control.store import formats
+from holdfast.control.store.commands import ANY, Commit, Write
+from tests.control.registry.test_webhooks import MAPS, attempt, configure
+from tests.control.registry.webhooks import patched, serving
+from tests.control.registry.world import World, node, pod
+
+SETS = of_controller("replicaset-controller")
+
+
+async def _join(there: World, name: str, *declared: str) -> None:
+    message = node(name)
+    await there.create("nodes", message)
+    message.status.declaredFeatures.extend(declared)
+    await there.update("nodes", message, "status")
+
+
+@pytest.fixture
+async def current(there: World) -> World:
+    await _join(there, "new", *features.DECLARED)
+    return there
+
+
+def _mounted(spec: Any) -> list[list[str]]:
+    containers = (*spec.initContainers, *spec.containers)
+    return [[mount.name for mount in container.volumeMounts] for container in containers]
+
+
+async def test_a_clients_pod_has_it_and_its_manifest_applies_again(current: World) -> None:
+    sent = pod("web")
+    sent.spec.initContainers.add(name="first", image="busybox:1")
+    own = sent.spec.containers.add(name="own", image="busybox:1")
+    own.volumeMounts.add(name="other", mountPath=tokens.PATH + "/")
+    sent.spec.volumes.add(name="other")
+    made = await current.create("pods", sent)
+    assert _mounted(made.message.spec) == [[tokens.NAME], [tokens.NAME], ["other"]]
+    assert features.needed(made.message.spec) == {tokens.FEATURE}
+    assert (await current.update("pods", sent)).revision == made.revision
+    copy = current.copy("pods", "web")
+    copy.metadata.name = "copy"
+    assert (await current.create("pods", copy)).message.spec == made.message.spec
+
+
+async def test_pods_that_stay_as_they_were_sent(current: World) -> None:
+    declines, namesake = pod("declines"), pod("namesake")
+    declines.spec.automountServiceAccountToken = False
+    namesake.spec.volumes.add(name=tokens.NAME)
+    for done in (
+        await attempt(current, declines),
+        await attempt(current, namesake),
+        await attempt(current, pod("replica"), SETS),
+    ):
+        assert _mounted(done.entry.message.spec) == [[]]
+
+
+async def test_none_has_it_while_an_agent_might_not_know_it(there: World) -> None:
+    async def has_it() -> bool:
+        return bool((await there.create("pods", pod(generate="p-"))).message.spec.volumes)
+
+    await _join(there, "new", *features.DECLARED)
+    await there.engine.commit(Commit(b"", [Write(formats.KEY, None, ANY)]))
+    assert not await has_it(), "the first format: the machine can go back"
+    await there.registry.raise_format(release.KNOWN)
+    assert await has_it()
+    await _join(there, "old")
+    assert not await has_it()
+    await there.delete("nodes", "old", "")
+    assert await has_it()
+    await there.delete("nodes", "new", "")
+    assert not await has_it(), "nobody knows who will join"
+
+
+async def test_a_webhook_finds_it_in_a_controllers_pod_and_adds_containers(current: World) -> None:
+    def inject(request: Any) -> Any:
+        mounts = request["object"]["spec"]["containers"][0]["volumeMounts"]
+        added = [
+            {"name": "agent", "image": "a:1", "volumeMounts": mounts},
+            {"name": "b", "image": "b:1"},
+        ]
+        return patched(
+            *({"op": "add", "path": "/spec/containers/-", "value": one} for one in added)
+        )
+
+    async with serving({"/inject": inject}) as server:
+        await configure(
+            current, server, "Mutating", "/inject", rules=[{**MAPS, "resources": ["pods"]}]
+        )
+        done = await attempt(current, pod("replica"), SETS)
+    assert _mounted(done.entry.message.spec) == [[tokens.NAME]] * 3

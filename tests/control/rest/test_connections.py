@@ -1,0 +1,211 @@
+"""What a client that writes its own bytes gets back."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import gc
+import json
+import re
+from collections.abc import AsyncGenerator, AsyncIterator
+
+import pytest
+
+from holdfast.api.errors import ApiError, Reason
+from holdfast.control.rest.http import connections, heads, sending
+from holdfast.control.rest.http.connections import BODY_BYTES_MAX, Connection
+from holdfast.control.rest.http.reading import Reader
+from holdfast.control.rest.messages import Request, Response, Socket, Upgrade
+from tests.control.rest.test_server import Handle, served
+
+GET = b"GET / HTTP/1.1\r\n\r\n"
+LAST = b"GET /last HTTP/1.1\r\nConnection: close\r\n\r\n"
+POST = b"POST / HTTP/1.1\r\nAuthorization: a\r\n"
+CHUNKED = POST + b"Transfer-Encoding: chunked\r\n\r\n"
+WEBSOCKET = b"websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: %s==" % (b"A" * 22)
+UPGRADE = b"GET / HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n"
+
+
+async def _echo(request: Request) -> Response:
+    return Response(b"<%s%s>" % (request.path.encode(), request.body))
+
+
+@contextlib.asynccontextmanager
+async def _line(
+    handle: Handle = _echo,
+) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
+    async with served(handle) as (server, _):
+        reader, writer = await asyncio.open_connection("127.0.0.1", server.ports[0])
+        try:
+            yield reader, writer
+        finally:
+            writer.transport.abort()
+
+
+async def _heard(sent: bytes, handle: Handle = _echo) -> bytes:
+    """Until the server closes."""
+    async with _line(handle) as (reader, writer):
+        writer.write(sent)
+        return await reader.read()
+
+
+def _status(answer: bytes) -> tuple[int, str]:
+    tree = json.loads(answer.partition(b"\r\n\r\n")[2])
+    return tree["code"], tree["message"]
+
+
+async def test_requests_that_are_sent_at_once_are_answered_in_order() -> None:
+    paths = [b"/%d" % number for number in range(2000)]
+    sent = b"".join(b"GET %s HTTP/1.1\r\nA: %s\r\n\r\n" % (path, b"x" * 1000) for path in paths)
+    assert re.findall(rb"<(.*?)>", await _heard(sent + LAST)) == [*paths, b"/last"]
+
+
+async def test_paths_are_decoded_also_behind_a_host() -> None:
+    assert "</a é>".encode() in await _heard(b"GET https://x/a%20%C3%A9?b HTTP/1.0\r\n\r\n")
+
+
+async def test_who_waits_with_the_body_is_asked_for_it() -> None:
+    async with _line() as (reader, writer):
+        writer.write(POST + b"Expect: 100-continue\r\nContent-Length: 2\r\n\r\n")
+        assert await reader.readuntil(b"\r\n\r\n") == b"HTTP/1.1 100 Continue\r\n\r\n"
+        writer.write(b"hi" + LAST)
+        assert re.findall(rb"<(.*?)>", await reader.read()) == [b"/hi", b"/last"]
+
+
+@pytest.mark.parametrize("chunked", [False, True])
+@pytest.mark.parametrize("size", [BODY_BYTES_MAX, BODY_BYTES_MAX + 1, 4 * BODY_BYTES_MAX])
+async def test_bodies_up_to_the_limit_and_beyond(size: int, chunked: bool) -> None:
+    sent = POST + b"Content-Length: %d\r\n\r\n%s" % (size, bytes(size))
+    if chunked:
+        sent = CHUNKED + b"%x\r\n%s\r\n0\r\n\r\n" % (size, bytes(size))
+    answer = await _heard(sent.replace(b"\r\n", b"\r\nConnection: close\r\n", 1))
+    if size > BODY_BYTES_MAX:
+        assert _status(answer) == (413, f"the body is larger than {BODY_BYTES_MAX} bytes")
+    else:
+        assert answer.endswith(b"</%s>" % bytes(size))
+
+
+@pytest.mark.parametrize("sent", [b"hello\r\n", CHUNKED + b"zz\r\n"])
+async def test_what_cannot_be_read_gets_a_status(sent: bytes) -> None:
+    code, message = _status(await _heard(sent))
+    assert (code, message.partition(":")[0]) == (400, "the request cannot be read as HTTP/1.1")
+
+
+async def test_a_body_that_does_not_come(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(connections, "BODY_S", 0.01)
+    monkeypatch.setattr(connections, "LINGER_S", 0.01)
+    assert _status(await _heard(CHUNKED))[1] == "the body took longer than 0.01 s"
+
+
+async def test_a_connection_is_kept_while_it_is_answered_and_not_when_idle(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def slow(request: Request) -> Response:
+        await asyncio.sleep(1.2 * connections.FIRST_REQUEST_S)
+        return await _echo(request)
+
+    monkeypatch.setattr(connections, "FIRST_REQUEST_S", 1.0)
+    monkeypatch.setattr(connections, "IDLE_S", 0.01)
+    assert (await _heard(GET, slow)).endswith(b"</>")
+
+
+async def test_who_does_not_take_a_large_answer_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
+    ended = asyncio.Event()
+
+    async def large(_request: Request) -> Response:
+        return Response([bytes(1 << 20)] * 200, close=ended.set)
+
+    monkeypatch.setattr(sending, "ANSWER_S", 0.05)
+    async with _line(large) as (reader, writer):
+        writer.write(GET)
+        await ended.wait()
+        assert len(await reader.read()) < 100 << 20
+
+
+async def test_headers_stay_lines_and_warnings_few() -> None:
+    async def odd(_request: Request) -> Response:
+        return Response(b"x", "a\r\nb", 204, {"date": "then", "C": "d\ne"}, ["w"] * 1000)
+
+    lines = (await _heard(LAST, odd)).decode().split("\r\n")
+    assert lines == [
+        *(
+            "HTTP/1.1 204 No Content",
+            "Content-Type: a  b",
+            "Connection: close",
+            "date: then",
+            "C: d e",
+        ),
+        *['Warning: 299 - "w"'] * heads.WARNINGS_MAX,
+        *(f'Warning: 299 - "and {1000 - heads.WARNINGS_MAX} more"', "", ""),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("sent", "body"),
+    [
+        (LAST, b"1\r\na\r\n1\r\nb\r\n0\r\n\r\n"),
+        (b"GET / HTTP/1.0\r\n\r\n", b"ab"),
+        (LAST.replace(b"GET", b"HEAD"), b""),
+        (b"GET /broken HTTP/1.1\r\n\r\n", b"1\r\na\r\n1\r\nb\r\n"),
+    ],
+)
+async def test_how_a_stream_ends(sent: bytes, body: bytes) -> None:
+    async def parts(path: str) -> AsyncGenerator[bytes, None]:
+        for part in (b"a", b"", b"b"):
+            yield part
+        if path == "/broken":
+            raise ApiError(Reason.UNAVAILABLE, "the answer broke off")
+
+    async def stream(request: Request) -> Response:
+        return Response(parts(request.path))
+
+    assert (await _heard(sent, stream)).partition(b"\r\n\r\n")[2] == body
+
+
+async def _repeating(_request: Request) -> Upgrade:
+    async def repeat(socket: Socket) -> None:
+        await socket.send(await socket.receive())
+
+    return Upgrade((), repeat, "v4.channel.k8s.io")
+
+
+async def test_what_comes_right_behind_an_upgrade_is_not_lost() -> None:
+    answer = await _heard(UPGRADE % b"SPDY/3.1" + b"early", _repeating)
+    assert (answer[:12], answer.partition(b"\r\n\r\n")[2]) == (b"HTTP/1.1 101", b"early")
+
+
+async def test_a_websocket_that_cannot_be_opened_gets_a_status() -> None:
+    code, message = _status(await _heard(UPGRADE % b"websocket", _repeating))
+    assert (code, message.partition(":")[0]) == (400, "no WebSocket can be opened")
+
+
+@pytest.mark.parametrize("sent", [GET, UPGRADE % b"SPDY/3.1", UPGRADE % WEBSOCKET])
+async def test_who_has_gone_is_not_worked_for_and_leaves_no_cycle(sent: bytes) -> None:
+    """A control node does not look for cycles among old objects (api/cycles)."""
+    begun, ended = asyncio.Event(), asyncio.Event()
+
+    async def wait(_socket: Socket | None = None) -> None:
+        begun.set()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            ended.set()
+
+    async def handle(request: Request) -> Upgrade:
+        return Upgrade((), wait) if "Upgrade" in request.headers else await wait()
+
+    def count() -> int:
+        return sum(type(one) in (Connection, Reader) for one in gc.get_objects())
+
+    gc.disable()
+    try:
+        before = count()
+        async with _line(handle) as (_, writer):
+            writer.write(sent)
+            await begun.wait()
+            writer.close()
+            await ended.wait()
+        await asyncio.sleep(0)  # for the callbacks of its task
+        assert count() == before
+    finally:
+        gc.enable()

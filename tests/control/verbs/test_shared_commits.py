@@ -1,0 +1,115 @@
+"""Requests share commits, and each is judged and answered as if it were alone."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.identity import ADMINS, Identity, of_node
+from holdfast.api.rpc.v1 import resources_pb2 as wire
+from holdfast.control.eventshare import EventShare
+from holdfast.control.verbs.reading import Reader
+from holdfast.control.verbs.writing import Writer
+from tests.control.registry.test_policies import message_of
+from tests.control.registry.world import ADMIN, World, config_map, pod, world
+
+
+class Door:
+    """commits: the names that each one changed."""
+
+    def __init__(self, there: World) -> None:
+        self.there, self.commits = there, []
+        reader = Reader(there.engine, there.cache, there.registry.conversions)
+        self.writer = Writer(there.registry, there.cache, reader, EventShare(int, time.monotonic))
+        there.engine.listen(lambda changes: self.commits.append([one.key.name for one in changes]))
+
+    async def create(self, name: str, who: Identity = ADMIN, **options: Any) -> Any:
+        """The name that is answered, or the reason of the refusal."""
+        message = config_map(name)
+        request = wire.CreateRequest(
+            resource="configmaps", object=message.SerializeToString(), options=options
+        )
+        try:
+            return message.FromString((await self.writer.create(request, who)).object).metadata.name
+        except ApiError as error:
+            return error.reason
+
+    async def tell(self, node: str, name: str) -> bool:
+        """Whether a node's word on a pod was taken."""
+        message = pod(name)
+        message.status.phase = "Running"
+        request = wire.BatchRequest(options={"field_manager": "holdfast-node"})
+        request.writes.add(
+            verb=wire.UPDATE,
+            resource="pods",
+            subresource="status",
+            object=message.SerializeToString(),
+        )
+        return not (await self.writer.batch(request, of_node(node))).outcomes[0].refusal
+
+
+@pytest.fixture
+async def door(tmp_path: Path) -> AsyncIterator[Door]:
+    async with world(tmp_path) as there:
+        yield Door(there)
+
+
+async def test_each_has_its_own_answer(door: Door) -> None:
+    answers = await asyncio.gather(*map(door.create, ("a", "NO", "b", "a", "c")))
+    assert answers == ["a", Reason.INVALID, "b", Reason.ALREADY_EXISTS, "c"]
+    assert door.commits == [["a", "b"], ["c"]]
+
+
+async def test_what_is_not_joined(door: Door) -> None:
+    answers = await asyncio.gather(
+        door.create("plain"),
+        door.create("other", Identity("jane", (ADMINS,))),
+        door.create("managed", field_manager="helm"),
+        door.create("once", request_id=bytes(16)),
+        door.create("dry", dry_run=True),
+        door.create("bad", field_manager="\0"),
+    )
+    assert answers == ["plain", "other", "managed", "once", "dry", Reason.BAD_REQUEST]
+    assert sorted(door.commits) == [["managed"], ["once"], ["other"], ["plain"]]
+
+
+@pytest.mark.parametrize(("turns", "written"), [(1, ["stays"]), (2, ["leaves", "stays"])])
+async def test_who_leaves_takes_nobody_along(door: Door, turns: int, written: list[str]) -> None:
+    leaves, stays = (asyncio.create_task(door.create(name)) for name in ("leaves", "stays"))
+    for _ in range(turns):
+        await asyncio.sleep(0)
+    leaves.cancel()
+    assert await stays == "stays"
+    assert door.commits == [written]
+
+
+async def test_policies_know_each_node_of_a_commit(door: Door) -> None:
+    there = door.there
+    for name in "abcd":
+        await there.create("pods", pod(name, node=name))
+    rule = {
+        "apiGroups": [""],
+        "apiVersions": ["v1"],
+        "operations": ["UPDATE"],
+        "resources": ["pods/status"],
+    }
+    signed = "[JSONPatch{op: 'add', path: '/status/message', value: request.userInfo.username}]"
+    mutations = [{"patchType": "JSONPatch", "jsonPatch": {"expression": signed}}]
+    validations = [{"expression": "request.userInfo.username != 'system:node:b'"}]
+    for kind, policy, binding in (
+        ("Mutating", {"mutations": mutations, "reinvocationPolicy": "Never"}, {}),
+        ("Validating", {"validations": validations}, {"validationActions": ["Deny"]}),
+    ):
+        policy["matchConstraints"], binding["policyName"] = {"resourceRules": [rule]}, "p"
+        await there.create(*message_of(f"{kind}AdmissionPolicy", "p", policy))
+        await there.create(*message_of(f"{kind}AdmissionPolicyBinding", "p", binding))
+    taken = await asyncio.gather(*map(door.tell, "abca", "abcd"))
+    assert taken == [True, False, True, False]
+    assert door.commits[-1] == ["a", "c"]
+    assert there.get("pods", "c").status.message == "system:node:c"
