@@ -43,7 +43,9 @@ def build(folder: Path) -> Wheel:
         _hatchling(ROOT, "sdist", Path(scratch))
         (archive,) = Path(scratch).glob("*.tar.gz")
         with tarfile.open(archive) as tar:
-            tar.extractall(scratch, filter="data")
+            # As an attribute: Debian 12's Python (3.11.2) takes no argument `filter`.
+            tar.extraction_filter = getattr(tarfile, "data_filter", None)
+            tar.extractall(scratch)  # noqa: S202 (made just now)
         _hatchling(Path(scratch, archive.name.removesuffix(".tar.gz")), "wheel", folder)
     (path,) = folder.glob("holdfast-*.whl")
     return read(path)

@@ -35,7 +35,8 @@ MEMBERS = ("c1", "c2", "c3")
 @pytest.fixture
 def data(tmp_path: Path) -> Path:
     with tarfile.open(ARCHIVE) as archive:
-        archive.extractall(tmp_path, filter="data")
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # 3.11.2 has none
+        archive.extractall(tmp_path)
     return tmp_path
 
 

@@ -85,9 +85,10 @@ async def test_writes_are_answered(tmp_path):
         first = await here.session.batch([write()])
         second = await here.session.batch([write()])
     assert [first[0].revision, second[0].revision] == [101, 102]
-    sent = [m.writes.batch for m in here.service.heard if m.HasField("writes")]
-    assert sent[0].writes[0].name == "n1"
-    assert sent[0].options.request_id != sent[1].options.request_id
+    sent = [m.writes for m in here.service.heard if m.HasField("writes")]
+    assert [one.number for one in sent] == [1, 2], "each is sent once"
+    assert sent[0].batch.writes[0].name == "n1"
+    assert not any(one.batch.options.request_id for one in sent), "an id keeps a commit to itself"
 
 
 async def test_a_refusal_of_the_whole(tmp_path):
