@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence
+from weakref import WeakValueDictionary
 
 from holdfast.api.customs.definitions import DEFINITIONS
 from holdfast.api.errors import ApiError, Reason
@@ -55,8 +56,10 @@ class Hub:
         self.history_readers = asyncio.Semaphore(HISTORY_READERS_MAX)
         self._waiting: dict[Topic, dict[Watcher, None]] = {}
         self._due: deque[Watcher] = deque()  # publish adds, _wake_some takes
-        self._woke_at = 0  # the revision at the last _wake_some
+        self._woke_at = 0  # the revision when the fan-out began or had its last turn
         self._watchers: dict[Watcher, None] = {}
+        # Of the open watchers, by selection and latest_only.
+        self._lenses = WeakValueDictionary[tuple[Selection, bool], Lens]()
         cache.follow(self._publish)
         cache.subscribe(DEFINITIONS, self._redefined)
         cache.on_reset(self._reset)
@@ -76,6 +79,8 @@ class Hub:
             resource, namespace, labels or LabelSelector(), fields or FieldSelector()
         )
         lens = Lens(selection, self.cache.decode)
+        if sift is None:
+            lens = self._lenses.setdefault((selection, latest_only), lens)
         required = selection.fields.required
         initial = None if after else self.cache.among(resource, namespace, required)
         watcher = Watcher(self, lens, after or self.ring.revision, initial, latest_only, sift)
@@ -139,8 +144,8 @@ class Hub:
             for watcher in self._waiting.pop(topic, ()):
                 watcher.missed_nothing_upto(before)
                 self._due.append(watcher)
-        if idle and self._due:
-            asyncio.get_running_loop().call_soon(self._wake_some)
+        if idle:
+            self._fan_out()
 
     def _reset(self) -> None:
         """A snapshot took the place of everything: what lies between is in the history alone, so
@@ -153,7 +158,13 @@ class Hub:
                 watcher.missed_nothing_upto(before)
                 self._due.append(watcher)
         self._waiting.clear()
-        if idle and self._due:
+        if idle:
+            self._fan_out()
+
+    def _fan_out(self) -> None:
+        """Begin to wake those who are due."""
+        if self._due:
+            self._woke_at = self.ring.revision
             asyncio.get_running_loop().call_soon(self._wake_some)
 
     def _wake_some(self) -> None:
@@ -169,8 +180,8 @@ class Hub:
         quiet = [watcher for waiting in self._waiting.values() for watcher in waiting]
         idle = not self._due
         self._due += [watcher for watcher in quiet if watcher.bookmark_due()]
-        if idle and self._due:
-            self._wake_some()
+        if idle:
+            self._fan_out()
         self._timer = asyncio.get_running_loop().call_later(self.bookmark_s / 4, self._tick)
 
 

@@ -12,7 +12,7 @@ from typing import Any
 
 from holdfast.api.selectors import FieldSelector, LabelSelector
 from holdfast.control.cache.entries import Entry, EventType
-from holdfast.control.cache.events import Decode, Event, Record
+from holdfast.control.cache.events import Batch, Decode, Event, Record
 from holdfast.control.cache.indexes import NAME, NODE, ON_NODES
 
 Topic = tuple[str, str, str]
@@ -73,6 +73,8 @@ class Lens:
     """A selection as a watcher applies it to records: what can be judged without decoding is.
 
     passed: the only states that count, where a watcher sifts them beforehand.
+    newest: the last batch that was gathered through it, and after which revision. Watchers with
+    equal selections share a lens, so a change is judged once for all who are level.
     """
 
     def __init__(self, selection: Selection, decode: Decode) -> None:
@@ -80,6 +82,7 @@ class Lens:
         self.topic = selection.topic
         self.alarm = selection.alarm
         self.passed: set[bytes] | None = None
+        self.newest: tuple[int, Batch] | None = None
         self._name = selection.name
         self._selection = selection
         self._decode = decode

@@ -95,10 +95,11 @@ class Watcher:
     async def _next(self) -> Batch:
         if self._initial is not None and not self._closed:
             return await self._initial_batch(self._initial)
-        await self._reach()
+        if self._cursor > self._hub.ring.revision:
+            await self._reach()
         while not self._closed:
             if self._cursor < self._hub.ring.revision:
-                batch = await self._gather()
+                batch = self._gathered() or await self._gather()
                 self._cursor = batch.revision
                 if batch.events:
                     return batch
@@ -146,9 +147,18 @@ class Watcher:
             finally:
                 timer.cancel()
 
+    def _gathered(self) -> Batch | None:
+        """What another watcher has just found between the same two revisions."""
+        if self._lens.newest is None:
+            return None
+        after, batch = self._lens.newest
+        is_same = after == self._cursor and batch.revision == self._hub.ring.revision
+        return batch if is_same else None
+
     async def _gather(self) -> Batch:
         """Events up to a batch's bounds, or until nothing more is there; it may have none."""
-        ring, fold, cursor = self._hub.ring, Fold(self._latest_only), self._cursor
+        ring, fold = self._hub.ring, Fold(self._latest_only)
+        after = cursor = self._cursor
         while not self._closed:
             records, cursor = await self._read(cursor)
             if self._sift is not None:
@@ -158,7 +168,9 @@ class Watcher:
             cursor = self._look(records, fold, cursor)
             enough = fold.full or (len(fold) > 0 and not self._latest_only)
             if enough or cursor >= ring.revision:
-                return Batch(fold.events(), cursor)
+                batch = Batch(fold.events(), cursor)
+                self._lens.newest = after, batch
+                return batch
             await asyncio.sleep(0)
         raise _closed()
 

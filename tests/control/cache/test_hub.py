@@ -14,6 +14,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import by_resource
 from holdfast.api.rpc.v1 import resources_pb2
 from holdfast.api.selectors import FieldSelector, parse_fields, parse_labels
+from holdfast.api.selectors.fields import Term
 from holdfast.control.cache import Batch, Event, EventType, Watcher, watcher
 from holdfast.control.store.commands import ANY, Key, Write
 from tests.control.cache.fakes import Built, built, drop, on_node, pod, put
@@ -338,3 +339,27 @@ async def test_a_watch_for_one_name_looks_at_no_other_object(
     await store.commit(put(pod("c")), drop("b"), put(pod("d")))
     assert said(await waiting) == ["DELETED b"]
     assert set(looked) == {"b"}
+
+
+async def test_equal_watches_have_a_change_judged_once(store: Built) -> None:
+    judged: list[str] = []
+
+    def name_of(message: core.Pod) -> str:
+        judged.append(message.metadata.name)
+        return message.metadata.name
+
+    def watch(**how: bool) -> Watcher:
+        fields = FieldSelector((Term("name", "b", False, name_of),))
+        return store.hub.watch("pods", fields=fields, after=1, **how)
+
+    await store.commit(put(pod("first")))
+    equal, late, folding = [watch() for _ in range(50)], watch(), watch(latest_only=True)
+    await store.commit(put(pod("a")), put(pod("b")))
+    for each in equal:
+        assert said(await soon(each)) == ["ADDED a"]
+    assert judged == ["a", "b"]
+    await store.commit(put(pod("a", node="n")))
+    assert said(await soon(equal[0])) == ["MODIFIED a"]
+    assert said(await soon(late)) == ["ADDED a", "MODIFIED a"]
+    assert said(await soon(folding)) == ["ADDED a"]
+    assert said(await soon(equal[1])) == ["MODIFIED a"]
