@@ -8,6 +8,7 @@ before, in `access`; nothing here knows of gRPC.
 
 from holdfast.control.registry.addresses.ranges import Ranges
 from holdfast.control.registry.bootstrap import bootstrap
+from holdfast.control.registry.drafts import OvertakenError
 from holdfast.control.registry.ids import Derived, Ids
 from holdfast.control.registry.intents import Applied, Done, Intent, Propagation, Verb
 from holdfast.control.registry.registry import Registry
@@ -18,6 +19,7 @@ __all__ = [
     "Done",
     "Ids",
     "Intent",
+    "OvertakenError",
     "Propagation",
     "Ranges",
     "Registry",

@@ -5,9 +5,9 @@ Pure module.
 
 from __future__ import annotations
 
-from holdfast.api.errors import ApiError, Reason, already_exists, conflict, not_found
+from holdfast.api.errors import ApiError, Reason, already_exists, not_found
 from holdfast.control.registry.changes import stale
-from holdfast.control.registry.drafts import Draft, probe
+from holdfast.control.registry.drafts import Draft, overtaken, probe
 from holdfast.control.store.commands import Key, Outcome, Refusal, Write
 
 ATTEMPTS_MAX = 5
@@ -85,7 +85,7 @@ def refusal_of(draft: Draft, outcome: Outcome) -> ApiError:
         return ApiError(Reason.NOT_LEADER, message, resource, name)
     if outcome.refusal is Refusal.STALE and draft.pinned:
         return stale(resource, name)
-    return conflict(resource, name, f"it kept changing during {ATTEMPTS_MAX} attempts")
+    return overtaken(resource, name, f"it kept changing during {ATTEMPTS_MAX} attempts")
 
 
 def culprit(drafts: list[Draft], verdicts: list[Verdict]) -> tuple[Draft, Verdict] | None:

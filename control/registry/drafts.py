@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
-from holdfast.api.errors import ApiError
+from holdfast.api.errors import ApiError, Reason, conflict
 from holdfast.api.identity import Identity
 from holdfast.control.registry.intents import Done, Intent
 from holdfast.control.store.commands import Key, Write
@@ -121,3 +121,12 @@ def refused(key: Key, error: ApiError) -> Draft:
 def probe(key: Key) -> Write:
     """A write that can only be refused: it asks the store whether it knows the commit's id."""
     return Write(key, None, NEVER)
+
+
+class OvertakenError(ApiError):
+    """A Conflict that is not the caller's doing: others wrote the object meanwhile."""
+
+
+def overtaken(resource: str, name: str, why: str) -> OvertakenError:
+    """why: the rest of the sentence."""
+    return OvertakenError(Reason.CONFLICT, conflict(resource, name, why).message, resource, name)

@@ -73,7 +73,7 @@ class Parts:
     ready: Callable[[], None]
     clock: Callable[[], float]
     aggregated: Aggregated
-    alone: Callable[[], bool]
+    alone: Callable[[], bool] = lambda: False
 
 
 class Gateway:

@@ -69,8 +69,9 @@ class Objects:
     """get, list, create, update, patch, delete and deletecollection."""
 
     def __init__(
-        self, verbs: Verbs, leader: Leader, answers: Answers, alone: Callable[[], bool]
-    ) -> None:
+        self, verbs: Verbs, leader: Leader, answers: Answers,
+        alone: Callable[[], bool] = lambda: False,
+    ) -> None:  # fmt: skip
         self._alone = alone
         self._verbs = verbs
         self._leader = leader

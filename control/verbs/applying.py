@@ -17,7 +17,6 @@ from holdfast.control.aside import aside
 from holdfast.control.cache import Cache
 from holdfast.control.registry import Applied, Intent, Verb
 from holdfast.control.registry.metadata import revision_of
-from holdfast.control.verbs.patching import ATTEMPTS_MAX, id_of_attempt
 from holdfast.control.verbs.writing import Writer
 
 
@@ -37,18 +36,7 @@ class Applier:
             message = "nodes write what is theirs plainly, and apply nothing"
             raise ApiError(Reason.FORBIDDEN, message, request.resource, request.name)
         intent = self._writer.allowed(identity, "patch", intent)
-        options = resources_pb2.WriteOptions()
-        options.CopyFrom(request.options)
-        attempt = 0
-        while True:
-            options.request_id = id_of_attempt(request.options.request_id, attempt)
-            try:
-                return await self._writer.write(intent, identity, options)
-            except ApiError as error:
-                attempt += 1
-                decided = error.causes or intent.expect_revision is not None
-                if error.reason is not Reason.CONFLICT or decided or attempt == ATTEMPTS_MAX:
-                    raise
+        return await self._writer.write(intent, identity, request.options)
 
 
 def application(request: resources_pb2.PatchRequest, view: View) -> Intent:

@@ -6,7 +6,6 @@ again from the new one, a bounded number of times; unless the patch itself names
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
@@ -20,18 +19,19 @@ from holdfast.api.meta.v1.custom_pb2 import CustomObject
 from holdfast.api.rpc.v1 import resources_pb2
 from holdfast.control.aside import aside
 from holdfast.control.cache import Cache, Entry
-from holdfast.control.registry import Intent, Verb
+from holdfast.control.registry import Intent, OvertakenError, Verb
+from holdfast.control.store.commands import Key
+from holdfast.control.verbs.races import id_of_attempt
 from holdfast.control.verbs.reading import shown
 from holdfast.control.verbs.writing import Writer
+
+__all__ = ["Patcher", "id_of_attempt"]
 
 NO_STRATEGY = (
     "the body of the request was in an unknown format - accepted media types include: "
     "application/json-patch+json, application/merge-patch+json, application/apply-patch+yaml"
 )
 """Of objects whose kind people defined nobody knows how lists are merged by such a patch."""
-ATTEMPTS_MAX = 50
-"""Whoever patches cares for no revision, so giving up would be our fault: a Deployment that rolls
-out changes its status many times while one patch is on its way."""
 
 
 class Patcher:
@@ -48,10 +48,8 @@ class Patcher:
         kind = by_resource(self._cache, request.resource, request.version)
         message_type: Any = kinds.subresource_message(kind, request.subresource)
         patch = codec.load_json(request.patch)
-        options = resources_pb2.WriteOptions()
-        options.CopyFrom(request.options)
-        attempt = 0
-        while True:
+
+        async def attempt(options: resources_pb2.WriteOptions) -> resources_pb2.ObjectReply:
             entry = self._entry(request, identity)
             before = await self._before(kind, entry, request.subresource)
             size = len(before)
@@ -59,15 +57,17 @@ class Patcher:
             intent = self._writer.allowed(
                 identity, "patch", _intent(request, done.message, entry.revision)
             )
-            options.request_id = id_of_attempt(request.options.request_id, attempt)
             try:
-                reply = await self._writer.write(intent, identity, options)
-                reply.warnings.extend(done.warnings)
-                return reply
+                reply = await self._writer.attempt(intent, identity, options)
             except ApiError as error:
-                attempt += 1
-                if error.reason is not Reason.CONFLICT or done.pinned or attempt == ATTEMPTS_MAX:
+                if error.reason is not Reason.CONFLICT or done.pinned:
                     raise
+                raise OvertakenError(error.reason, error.message, error.kind, error.name) from None
+            reply.warnings.extend(done.warnings)
+            return reply
+
+        key = Key(request.resource, request.namespace, request.name)
+        return await self._writer.races.run(key, request.options, attempt)
 
     async def _before(self, kind: Kind, entry: Entry, subresource: str) -> bytes:
         """What is patched, in the version of the patch."""
@@ -172,10 +172,3 @@ def _applied(type_: int, tree: dict[str, Any], patch: Any, message_type: Any) ->
     if type_ == resources_pb2.STRATEGIC_PATCH:
         return patches.strategic_patch(tree, patch, message_type)
     raise ApiError(Reason.BAD_REQUEST, f"unknown patch type {type_}")
-
-
-def id_of_attempt(request_id: bytes, attempt: int) -> bytes:
-    """Each attempt is a commit of its own; a repeat of the request has the same ids again."""
-    if not request_id or attempt == 0:
-        return request_id
-    return hashlib.blake2b(request_id + b"patch%d" % attempt, digest_size=16).digest()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Sequence
+from functools import partial
 
 from holdfast.api.customs.served import by_resource
 from holdfast.api.errors import ApiError, Reason
@@ -16,6 +17,7 @@ from holdfast.control.eventshare import EventShare
 from holdfast.control.registry import Done, Intent, Registry, Verb
 from holdfast.control.registry.preparation import key_of
 from holdfast.control.verbs import requests
+from holdfast.control.verbs.races import Races
 from holdfast.control.verbs.reading import Reader, shown
 from holdfast.control.verbs.selection import Selection
 from holdfast.control.verbs.sharing import SharedCommits
@@ -43,6 +45,7 @@ class Writer:
     ) -> None:
         self._registry = registry
         self._shared = SharedCommits(registry)
+        self.races = Races()
         self.conversions = registry.conversions
         self._cache = cache
         self._reader = reader
@@ -130,7 +133,15 @@ class Writer:
     async def write(
         self, intent: Intent, identity: Identity, options: resources_pb2.WriteOptions
     ) -> resources_pb2.ObjectReply:
-        """Commit one intent. Raises ApiError when it is refused."""
+        """Commit one intent, also where many write its object. Raises ApiError when it is
+        refused."""
+        attempt = partial(self.attempt, intent, identity)
+        return await self.races.run(key_of(intent), options, attempt)
+
+    async def attempt(
+        self, intent: Intent, identity: Identity, options: resources_pb2.WriteOptions
+    ) -> resources_pb2.ObjectReply:
+        """The same once, for `races`."""
         missing = intent.verb is Verb.APPLY and not self._registry.has(intent)
         answers = await self._commit([intent], identity, options)
         answer = answers[0]

@@ -14,10 +14,9 @@ from typing import NamedTuple
 from holdfast.api import codec, kinds
 from holdfast.api.admission.request import Request, Tree
 from holdfast.api.customs import served
-from holdfast.api.errors import conflict
 from holdfast.control.registry.admission.asking import is_asked, request_of
 from holdfast.control.registry.admission.mutators import Mutator, read
-from holdfast.control.registry.drafts import Draft, Situation, probe, refused
+from holdfast.control.registry.drafts import Draft, Situation, overtaken, probe, refused
 from holdfast.control.registry.intents import Intent, Verb
 from holdfast.control.registry.ownership import applies
 from holdfast.control.registry.preparation import Preparation
@@ -43,7 +42,7 @@ class Changed(NamedTuple):
         resource, _, name = draft.key
         if (0 if draft.base is None else draft.base.revision) != self.revision:
             why = "it kept changing while webhooks were asked"
-            draft = refused(draft.key, conflict(resource, name, why))
+            draft = refused(draft.key, overtaken(resource, name, why))
             draft.passing, draft.writes = True, (probe(draft.key),)
         draft.warnings += self.warnings
         return draft

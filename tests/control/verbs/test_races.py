@@ -1,0 +1,85 @@
+"""Many write one object at once, and none of them named a revision: all are written."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import time
+from collections.abc import AsyncIterator, Awaitable
+from pathlib import Path
+from typing import Any
+
+import orjson
+import pytest
+
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.rpc.v1 import resources_pb2 as wire
+from holdfast.control.cache import Hub
+from holdfast.control.eventshare import EventShare
+from holdfast.control.verbs.verbs import Verbs
+from tests.control.registry.world import ADMIN, World, config_map, world
+
+WRITERS = 80
+PLACE = {"resource": "configmaps", "namespace": "default", "name": "hot"}
+
+
+class Door:
+    """Each request has an id, as those of `holdfast` and of a group of control nodes do."""
+
+    def __init__(self, there: World, hub: Hub) -> None:
+        self.there = there
+        share = EventShare(int, time.monotonic)
+        self.verbs = Verbs(there.engine, there.cache, hub, there.registry, share)
+
+    @property
+    def data(self) -> dict[str, str]:
+        return dict(self.there.get("configmaps", "hot").data)
+
+    def patch(self, number: int, type_: Any = wire.MERGE_PATCH, **more: Any) -> Awaitable[Any]:
+        tree = {"apiVersion": "v1", "kind": "ConfigMap", "data": {f"k{number}": "v"}, **more}
+        options = {"request_id": os.urandom(16), "field_manager": f"m{number % 2}"}
+        request = wire.PatchRequest(**PLACE, type=type_, patch=orjson.dumps(tree), options=options)
+        return self.verbs.patch(request, ADMIN)
+
+    def apply(self, number: int) -> Awaitable[Any]:
+        return self.patch(number, wire.APPLY_PATCH)
+
+    def update(self, number: int) -> Awaitable[Any]:
+        message = config_map("hot")
+        message.data[f"k{number}"] = "v"
+        data, options = message.SerializeToString(), {"request_id": os.urandom(16)}
+        return self.verbs.update(wire.UpdateRequest(**PLACE, object=data, options=options), ADMIN)
+
+
+@pytest.fixture
+async def door(tmp_path: Path) -> AsyncIterator[Door]:
+    async with world(tmp_path) as there:
+        await there.create("configmaps", config_map("hot"))
+        hub = Hub(there.cache)
+        yield Door(there, hub)
+        hub.close()
+
+
+@pytest.mark.parametrize("write", [Door.patch, Door.apply, Door.update])
+async def test_all_are_written(door: Door, write: Any) -> None:
+    replies = await asyncio.gather(*(write(door, number) for number in range(WRITERS)))
+    assert len({reply.revision for reply in replies}) == WRITERS
+    if write is Door.patch:
+        assert door.data.keys() >= {f"k{number}" for number in range(WRITERS)}
+
+
+async def test_who_named_a_revision_is_told(door: Door) -> None:
+    revision = door.there.cache.get(*PLACE.values()).revision
+    patches = (door.patch(n, metadata={"resourceVersion": str(revision)}) for n in range(3))
+    first, *others = await asyncio.gather(*patches, return_exceptions=True)
+    assert first.revision == revision + 1
+    assert [isinstance(one, ApiError) and one.reason for one in others] == [Reason.CONFLICT] * 2
+
+
+async def test_who_leaves_the_line_holds_up_nobody(door: Door) -> None:
+    tasks = [asyncio.ensure_future(door.patch(number)) for number in range(10)]
+    await tasks[0]
+    for task in tasks[1:5]:
+        task.cancel()
+    await asyncio.gather(*tasks[5:])
+    assert door.data.keys() >= {f"k{number}" for number in range(5, 10)}
