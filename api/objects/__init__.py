@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import codec
 from holdfast.api.customs import objects as customs
 from holdfast.api.customs.kind import CustomKind
+from holdfast.api.errors import CauseReason
 from holdfast.api.objects import built, metadata
 from holdfast.api.objects.findings import Findings
 from holdfast.api.objects.strategies import table
@@ -59,8 +60,13 @@ def read(kind: Kind, tree: Any) -> tuple[Any, list[Cause]]:
 
 def check(kind: Kind, message: Any, old: Any = None) -> list[Cause]:
     """Everything that is wrong with a defaulted object and everything that would have no effect:
-    what `validate` and `unbuilt` find."""
-    return [*validate(kind, message, old), *unbuilt(kind, message)]
+    what `validate` and `unbuilt` find. A value that Kubernetes does not know either is only
+    wrong."""
+    wrong, idle = validate(kind, message, old), unbuilt(kind, message)
+    if wrong and idle:
+        unknown = {cause.field for cause in wrong if cause.reason is CauseReason.NOT_SUPPORTED}
+        idle = [cause for cause in idle if cause.field not in unknown]
+    return [*wrong, *idle]
 
 
 def validate(kind: Kind, message: Any, old: Any = None) -> list[Cause]:

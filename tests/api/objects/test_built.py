@@ -149,3 +149,12 @@ def test_the_table_names_fields_that_exist() -> None:
         name, _, field = key.rpartition(".")
         assert field in fields(name), key
         assert field not in built.BUILT.get(name, "").split(), f"{key} is listed twice"
+
+
+def test_a_value_that_does_not_exist_is_not_promised(judge: Any, pod: Callable[..., Any]) -> None:
+    ports = [{"containerPort": 80, "protocol": "tcp"}]
+    kind, message = judge.read(
+        "pods", pod(containers=[{"name": "c", "image": "i", "ports": ports}])
+    )
+    (cause,) = objects.check(kind, message)
+    assert cause.message.startswith('Unsupported value: "tcp"')
