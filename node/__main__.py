@@ -19,7 +19,7 @@ from holdfast.api.errors import ApiError
 from holdfast.node import main
 from holdfast.node.agent.images.disuse import Policy
 from holdfast.node.config import SHUTDOWN_GRACE_S, NodeConfig
-from holdfast.node.machine.backoff import CRASH_MAX_S
+from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S
 from holdfast.node.pressure import thresholds
 from holdfast.node.uplink.node_object import Taint
 from holdfast.runtime.hollow import Timings
@@ -128,6 +128,14 @@ def _add_containers(add: Callable[..., object]) -> None:
         type=Path,
         metavar="DIR",
         help="serve device plugins there, too, such as in /var/lib/kubelet/device-plugins",
+    )
+    add(
+        "--restart-delay",
+        type=int,
+        default=int(CRASH_FIRST_S),
+        metavar="SECONDS",
+        help="first wait before a container that keeps ending starts again; each further one is"
+        " twice as long (default: %(default)s)",
     )
     add(
         "--restart-delay-max",
@@ -264,6 +272,9 @@ def configuration(arguments: list[str]) -> tuple[NodeConfig, str]:
     if not 1 <= given.restart_delay_max <= RESTART_DELAY_MOST_S:
         limits = f"it must be from 1 to {RESTART_DELAY_MOST_S}"
         raise ValueError(f"--restart-delay-max {given.restart_delay_max}: {limits}")
+    if not 1 <= given.restart_delay <= given.restart_delay_max:
+        limits = f"it must be from 1 to {given.restart_delay_max}, which --restart-delay-max says"
+        raise ValueError(f"--restart-delay {given.restart_delay}: {limits}")
     if given.hollow < 0 or given.hollow_speed <= 0:
         raise ValueError("--hollow and --hollow-speed must be positive")
     own = given.dir / "containerd" / "containerd.sock"
@@ -295,6 +306,7 @@ def configuration(arguments: list[str]) -> tuple[NodeConfig, str]:
         lone_kills=given.single_process_oom_kill,
         manifests=given.pod_manifest_path,
         shutdown_grace_s=given.shutdown_grace,
+        restart_delay_s=given.restart_delay,
         restart_delay_max_s=given.restart_delay_max,
         disuse=Policy(given.image_gc_high_threshold, given.image_gc_low_threshold),
     )

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from holdfast.node.agent.images.disuse import Policy
-from holdfast.node.machine.backoff import CRASH_MAX_S
+from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S
 from holdfast.node.pressure import thresholds
 from holdfast.node.uplink.node_object import Taint
 from holdfast.runtime.hollow import Timings
@@ -24,10 +24,11 @@ class NodeConfig:
     how many hollow nodes, named name-0…; 0 = one real node. address: "" = found out. cni: where
     the pods' network is configured, None = where the runtime looks for it. network: whether we
     do. manifests: the folder of static pods. shutdown_grace_s: for all pods together when the
-    machine goes down, 0 = they are left to it. restart_delay_max_s: of a container that keeps
-    ending. disuse: when unused images go; pressure: when pods do. capacity: what the machine is
-    said to have instead of what is found; reserved: what of it pods do not get. device_plugins:
-    where else than in `directory` plugins look for the agent. lone_kills: see `Place`.
+    machine goes down, 0 = they are left to it. restart_delay_s, restart_delay_max_s: the first
+    and the longest wait of a container that keeps ending. disuse: when unused images go; pressure:
+    when pods do. capacity: what the machine is said to have instead of what is found; reserved:
+    what of it pods do not get. device_plugins: where else than in `directory` plugins look for the
+    agent. lone_kills: see `Place`.
     """
 
     name: str
@@ -57,3 +58,4 @@ class NodeConfig:
     pressure: thresholds.Settings = field(default_factory=thresholds.usual)
     device_plugins: Path | None = None
     lone_kills: bool = False
+    restart_delay_s: float = CRASH_FIRST_S

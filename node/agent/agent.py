@@ -33,7 +33,7 @@ from holdfast.node.csi import announcing
 from holdfast.node.devices.plugins import Devices
 from holdfast.node.leash.keeper import Keeper
 from holdfast.node.machine import adoption
-from holdfast.node.machine.backoff import CRASH_MAX_S
+from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S
 from holdfast.node.machine.instructions import Record
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import Course
@@ -66,11 +66,13 @@ log = structlog.get_logger()
 
 
 class Bounds(NamedTuple):
-    """When images that nobody uses must go, and when pods; the longest wait for a restart."""
+    """When images that nobody uses must go, and when pods; the longest and the first wait for a
+    restart."""
 
     disuse: Policy = Policy()
     pressure: Settings = Settings(())
     crash_max_s: float = CRASH_MAX_S
+    crash_first_s: float = CRASH_FIRST_S
 
 
 class NodeAgent:
@@ -96,7 +98,7 @@ class NodeAgent:
         self._network = Configurator(network_plan)
         self._timers = timers
         self._images = images
-        self._crash_max_s = bounds.crash_max_s
+        self._crash_waits_s = bounds.crash_max_s, bounds.crash_first_s
         self._collector = Collector(tools.runtime, bounds.disuse, timers.now)
         self.moments = Moments()
         self._recorder = Recorder(facts.name, MACHINE_SCALE)
@@ -231,7 +233,7 @@ class NodeAgent:
         """A machine for a pod that is told for the first time: adopted when it runs here."""
         sandboxes, containers = self._stock.pop(pod.metadata.uid, ([], []))
         containers = [termination.told(self._tools.place, pod, found) for found in containers]
-        machine = adoption.adopt(pod, sandboxes, containers, now, self._crash_max_s)
+        machine = adoption.adopt(pod, sandboxes, containers, now, *self._crash_waits_s)
         if not sandboxes:
             can, dns = self._tools.abilities, self._tools.place.dns
             for instruction in admission.admit(machine, can, dns, now, self.pods.machines.values()):

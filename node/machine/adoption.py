@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.conditions import OF_NODES
 from holdfast.node.machine import noting, resizing, restarts
-from holdfast.node.machine.backoff import CRASH_MAX_S, crash_delay_after
+from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S, crash_delay_after
 from holdfast.node.machine.containers import (
     STATUS_UNKNOWN,
     UNKNOWN_CODE,
@@ -36,14 +36,15 @@ def adopt(
     containers: Sequence[Container],
     now: float,
     crash_max_s: float = CRASH_MAX_S,
+    crash_first_s: float = CRASH_FIRST_S,
 ) -> PodMachine:
     """The machine of a pod that may have left things on this node.
 
     sandboxes and containers: all with the pod's uid, with addresses, times and exit codes.
-    crash_max_s: see PodMachine. Send the machine PodChanged next: what is missing follows from its
-    state.
+    crash_max_s, crash_first_s: see PodMachine. Send the machine PodChanged next: what is missing
+    follows from its state.
     """
-    machine = PodMachine(resizing.recalled_whole(pod), now, crash_max_s)
+    machine = PodMachine(resizing.recalled_whole(pod), now, crash_max_s, crash_first_s)
     for condition in pod.status.conditions:
         if condition.type in OF_NODES:
             since = condition.lastTransitionTime.seconds
@@ -127,7 +128,9 @@ def _adopt_container(
         record.note_end(_ended(found))
     newest = mine[-1]
     record.attempt = newest.attempt
-    record.crash_delay_s = crash_delay_after(newest.attempt, record.crash_max_s)
+    record.crash_delay_s = crash_delay_after(
+        newest.attempt, record.crash_max_s, record.crash_first_s
+    )
     if newest.state is ContainerState.RUNNING:
         _adopt_running(record, newest, status)
     elif newest.state is ContainerState.EXITED and not _was_cut_off(newest):

@@ -17,24 +17,28 @@ PULL_FIRST_S = 5.0
 PULL_MAX_S = 60.0
 
 
-def crash_delay(previous_s: float, ran_s: float, max_s: float = CRASH_MAX_S) -> float:
-    """The delay before the next restart, at most max_s.
+def crash_delay(
+    previous_s: float, ran_s: float, max_s: float = CRASH_MAX_S, first_s: float = CRASH_FIRST_S
+) -> float:
+    """The delay before the next restart: none, or from first_s to max_s.
 
     previous_s: the delay before the last restart, negative when there was none. ran_s: how long
     the container ran.
     """
     if previous_s < 0 or ran_s >= CRASH_FORGIVEN_AFTER_S:
         return 0.0
-    return min(max(previous_s * 2, CRASH_FIRST_S), max_s)
+    return min(max(previous_s * 2, first_s), max_s)
 
 
-def crash_delay_after(restarts: int, max_s: float = CRASH_MAX_S) -> float:
+def crash_delay_after(
+    restarts: int, max_s: float = CRASH_MAX_S, first_s: float = CRASH_FIRST_S
+) -> float:
     """The delay that led to the last of so many restarts: what a restarted agent assumes."""
     if restarts == 0:
         return -1.0
     if restarts == 1:
         return 0.0
-    return float(min(CRASH_FIRST_S * 2 ** min(restarts - 2, 9), max_s))
+    return float(min(first_s * 2 ** min(restarts - 2, 9), max_s))
 
 
 class Retry:

@@ -12,7 +12,13 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.node.machine.backoff import CRASH_MAX_S, PULL_FIRST_S, PULL_MAX_S, Retry
+from holdfast.node.machine.backoff import (
+    CRASH_FIRST_S,
+    CRASH_MAX_S,
+    PULL_FIRST_S,
+    PULL_MAX_S,
+    Retry,
+)
 from holdfast.node.machine.events import ProbeKind
 from holdfast.node.machine.probing import Probing
 
@@ -115,6 +121,7 @@ class ContainerRecord:
     __slots__ = (
         "attempt",
         "crash_delay_s",
+        "crash_first_s",
         "crash_max_s",
         "ended",
         "ended_before",
@@ -150,9 +157,10 @@ class ContainerRecord:
         init: bool,
         target: str | None = None,
         crash_max_s: float = CRASH_MAX_S,
+        crash_first_s: float = CRASH_FIRST_S,
     ) -> None:
         """target: of an ephemeral container, whose processes it sees, "" = its own; None = it is
-        none. crash_max_s: the longest wait for a restart."""
+        none. crash_max_s, crash_first_s: the longest and the first wait for a restart."""
         self.spec = spec
         self.name = spec.name
         self.init = init
@@ -168,6 +176,7 @@ class ContainerRecord:
         self.next_at = 0.0
         self.crash_delay_s = -1.0
         self.crash_max_s = crash_max_s
+        self.crash_first_s = crash_first_s
         self.pull_retry: Retry | None = None
         self.start_retry: Retry | None = None
         self.ended: Ended | None = None

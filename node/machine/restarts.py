@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.node.machine.backoff import CRASH_FIRST_S, Retry, crash_delay
+from holdfast.node.machine.backoff import Retry, crash_delay
 from holdfast.node.machine.containers import ContainerRecord, Ended, Stage
 from holdfast.node.machine.events import ContainerFailed
 
@@ -44,7 +44,9 @@ def after_end(record: ContainerRecord, pod: core.Pod, now: float) -> str:
         record.wait_reason = record.wait_message = ""
         return ""
     record.attempt += 1
-    delay_s = crash_delay(record.crash_delay_s, ended.ran_s, record.crash_max_s)
+    delay_s = crash_delay(
+        record.crash_delay_s, ended.ran_s, record.crash_max_s, record.crash_first_s
+    )
     record.crash_delay_s = delay_s
     if delay_s == 0.0:
         record.wait("", "", now)
@@ -52,7 +54,7 @@ def after_end(record: ContainerRecord, pod: core.Pod, now: float) -> str:
     name = f"{pod.metadata.name}_{pod.metadata.namespace}({pod.metadata.uid})"
     message = f"back-off {delay_s:.0f}s restarting failed container={record.name} pod={name}"
     record.wait("CrashLoopBackOff", message, max(ended.finished_at + delay_s, now))
-    if record.hook_failure and delay_s <= CRASH_FIRST_S:
+    if record.hook_failure and delay_s <= record.crash_first_s:
         record.wait("PostStartHookError", record.hook_failure, record.next_at)
     return f"Back-off restarting failed container {record.name} in pod {name}"
 
@@ -68,7 +70,7 @@ def after_failed_start(
         record.note_end(Ended(event.id, START_ERROR_CODE, "StartError", event.message, now, now))
         record.crash_delay_s = max(record.crash_delay_s, 0.0)
         after_end(record, pod, now)
-        if record.stage is Stage.WAITING and record.crash_delay_s <= 1.0:
+        if record.stage is Stage.WAITING and record.crash_delay_s <= record.crash_first_s:
             record.wait(event.reason, event.message, record.next_at)
         return
     if record.start_retry is None:

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.pods.ephemeral import as_container
-from holdfast.node.machine.backoff import CRASH_MAX_S, Retry
+from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S, Retry
 from holdfast.node.machine.containers import ContainerRecord, Stage
 from holdfast.node.specs.mounts import has_account_files
 
@@ -121,13 +121,21 @@ class PodState:
         "wish",
     )
 
-    def __init__(self, pod: core.Pod, now: float, crash_max_s: float = CRASH_MAX_S) -> None:
-        """crash_max_s: the longest wait for a container's restart."""
+    def __init__(
+        self, pod: core.Pod, now: float, crash_max_s: float = CRASH_MAX_S,
+        crash_first_s: float = CRASH_FIRST_S,
+    ) -> None:  # fmt: skip
+        """crash_max_s, crash_first_s: the longest and the first wait for a container's restart."""
         self.pod = pod
         self.uid = pod.metadata.uid
         spec, status = pod.spec, pod.status
         self.inits, self.containers = (
-            [ContainerRecord(item, init=init, crash_max_s=crash_max_s) for item in items]
+            [
+                ContainerRecord(
+                    item, init=init, crash_max_s=crash_max_s, crash_first_s=crash_first_s
+                )
+                for item in items
+            ]
             for init, items in ((True, spec.initContainers), (False, spec.containers))
         )
         self.sidecars = [record for record in self.inits if record.sidecar]

@@ -249,6 +249,7 @@ def test_flags(tmp_path):
         (["--taint", "a:Never"], "--taint"),
         (["--hollow", "-1"], "--hollow"),
         (["--restart-delay-max", "301"], "--restart-delay-max 301: it must be from 1 to 300"),
+        (["--restart-delay", "61"], "--restart-delay 61: it must be from 1 to 60"),
         (["--join-file", "x"], "--server"),
     ],
 )

@@ -71,16 +71,17 @@ def test_a_failing_init_container_ends_a_pod_that_never_restarts():
 
 
 @pytest.mark.parametrize(
-    ("most_s", "expected"),
+    ("first_s", "most_s", "expected"),
     [
-        (60, [0, 1, 2, 4, 8, 16, 32, 60, 60]),
-        (300, [0, 1, 2, 4, 8, 16, 32, 64, 128]),
-        (1, [0, *[1] * 8]),
+        (1, 60, [0, 1, 2, 4, 8, 16, 32, 60, 60]),
+        (10, 300, [0, 10, 20, 40, 80, 160, 300, 300, 300]),
+        (1, 300, [0, 1, 2, 4, 8, 16, 32, 64, 128]),
+        (1, 1, [0, *[1] * 8]),
     ],
 )
-def test_restarts_are_at_once_then_after_one_two_four_seconds(most_s, expected):
+def test_restarts_are_at_once_then_after_one_two_four_seconds(first_s, most_s, expected):
     built = pod()
-    story = Story(built, PodMachine(built, 1000.0, most_s))
+    story = Story(built, PodMachine(built, 1000.0, most_s, first_s))
     story.run()
     waits = []
     for attempt in range(9):
