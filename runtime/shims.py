@@ -81,7 +81,7 @@ def of(address: Path) -> list[Shim]:
                 bundle = folder / "cwd"
                 gone = str(bundle.readlink()).endswith(" (deleted)")
                 deserted = gone and not _children(pid)
-                found.append(Shim(pid, name, _logs(bundle), _started(pid), deserted))
+                found.append(Shim(pid, name, _logs(bundle), started(pid), deserted))
     return found
 
 
@@ -105,7 +105,7 @@ def answering_since(address: Path) -> int:
     with socket.socket(socket.AF_UNIX) as asked:
         asked.connect(str(address))
         credentials = asked.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
-    return _started(struct.unpack("3i", credentials)[0])
+    return started(struct.unpack("3i", credentials)[0])
 
 
 def end(shim: Shim) -> None:
@@ -126,7 +126,8 @@ def _children(pid: int) -> list[int]:
     return []
 
 
-def _started(pid: int) -> int:
+def started(pid: int) -> int:
+    """When a process did, in ticks since the machine's start. Raises OSError."""
     return int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[_STARTED])
 
 

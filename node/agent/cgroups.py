@@ -16,6 +16,8 @@ from typing import NamedTuple
 
 from holdfast.node.specs import slices
 from holdfast.node.specs.limits import PERIOD_US, PodLimits
+from holdfast.runtime.leftovers import inits
+from holdfast.runtime.shims import CLEANING_S
 
 MOUNT = Path("/sys/fs/cgroup")
 _REMOVE_TRIES = 10
@@ -76,18 +78,12 @@ class Cgroups:
             _write(group / "memory.limit_in_bytes", str(memory_bytes))
 
     def remove(self, uid: str) -> None:
-        """Remove the group of a pod, and what the runtime left empty in it.
-
-        The kernel keeps a group for a moment after its last process: blocks for up to 0.2 s.
-        """
+        """Remove the group of a pod, and what the runtime left in it. Blocks for up to 0.2 s."""
         if self.systemd:
             _systemctl("stop", self._slice(uid))
             _systemctl("revert", self._slice(uid))
             return
-        for _ in range(_REMOVE_TRIES):
-            if all(self._remove(f"{root}/pod{uid}") for root in self._roots):
-                return
-            time.sleep(_REMOVE_AGAIN_S)
+        self._remove_all([f"{root}/pod{uid}" for root in self._roots], 0.0)
 
     def parts(self) -> set[Part]:
         """The groups inside those of pods. systemd removes its own."""
@@ -102,10 +98,10 @@ class Cgroups:
                 )
         return found
 
-    def drop(self, parts: Iterable[Part]) -> None:
-        """Remove groups inside those of pods; one in which something runs stays."""
-        for part in parts:
-            self._remove(self.path(*part))
+    def drop(self, parts: Iterable[Part], older_s: float = CLEANING_S) -> None:
+        """Remove groups inside those of pods; one in which a container runs stays. older_s: see
+        `inits.end_waiting`. Blocks for up to 0.2 s."""
+        self._remove_all([self.path(*part) for part in parts], older_s)
 
     def sweep(self, uids: set[str]) -> None:
         """Remove the groups of all pods but these."""
@@ -117,7 +113,7 @@ class Cgroups:
         for hierarchy in self._hierarchies():
             for group in (hierarchy / self._root).glob("pod*"):
                 if group.name.removeprefix("pod") not in uids:
-                    self._remove(f"{self._root}/{group.name}")
+                    self._remove(f"{self._root}/{group.name}", CLEANING_S)
 
     @property
     def top(self) -> str:
@@ -177,7 +173,15 @@ class Cgroups:
                 (parent / "cgroup.subtree_control").write_text(wanted)
             parent /= part
 
-    def _remove(self, path: str) -> bool:
+    def _remove_all(self, paths: list[str], older_s: float) -> None:
+        """The kernel keeps a group for a moment after its last process."""
+        for _ in range(_REMOVE_TRIES):
+            paths = [path for path in paths if not self._remove(path, older_s)]
+            if not paths:
+                return
+            time.sleep(_REMOVE_AGAIN_S)
+
+    def _remove(self, path: str, older_s: float) -> bool:
         """Remove a group from every hierarchy; whether it is gone from all."""
         gone = True
         for hierarchy in self._hierarchies():
@@ -188,8 +192,10 @@ class Cgroups:
             with contextlib.suppress(FileNotFoundError):  # the runtime removes it just now
                 below.extend(item for item in group.rglob("*") if item.is_dir())
             for item in [*sorted(below, key=lambda found: -len(found.parts)), group]:
-                with contextlib.suppress(OSError):
+                try:
                     item.rmdir()
+                except OSError:
+                    inits.end_waiting(item, older_s)
             gone = gone and not group.exists()
         return gone
 

@@ -1,0 +1,60 @@
+"""A start that was cut off may leave runc's first process in the container's control group."""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from holdfast.node.agent.cgroups import Cgroups, Part
+
+pytestmark = pytest.mark.integration
+
+INIT = "runc:[2:INIT]"
+
+
+@pytest.fixture
+def groups() -> Iterator[Cgroups]:
+    made = Cgroups(f"/hflab-{secrets.token_hex(4)}")
+    yield made
+    made.sweep(set())
+    hierarchy(made).joinpath(made.top).rmdir()
+
+
+def hierarchy(groups: Cgroups) -> Path:
+    return groups.mount if groups.version == 2 else groups.mount / "pids"
+
+
+@contextlib.contextmanager
+def waiting(groups: Cgroups, part: Part, name: str) -> Iterator[subprocess.Popen[bytes]]:
+    """A process of this name in the part's group."""
+    group = hierarchy(groups) / groups.path(*part)
+    group.mkdir(parents=True)
+    script = 'printf %s "$0" >/proc/self/comm; echo; read -r never'
+    pipe = subprocess.PIPE
+    with subprocess.Popen(["sh", "-c", script, name], stdin=pipe, stdout=pipe) as process:
+        assert process.stdout is not None
+        process.stdout.readline()
+        (group / "cgroup.procs").write_text(str(process.pid))
+        yield process
+
+
+def test_it_is_ended_when_no_start_can_be_under_way(groups: Cgroups) -> None:
+    cut, app = Part("a", "cut"), Part("a", "app")
+    with waiting(groups, cut, INIT) as init, waiting(groups, app, "server") as server:
+        groups.drop([cut, app])
+        assert groups.parts() == {cut, app}, "it is young"
+        groups.drop([cut, app], older_s=0)
+        assert groups.parts() == {app}
+        assert (init.wait(5), server.poll()) == (-9, None)
+
+
+def test_it_goes_with_its_pod(groups: Cgroups) -> None:
+    with waiting(groups, Part("a", "cut"), INIT) as init:
+        groups.remove("a")
+        assert not (hierarchy(groups) / groups.path("a")).exists()
+        assert init.wait(5) == -9
