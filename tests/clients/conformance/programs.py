@@ -1,6 +1,7 @@
 """The suite and the programs that it needs, built from the module `suite/` and then kept.
 
 They are compiled without optimisation, which takes a fraction of the time: the tests mostly wait.
+`python -m tests.clients.conformance.programs` builds the suite ahead of a run.
 """
 
 from __future__ import annotations
@@ -58,3 +59,7 @@ def _built(name: str, package: str, *verb: str) -> Path:
 def _go(*arguments: str) -> str:
     variables = {**os.environ, "CGO_ENABLED": "0", "GOGC": "800"}
     return subprocess.check_output(["go", *arguments], cwd=MODULE, env=variables, text=True)
+
+
+if __name__ == "__main__":
+    suite()
