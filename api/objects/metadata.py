@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
+from holdfast.api import kinds, names
 from holdfast.api.objects import labels
 from holdfast.api.objects.findings import IMMUTABLE
 
@@ -18,6 +18,11 @@ if TYPE_CHECKING:
     from holdfast.api.objects.findings import Findings
 
 STANDARD_FINALIZERS = ("kubernetes", "orphan", "foregroundDeletion")
+_ANY_FINALIZER = (
+    "admissionregistration.k8s.io", "apiextensions.k8s.io", "apiregistration.k8s.io",
+    "coordination.k8s.io", "node.k8s.io", "policy",
+)  # fmt: skip
+"""Groups in which Kubernetes takes finalizers without a `/`, as in kinds that people defined."""
 
 NameRule = Callable[[str], str]
 
@@ -39,7 +44,7 @@ def validate(item: meta.ObjectMeta, kind: Kind, rule: NameRule, found: Findings)
     if item.ownerReferences:
         _owners(item, found)
     if item.finalizers:
-        _finalizers(item, found)
+        _finalizers(item, kind, found)
 
 
 def validate_template(item: meta.ObjectMeta, path: str, found: Findings) -> None:
@@ -96,12 +101,13 @@ def _owners(item: meta.ObjectMeta, found: Findings) -> None:
             controller = owner.name
 
 
-def _finalizers(item: meta.ObjectMeta, found: Findings) -> None:
+def _finalizers(item: meta.ObjectMeta, kind: Kind, found: Findings) -> None:
+    takes_any = kind.group in _ANY_FINALIZER or kinds.is_custom(kind.resource)
     for index, name in enumerate(item.finalizers):
         path = f"metadata.finalizers[{index}]"
         if broken := names.qualified(name):
             found.invalid(path, name, broken)
-        elif "/" not in name and name not in STANDARD_FINALIZERS:
+        elif not (takes_any or "/" in name or name in STANDARD_FINALIZERS):
             detail = "name is neither a standard finalizer name nor is it fully qualified"
             found.invalid(path, name, detail)
     if "orphan" in item.finalizers and "foregroundDeletion" in item.finalizers:

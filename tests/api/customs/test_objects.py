@@ -155,3 +155,9 @@ def test_metadata_of_embedded_objects_is_read_as_that_of_any() -> None:
     assert rest_of(message)["a"] == {**inside, "metadata": {"name": "p"}}
     message, _ = objects.read(kind, _object({"a": {"kind": "Pod"}}))
     assert [*map(str, objects.check(kind, message))] == ["a.apiVersion: Required value"]
+
+
+def test_a_finalizer_needs_no_path() -> None:
+    kind, tree = kind_of(OBJECT), _object({})
+    tree["metadata"]["finalizers"] = ["resources-finalizer.example.com"]
+    assert objects.check(kind, objects.read(kind, tree)[0]) == []

@@ -51,6 +51,11 @@ def test_rules(judge: Any, meta: Any, cause: str) -> None:
     assert cause in found[0]
 
 
+def test_some_kinds_take_finalizers_without_a_path(judge: Any) -> None:
+    for resource in ("leases.coordination.k8s.io", "poddisruptionbudgets.policy"):
+        assert judge.causes(resource, _tree(finalizers=["wait.example.com"])) == []
+
+
 def test_what_is_usual_is_fine(judge: Any) -> None:
     tree = _tree(
         generateName="web-",

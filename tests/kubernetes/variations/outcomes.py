@@ -30,7 +30,7 @@ WRONG = (Outcome.REFUSED_HERE, Outcome.REFUSED_THERE, Outcome.OTHERWISE)
 
 STRICTER = (
     r"\.ports\[\]\.hostIP",
-    r"^metadata\.(finalizers\[\]|generateName)",
+    r"^metadata\.generateName",
     r"^spec\.csi\.nodeStageSecretRef\.",
     r"^spec\.dataSource(Ref)?\.",
     r"\.nfs\.server$",
