@@ -19,7 +19,7 @@ from holdfast.api.meta.v1.custom_pb2 import CustomObject
 from holdfast.api.rpc.v1 import resources_pb2
 from holdfast.control.aside import aside
 from holdfast.control.cache import Cache, Entry
-from holdfast.control.registry import Intent, OvertakenError, Verb
+from holdfast.control.registry import Intent, Verb
 from holdfast.control.store.commands import Key
 from holdfast.control.verbs.races import id_of_attempt
 from holdfast.control.verbs.reading import shown
@@ -57,12 +57,7 @@ class Patcher:
             intent = self._writer.allowed(
                 identity, "patch", _intent(request, done.message, entry.revision)
             )
-            try:
-                reply = await self._writer.attempt(intent, identity, options)
-            except ApiError as error:
-                if error.reason is not Reason.CONFLICT or done.pinned:
-                    raise
-                raise OvertakenError(error.reason, error.message, error.kind, error.name) from None
+            reply = await self._writer.attempt(intent, identity, options, derived=not done.pinned)
             reply.warnings.extend(done.warnings)
             return reply
 

@@ -14,7 +14,7 @@ from holdfast.control.access import allow
 from holdfast.control.aside import aside
 from holdfast.control.cache import Cache
 from holdfast.control.eventshare import EventShare
-from holdfast.control.registry import Done, Intent, Registry, Verb
+from holdfast.control.registry import Done, Intent, OvertakenError, Registry, Verb
 from holdfast.control.registry.preparation import key_of
 from holdfast.control.verbs import requests
 from holdfast.control.verbs.races import Races
@@ -135,17 +135,22 @@ class Writer:
     ) -> resources_pb2.ObjectReply:
         """Commit one intent, also where many write its object. Raises ApiError when it is
         refused."""
-        attempt = partial(self.attempt, intent, identity)
+        derived = intent.verb is Verb.APPLY and intent.expect_revision is None
+        attempt = partial(self.attempt, intent, identity, derived=derived)
         return await self.races.run(key_of(intent), options, attempt)
 
     async def attempt(
-        self, intent: Intent, identity: Identity, options: resources_pb2.WriteOptions
-    ) -> resources_pb2.ObjectReply:
-        """The same once, for `races`."""
+        self, intent: Intent, identity: Identity, options: resources_pb2.WriteOptions, *,
+        derived: bool,
+    ) -> resources_pb2.ObjectReply:  # fmt: skip
+        """The same once, for `races`. derived: it is made from the object as that was, and the
+        caller named no revision; so when that one is gone, it was overtaken."""
         missing = intent.verb is Verb.APPLY and not self._registry.has(intent)
         answers = await self._commit([intent], identity, options)
         answer = answers[0]
         if isinstance(answer, ApiError):
+            if derived and answer.reason is Reason.CONFLICT and not answer.causes:
+                raise OvertakenError(answer.reason, answer.message, answer.kind, answer.name)
             raise answer
         reply = resources_pb2.ObjectReply(revision=answer.revision, warnings=answer.warnings)
         if answer.entry is not None:
