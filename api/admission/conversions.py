@@ -1,5 +1,5 @@
 """What a webhook is asked that converts objects between the versions of a kind, and what it
-answers: ConversionReview of apiextensions.k8s.io/v1. Pure module."""
+answers: ConversionReview of apiextensions.k8s.io. Pure module."""
 
 from __future__ import annotations
 
@@ -8,8 +8,12 @@ from typing import Any
 
 import orjson
 
+from holdfast.api.admission.reviews import mismatch
+
 Tree = dict[str, Any]
 API_VERSION = "apiextensions.k8s.io/v1"
+OLDER = "apiextensions.k8s.io/v1beta1"
+"""For webhooks that know no other. Their answers need name no request and no type."""
 KIND = "ConversionReview"
 _CHANGEABLE = ("annotations", "labels")
 """What of metadata a webhook may change."""
@@ -20,13 +24,16 @@ class ConversionError(Exception):
     """A webhook answered something that is no answer, or that it cannot do it."""
 
 
-def asked(objects: Sequence[Tree], api_version: str, uid: str) -> bytes:
+def asked(objects: Sequence[Tree], api_version: str, uid: str, *, older: bool = False) -> bytes:
     """The body of a call."""
     request = {"uid": uid, "desiredAPIVersion": api_version, "objects": objects}
-    return orjson.dumps({"apiVersion": API_VERSION, "kind": KIND, "request": request})
+    version = OLDER if older else API_VERSION
+    return orjson.dumps({"apiVersion": version, "kind": KIND, "request": request})
 
 
-def answered(body: bytes, objects: Sequence[Tree], api_version: str, uid: str) -> list[Tree]:
+def answered(
+    body: bytes, objects: Sequence[Tree], api_version: str, uid: str, *, older: bool = False
+) -> list[Tree]:
     """The objects in the version that was wanted. Raises ConversionError."""
     try:
         review = orjson.loads(body)
@@ -35,13 +42,8 @@ def answered(body: bytes, objects: Sequence[Tree], api_version: str, uid: str) -
     response = review.get("response") if isinstance(review, dict) else None
     if not isinstance(response, dict):
         raise ConversionError("no response provided")
-    said = f"{review.get('apiVersion') or ''}, Kind={review.get('kind') or ''}"
-    if said != f"{API_VERSION}, Kind={KIND}":
-        raise ConversionError(
-            f"expected webhook response of {API_VERSION}, Kind={KIND}, got {said}"
-        )
-    if response.get("uid") != uid:
-        raise ConversionError(f'expected response.uid="{uid}", got "{response.get("uid") or ""}"')
+    if not older and (wrong_one := mismatch(review, API_VERSION, KIND, uid)):
+        raise ConversionError(wrong_one)
     result = response.get("result")
     status = result.get("status") if isinstance(result, dict) else None
     if status != "Success":

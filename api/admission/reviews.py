@@ -1,5 +1,5 @@
 """What a webhook of admission is asked, and what it answers: AdmissionReview of
-admission.k8s.io/v1. Pure module."""
+admission.k8s.io. Pure module."""
 
 from __future__ import annotations
 
@@ -13,6 +13,9 @@ from holdfast.api.admission.request import Request, Tree
 from holdfast.api.errors import CODES, ApiError, Cause, CauseReason, Reason
 
 API_VERSION = "admission.k8s.io/v1"
+OLDER = "admission.k8s.io/v1beta1"
+"""For webhooks that know no other. Their answers need name no request and no type, their own or
+their patch's. Source: VerifyAdmissionResponse of Kubernetes' apiserver."""
 KIND = "AdmissionReview"
 JSON_PATCH = "JSONPatch"
 WARNINGS_MAX = 32
@@ -36,10 +39,10 @@ class Answer(NamedTuple):
     notes: dict[str, str]
 
 
-def asked(request: Request, uid: str) -> bytes:
+def asked(request: Request, uid: str, *, older: bool = False) -> bytes:
     """The body of a call."""
     review = {
-        "apiVersion": API_VERSION,
+        "apiVersion": OLDER if older else API_VERSION,
         "kind": KIND,
         "request": {
             "uid": uid, **request.described(), "object": request.new, "oldObject": request.old,
@@ -48,7 +51,7 @@ def asked(request: Request, uid: str) -> bytes:
     return orjson.dumps(review)
 
 
-def answered(body: bytes, uid: str, *, mutating: bool) -> Answer:
+def answered(body: bytes, uid: str, *, mutating: bool, older: bool = False) -> Answer:
     """What it means. mutating: it may have a patch. Raises ReviewError."""
     try:
         review = orjson.loads(body)
@@ -57,11 +60,11 @@ def answered(body: bytes, uid: str, *, mutating: bool) -> Answer:
     response = review.get("response") if isinstance(review, dict) else None
     if not isinstance(response, dict):
         raise ReviewError("webhook response was absent")
-    if response.get("uid") != uid:
-        raise ReviewError(f'expected response.uid="{uid}", got "{response.get("uid") or ""}"')
-    said = f"{review.get('apiVersion') or ''}, Kind={review.get('kind') or ''}"
-    if said != f"{API_VERSION}, Kind={KIND}":
-        raise ReviewError(f"expected webhook response of {API_VERSION}, Kind={KIND}, got {said}")
+    if older:
+        patch = response.get("patch") if mutating else None
+        response |= {"patch": patch, "patchType": JSON_PATCH if patch else None}
+    elif why := mismatch(review, API_VERSION, KIND, uid):
+        raise ReviewError(why)
     _check(response, "response", allowed=bool, status=dict, auditAnnotations=dict)
     status = response.get("status") or {}
     _check(status, "response.status", message=str, reason=str, code=int, details=dict)
@@ -75,6 +78,16 @@ def answered(body: bytes, uid: str, *, mutating: bool) -> Answer:
         tuple(str(one)[:WARNING_CHARACTERS_MAX] for one in warnings[:WARNINGS_MAX]),
         {str(key): str(value) for key, value in (response.get("auditAnnotations") or {}).items()},
     )
+
+
+def mismatch(review: Tree, api_version: str, kind: str, uid: str) -> str:
+    """Why a review with a response is not the answer to that request, "" = it is."""
+    said = f"{review.get('apiVersion') or ''}, Kind={review.get('kind') or ''}"
+    if (found := review["response"].get("uid") or "") != uid:
+        return f'expected response.uid="{uid}", got "{found}"'
+    if said != f"{api_version}, Kind={kind}":
+        return f"expected webhook response of {api_version}, Kind={kind}, got {said}"
+    return ""
 
 
 def _check(tree: Tree, path: str, **types: type) -> None:

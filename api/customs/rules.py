@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from holdfast.api.apiextensions.v1 import apiextensions_pb2 as wire
 
 REVIEWS = ("v1", "v1beta1")
-"""Versions of ConversionReview; the first alone is spoken."""
+"""Versions of ConversionReview; of these, the first that a webhook knows is spoken."""
 VERSIONS_MAX = 64
 SELECTABLE_MAX = 8
 WARNING_MAX = 256
@@ -281,5 +281,3 @@ def _reviews(versions: Sequence[str], path: str, found: Findings) -> None:
     if set(versions).isdisjoint(REVIEWS):
         why = f"must include at least one of {', '.join(REVIEWS)}"
         found.invalid(path, list(versions), why)
-    elif REVIEWS[0] not in versions:
-        found.not_built(path, f"reviews are sent in version {REVIEWS[0]} only: name it")

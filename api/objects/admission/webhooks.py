@@ -26,8 +26,7 @@ if TYPE_CHECKING:
 TIMEOUT_MAX_S = 30
 REINVOCATIONS = ("IfNeeded", "Never")
 REVIEWS = ("v1", "v1beta1")
-"""Versions of AdmissionReview; v1 alone is spoken."""
-SPOKEN = "v1"
+"""Versions of AdmissionReview; of these, the first that a webhook knows is spoken."""
 HARMLESS = ("None", "NoneOnDryRun")
 """Side effects that a webhook may have."""
 
@@ -87,10 +86,6 @@ def _validate_reviews(versions: Sequence[str], path: str, found: Findings) -> No
             found.invalid(f"{path}[{at}]", one, "duplicate version")
         elif broken := names.label_1035(one):
             found.invalid(f"{path}[{at}]", one, broken)
-    if SPOKEN in versions:
-        return
     if set(versions).isdisjoint(REVIEWS):
         why = f"must include at least one of {', '.join(REVIEWS)}"
         found.invalid(path, list(versions), why)
-    else:
-        found.not_built(path, f"reviews are sent in version {SPOKEN} only: name it")

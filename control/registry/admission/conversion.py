@@ -194,14 +194,14 @@ class Conversions:
     async def _ask(self, kind: CustomKind, messages: Sequence[Any]) -> list[Any]:
         webhook = extensions.WebhookConversion.FromString(kind.webhook)
         trees = [self._tree(kind, message) for message in messages]
-        uid = self._uid()
-        body = reviews.asked(trees, kind.api_version, uid)
+        uid, older = self._uid(), "v1" not in webhook.conversionReviewVersions
+        body = reviews.asked(trees, kind.api_version, uid, older=older)
         try:
             if self.caller is None:
                 raise CallError("nobody is asked here")
             answer = await self.caller.call(webhook.clientConfig, body, TIMEOUT_S)
             converted = await asyncio.to_thread(
-                reviews.answered, answer, trees, kind.api_version, uid
+                reviews.answered, answer, trees, kind.api_version, uid, older=older
             )
         except (CallError, reviews.ConversionError) as failed:
             name = f"{kind.group}/{messages[0].version}, Kind={kind.kind}"

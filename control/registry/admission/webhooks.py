@@ -154,7 +154,8 @@ class Asking:
                 timeout_s = min(timeout_s, upkeep.TIMEOUT_S)
         assert self.caller is not None, "who asks has seen that somebody calls"
         uid, began = self._uid(), now()
-        body = reviews.asked(request, uid)
+        older = "v1" not in spec.admissionReviewVersions
+        body = reviews.asked(request, uid, older=older)
         try:
             answer = await self.caller.call(spec.clientConfig, body, timeout_s)
         except CallError:
@@ -162,7 +163,7 @@ class Asking:
                 self._silences.missed(webhook.id, now())
             raise
         self._silences.heard(webhook.id)
-        return reviews.answered(answer, uid, mutating=mutating)
+        return reviews.answered(answer, uid, mutating=mutating, older=older)
 
     async def validated(self, webhooks: Sequence[Webhook], request: Request) -> tuple[str, ...]:
         """Their warnings, asked side by side. Raises ApiError when one refuses."""

@@ -106,7 +106,9 @@ def test_a_webhook_that_converts_can_be_called() -> None:
     tree["spec"]["versions"].append({**only, "name": "v2", "storage": False})
     assert _found(tree) == []
     path = "spec.conversion.webhook."
-    webhook |= {"clientConfig": {"url": "http://a"}, "conversionReviewVersions": ["v1beta1"]}
+    webhook["conversionReviewVersions"] = ["v1beta1", "v1beta2"]
+    assert _found(tree) == []
+    webhook |= {"clientConfig": {"url": "http://a"}, "conversionReviewVersions": ["v1beta2"]}
     assert _found(tree) == [path + "clientConfig.url", path + "conversionReviewVersions"]
 
 

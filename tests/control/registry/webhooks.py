@@ -72,16 +72,20 @@ class Server:
     asked: list[Tree] = field(default_factory=list)
     called: asyncio.Event = field(default_factory=asyncio.Event)
     connections: set[Any] = field(default_factory=set)
+    versions: set[str] = field(default_factory=set)
 
     async def handle(self, http: web.Request) -> web.Response:
         review = await http.json()
         request = review["request"]
         self.connections.add(http.transport)
         self.asked.append({"path": http.path, **request})
+        self.versions.add(review["apiVersion"])
         self.called.set()
         response = self.answers[http.path](request)
         if isinstance(response, Awaitable):
             response = await response
+        if review["apiVersion"].endswith("/v1beta1"):  # as little as that version allows
+            return web.json_response({"response": {**response, "patchType": None}})
         review = {key: review[key] for key in ("apiVersion", "kind")}
         return web.json_response({**review, "response": {"uid": request["uid"], **response}})
 

@@ -135,6 +135,15 @@ async def test_objects_of_an_older_storage_are_read_and_written_anew(setting: Se
     assert (await ask(f"GET {BASE.format('v1')}/a"))["spec"] == {"size": 4}
 
 
+async def test_a_webhook_that_knows_older_reviews_only(setting: Setting) -> None:
+    path = f"/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{WIDGETS}"
+    older = "{spec: {conversion: {webhook: {conversionReviewVersions: [v1beta1]}}}}"
+    await setting.ask(f"PATCH {path} @merge {older}")
+    await setting.ask(f"POST {BASE.format('v1')} {{metadata: {{name: a}}, spec: {{size: 4}}}}")
+    assert (await setting.ask(f"GET {BASE.format('v2')}/a"))["spec"]["box"]["size"] == 4
+    assert setting.server.versions == {"apiextensions.k8s.io/v1beta1"}
+
+
 async def test_a_webhook_that_cannot(setting: Setting) -> None:
     ask, (v1, v2) = setting.ask, map(BASE.format, ("v1", "v2"))
     await ask(f"POST {v1} {{metadata: {{name: a}}, spec: {{size: 4}}}}")

@@ -1,0 +1,23 @@
+"""A webhook is asked in a version of AdmissionReview that it knows."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.control.registry.test_webhooks import attempt, configure, put
+from tests.control.registry.webhooks import serving
+from tests.control.registry.world import World, config_map
+
+
+@pytest.mark.parametrize(
+    ("known", "spoken"), [(["v1beta1", "v1"], "v1"), (["v2", "v1beta1"], "v1beta1")]
+)
+async def test_it_changes_and_refuses(there: World, known: list[str], spoken: str) -> None:
+    answers = {"/put": put("by", "webhook"), "/judge": lambda one: {"allowed": one["name"] == "a"}}
+    async with serving(answers) as server:
+        await configure(there, server, "Mutating", "/put", admissionReviewVersions=known)
+        await configure(there, server, "Validating", "/judge", admissionReviewVersions=known)
+        await attempt(there, config_map("a"))
+        assert there.get("configmaps", "a").data.get("by") == "webhook"
+        assert "denied the request" in (await attempt(there, config_map("b"))).message
+        assert server.versions == {f"admission.k8s.io/{spoken}"}
