@@ -21,7 +21,7 @@ from holdfast.control.aside import aside
 from holdfast.control.cache import Cache, Entry
 from holdfast.control.registry import Intent, Verb
 from holdfast.control.store.commands import Key
-from holdfast.control.verbs.races import id_of_attempt
+from holdfast.control.verbs.commits.races import id_of_attempt
 from holdfast.control.verbs.reading import shown
 from holdfast.control.verbs.writing import Writer
 

@@ -17,10 +17,10 @@ from holdfast.control.eventshare import EventShare
 from holdfast.control.registry import Done, Intent, OvertakenError, Registry, Verb
 from holdfast.control.registry.preparation import key_of
 from holdfast.control.verbs import requests
-from holdfast.control.verbs.races import Races
+from holdfast.control.verbs.commits.races import Races
+from holdfast.control.verbs.commits.sharing import SharedCommits
 from holdfast.control.verbs.reading import Reader, shown
 from holdfast.control.verbs.selection import Selection
-from holdfast.control.verbs.sharing import SharedCommits
 
 BATCH_WRITES_MAX = 1000
 EVENTS = "events"
