@@ -11,6 +11,7 @@ import sys
 import tempfile
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple, cast
 
@@ -26,11 +27,12 @@ _BUFFER = memoryview(bytearray(256 << 10))
 
 
 class Server(NamedTuple):
-    """One on this machine, and the process whose CPU it takes."""
+    """One on this machine, and the process whose CPU it takes. token: "" = it wants none."""
 
     port: int
     tls: ssl.SSLContext
     process: psutil.Process
+    token: str = ""
 
     def cpu_s(self) -> float:
         """Of all its threads, the kernel's share included."""
@@ -50,7 +52,8 @@ def request(method: str, path: str, body: bytes = b"") -> bytes:
 class Connection(asyncio.BufferedProtocol):
     """Requests one after the other. Bodies are counted, and looked at only by who asks for them."""
 
-    def __init__(self) -> None:
+    def __init__(self, token: str = "") -> None:
+        self._bearer = f"\r\nAuthorization: Bearer {token}\r\n".encode() if token else b""
         self._unread = b""  # the start of a head, or of a chunk's length
         self._in_body = self._chunked = False
         self._left = self._size = 0
@@ -61,7 +64,7 @@ class Connection(asyncio.BufferedProtocol):
         """The size of the answer's body, when it is whole. take: gets its parts as they come.
         Fails with RuntimeError for a refusal, with ConnectionError."""
         self._answer, self._take = asyncio.get_running_loop().create_future(), take
-        self._transport.write(sent)
+        self._transport.write(sent.replace(b"\r\n", self._bearer, 1) if self._bearer else sent)
         return self._answer
 
     def close(self) -> None:
@@ -144,7 +147,8 @@ def lines(take: Callable[[bytes], None]) -> Callable[[bytes], None]:
 async def connected(server: Server, count: int) -> AsyncIterator[list[Connection]]:
     """Connections, all opened at once."""
     connect = asyncio.get_running_loop().create_connection
-    opening = (connect(Connection, "127.0.0.1", server.port, ssl=server.tls) for _ in range(count))
+    made = partial(Connection, server.token)
+    opening = (connect(made, "127.0.0.1", server.port, ssl=server.tls) for _ in range(count))
     found = [connection for _, connection in await asyncio.gather(*opening)]
     try:
         yield found

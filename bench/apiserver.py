@@ -1,0 +1,61 @@
+"""The requests of `bench/rest` with Kubernetes' own API server as the reference, on an etcd:
+
+    python -m bench.apiserver
+
+Its first run builds that server from its Go module, which takes minutes, so `bin/bench` leaves it
+out. The CPU of the reference is without etcd's.
+"""
+
+from __future__ import annotations
+
+import itertools
+import ssl
+from functools import partial
+
+import psutil
+import uvloop
+
+from bench import cluster, rest
+from bench.https import Server, connected, request
+from bench.rest import CREATES, GETS, MAPS, PODS, PODS_PATH
+from holdfast.api import codec
+from tests.kubernetes.rest import __main__ as kubernetes
+
+
+async def fill(server: Server) -> None:
+    """Give it the pods that are read, and the object that is watched."""
+    pods = (codec.to_json_bytes(rest.gated_pod(f"pod-{number}")) for number in range(PODS))
+    told = request("POST", MAPS, rest.config_map("told"))
+    async with connected(server, rest.CONNECTIONS) as connections:
+        await rest.ask_all(connections, [told, *(request("POST", PODS_PATH, pod) for pod in pods)])
+    await rest.listing(server, PODS_PATH)
+    await rest.quiet(server)
+
+
+async def measure(servers: tuple[Server, Server]) -> None:
+    """servers: ours, then theirs."""
+    for server in servers:
+        await fill(server)
+    gets = itertools.cycle(request("GET", f"{PODS_PATH}/pod-{number}") for number in range(PODS))
+    maps = (rest.config_map(f"made-{number}") for number in itertools.count())
+    creates = (request("POST", MAPS, body) for body in maps)
+    for name, run in (
+        ("list_5000", partial(rest.listing, path=PODS_PATH)),
+        ("get", partial(rest.rate, requests=gets, count=GETS)),
+        ("create", partial(rest.rate, requests=creates, count=CREATES)),
+        ("watch", rest.watches),
+    ):
+        await rest.in_turns(f"apiserver.{name}", *(partial(run, server) for server in servers))
+
+
+def main() -> None:
+    tls = ssl.create_default_context()
+    tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE  # it made its certificate itself
+    with kubernetes.running() as port, cluster.hollow(1) as here:
+        (process,) = (one for one in psutil.Process().children() if "apiserver" in one.name())
+        ours = Server(*rest.admin(here.kubeconfig), here.process("control"))
+        uvloop.run(measure((ours, Server(port, tls, process, kubernetes.TOKEN))))
+
+
+if __name__ == "__main__":
+    main()
