@@ -2,16 +2,31 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from statistics import mode
+
+import pytest
+
 from tests.cli import objects
 from tests.cli.running import NODES, Cluster
 
 
+@pytest.fixture
+def uncordoned(here: Cluster) -> Iterator[None]:
+    """Other tests have the same nodes, also after one that failed."""
+    yield
+    for node in NODES:
+        here.run("uncordon", node)
+
+
+@pytest.mark.usefixtures("uncordoned")
 def test_drain_respects_disruption_budgets(here: Cluster) -> None:
     here.run("create", "deployment", "guarded", "--image=web", "--replicas=4")
     here.run("create", "pdb", "guarded", "--selector=app=guarded", "--min-available=4")
     here.run("wait", "deployment/guarded", "--for=condition=Available", "--timeout=20s")
     here.run("wait", "pods", "-l", "app=guarded", "--for=condition=Ready", "--timeout=20s")
-    node = here.run("get", "pods", "-l", "app=guarded", "-o", "jsonpath={.items[0].spec.nodeName}")
+    where = here.run("get", "pods", "-l", "app=guarded", "-o", "jsonpath={.items[*].spec.nodeName}")
+    node = mode(where.split())  # two at least are there, so one has to wait
     drain = ("drain", node, "--pod-selector=app=guarded", "--grace-period=1")
     error = here.refused(*drain, "--timeout=1s")
     assert f"node/{node} was not drained within 1 s" in error
@@ -25,7 +40,6 @@ def test_drain_respects_disruption_budgets(here: Cluster) -> None:
     assert "waiting: cannot evict pod" in out
     assert "the disruption budget guarded needs 3 healthy pods and has 3" in out
     assert out.splitlines()[-1] == f"node/{node} drained"
-    here.run("uncordon", node)
 
 
 def test_create_a_budget_needs_one_bound(here: Cluster) -> None:
