@@ -87,8 +87,7 @@ class Authenticator:
         recording.record_user(caller, None)
         if not credentials.impersonation:
             return caller
-        row = self._view.get(*formats.KEY)
-        if formats.from_value(row.data if row else None) < IMPERSONATION_FORMAT_MIN:
+        if formats.in_view(self._view) < IMPERSONATION_FORMAT_MIN:
             message = "impersonation is unavailable until all control nodes run this release"
             raise ApiError(Reason.FORBIDDEN, message)
         impersonated = impersonate(caller, credentials.impersonation, self._view)

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, runtime_checkable
 
 from holdfast.api.objects.conditions import set_count as set_count
 
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from holdfast.control.registry.intents import Intent
     from holdfast.control.sessions.drivers import CsiDriverError
     from holdfast.control.sessions.metric_subscriptions import MetricSubscription
+    from holdfast.control.sessions.request_metrics import FinishedRequests
 
 WRITES_MAX = 500
 """The most writes in one decision or one commit. Preparing more would block the event loop."""
@@ -150,6 +151,16 @@ class Controller(Protocol):
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
         """Return the effects that move the key's object towards its desired state."""
+
+
+@runtime_checkable
+class RequestObserver(Protocol):
+    """A controller that also counts the requests that applications answer."""
+
+    def observe_requests(
+        self, view: ClusterView, finished: FinishedRequests
+    ) -> Iterable[ReconcileKey]:
+        """Count requests, and return the keys to reconcile. Each request is delivered once."""
 
 
 def own_key(_view: ClusterView, update: CacheUpdate) -> tuple[ReconcileKey, ...]:

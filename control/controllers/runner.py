@@ -29,6 +29,7 @@ from holdfast.control.controllers.reconcile import (
     Decision,
     EventHandler,
     ReconcileKey,
+    RequestObserver,
     WriteAction,
 )
 from holdfast.control.controllers.workqueue import ReconcileResult, WorkQueue
@@ -44,6 +45,7 @@ if TYPE_CHECKING:
     from holdfast.control.registry import Registry, WriteResult
     from holdfast.control.registry.intents import Intent
     from holdfast.control.sessions.metric_subscriptions import MetricSubscription
+    from holdfast.control.sessions.request_metrics import FinishedRequests
 
 CSI_CALLS_MAX = 32
 """The most concurrent CSI calls of one controller. Its other keys wait."""
@@ -128,6 +130,11 @@ class ControllerRunner:
         for worker in self._workers:
             for resource, handler in worker.controller.event_handlers.items():
                 self._routes.setdefault(resource, []).append((worker, handler))
+        self._request_observers = [
+            (worker, worker.controller)
+            for worker in self._workers
+            if isinstance(worker.controller, RequestObserver)
+        ]
         self._informer = Informer(cache, self._routes, self._dispatch)
         self._term = 0
 
@@ -156,6 +163,17 @@ class ControllerRunner:
         for key in keys:
             worker.queue.add(key, self._clock())
         self._informer.wake()
+
+    def deliver_requests(self, finished: FinishedRequests) -> None:
+        """Pass finished requests to the controllers that count them."""
+        for worker, observer in self._request_observers:
+            try:
+                for key in observer.observe_requests(self._cache, finished):
+                    worker.queue.add(key, self._clock())
+                    self._informer.wake()
+            except Exception:
+                worker.counters.exceptions += 1
+                log.exception("event handler failed", controller=worker.controller.name)
 
     def _dispatch(self, resource: str, updates: Sequence[CacheUpdate]) -> None:
         now, view, routes = self._clock(), self._cache, self._routes[resource]

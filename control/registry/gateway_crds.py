@@ -49,8 +49,7 @@ async def install_gateway_crds(registry: Registry, cache: Cache) -> None:
     Raises StoreError or a transient ApiError. If admission rejects them, the cluster must still get
     a leader, so that is only logged, and the next leader tries again.
     """
-    row = cache.get(*formats.KEY)
-    if formats.from_value(row.data if row else None) < FORMAT_MIN:
+    if formats.in_view(cache) < FORMAT_MIN:
         return
 
     def intents() -> list[Intent]:

@@ -7,7 +7,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from typing import NamedTuple, Protocol
 
 WINDOW_S = 10.0
@@ -26,6 +26,34 @@ class SeriesLabels(NamedTuple):
     service: str = ""
     controller: str = ""
     """Such as "ReplicaSet/web-5d9c". Empty if no pod was chosen, or the pod has no controller."""
+    revision: str = ""
+    """The pods' `controller-revision-hash` label, which StatefulSets and DaemonSets set."""
+
+
+class FinishedRequests(NamedTuple):
+    """The requests of one series that finished in a period of a second or two.
+
+    They come from a gateway, or from the histogram that a ServiceLevelObjective names. In that
+    case the labels' route is the objective, `service_namespace` is its namespace, and `service` is
+    empty.
+    """
+
+    labels: SeriesLabels
+    start: float
+    end: float
+    succeeded: Mapping[int, int]
+    """The number of requests that were not server errors, by their duration in milliseconds."""
+    failed: int
+    """The number of server errors."""
+
+    @property
+    def total(self) -> int:
+        """Return the number of all requests."""
+        return self.failed + sum(self.succeeded.values())
+
+    def slower_than(self, latency_ms: int) -> int:
+        """Return the number of requests that succeeded, but took longer than this."""
+        return sum(count for ms, count in self.succeeded.items() if ms > latency_ms)
 
 
 class RequestLoad(NamedTuple):

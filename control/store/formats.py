@@ -10,6 +10,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Any, Protocol
 
 from holdfast.api import release
 from holdfast.control.store.commands import Key, StoreRow
@@ -21,6 +22,18 @@ _USER_VERSION_OFFSET = 1
 """The offset between a format and SQLite's `user_version`: format 1 files have version 2."""
 
 
+APPLICATIONS = 5
+"""The first format whose releases all know objectives, Operations, dependencies, automatic
+rollbacks and configuration in revisions."""
+
+
+class RowLookup(Protocol):
+    """The cache, or a view of it."""
+
+    def get(self, resource: str, namespace: str, name: str) -> Any:
+        """Return the cache's entry, or None."""
+
+
 def from_value(value: bytes | None) -> int:
     """Return the cluster's format, given the value of its row or None if there is no row."""
     return int(value) if value else release.FIRST
@@ -30,6 +43,12 @@ def current(row: Callable[[Key], StoreRow | None]) -> int:
     """Return the cluster's format, using `row` to look up its row."""
     format_row = row(KEY)
     return from_value(format_row.value if format_row else None)
+
+
+def in_view(view: RowLookup) -> int:
+    """Return the cluster's format, as the cache has it."""
+    entry = view.get(*KEY)
+    return from_value(entry.data if entry else None)
 
 
 def file_version(number: int) -> int:

@@ -32,6 +32,7 @@ from holdfast.control.controllers.reconcile import (
     set_count,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
+from holdfast.control.controllers.rollouts.effective import effective_workload
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -84,7 +85,9 @@ class DaemonSetController:
         if entry is None or entry.message.metadata.HasField("deletionTimestamp"):
             self._fits = {uid: cached for uid, cached in self._fits.items() if cached.key != key}
             return NOTHING
-        daemon_set: apps.DaemonSet = entry.message
+        daemon_set: apps.DaemonSet | None = effective_workload(entry.message)
+        if daemon_set is None:
+            return NOTHING
         owner = PodOwner(kinds.by_resource(RESOURCE), daemon_set, SOURCE)
         if actions := self._revisions.adoptions(view, owner):
             return Decision(actions)

@@ -31,6 +31,7 @@ from holdfast.control.controllers.reconcile import (
     set_count,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
+from holdfast.control.controllers.rollouts.effective import effective_workload
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -79,9 +80,9 @@ class DeploymentController:
         """Take the next step in rolling out or scaling the Deployment."""
         rejection = self._rejections.pop(key, "")
         entry = view.get(RESOURCE, key.namespace, key.name)
-        if entry is None:
+        if entry is None or (deployment := effective_workload(entry.message)) is None:
             return NOTHING
-        rollout = _load_rollout(view, entry.message)
+        rollout = _load_rollout(view, deployment)
         if entry.message.metadata.HasField("deletionTimestamp"):
             return Decision(_status(rollout, now)[0])
         ownership_writes = _claim_replica_sets(view, entry.message)
@@ -234,7 +235,7 @@ def _sync_revision(entry: CacheEntry, rollout: DeploymentRollout) -> Intent | No
     if revisions.revision_of(rollout.deployment) == revision_number:
         return None
     changed = apps.Deployment()
-    changed.CopyFrom(rollout.deployment)
+    changed.CopyFrom(entry.message)
     changed.metadata.annotations[revisions.REVISION] = str(revision_number)
     return Intent(IntentVerb.UPDATE, *entry.key, message=changed, expect_revision=entry.revision)
 

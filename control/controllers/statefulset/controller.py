@@ -33,6 +33,7 @@ from holdfast.control.controllers.reconcile import (
     set_count,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
+from holdfast.control.controllers.rollouts.effective import effective_workload
 from holdfast.control.controllers.statefulset import members, rollout
 from holdfast.control.controllers.statefulset.rollout import StatefulSetSnapshot
 from holdfast.control.registry.intents import Intent, IntentVerb
@@ -73,7 +74,9 @@ class StatefulSetController:
         entry = view.get(RESOURCE, key.namespace, key.name)
         if entry is None or entry.message.metadata.HasField("deletionTimestamp"):
             return NOTHING
-        stateful_set: apps.StatefulSet = entry.message
+        stateful_set: apps.StatefulSet | None = effective_workload(entry.message)
+        if stateful_set is None:
+            return NOTHING
         owner = PodOwner(kinds.by_resource(RESOURCE), stateful_set, SOURCE)
         if actions := self._revisions.adoptions(
             view, owner, partial(_is_revision_name_of, stateful_set)

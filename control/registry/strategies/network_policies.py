@@ -27,8 +27,7 @@ class NetworkPolicyStrategy(Strategy):
     """Rejects policies during an upgrade, and warns about rules that cannot match."""
 
     def admit(self, _new: Any, _old: Any, context: RequestContext) -> None:
-        row = context.view.get(*formats.KEY)
-        if formats.from_value(row.data if row else None) < FORMAT_MIN:
+        if formats.in_view(context.view) < FORMAT_MIN:
             message = (
                 f"NetworkPolicy is unavailable until the cluster writes data format {FORMAT_MIN}, "
                 "ten minutes after the last control node is upgraded to this release"

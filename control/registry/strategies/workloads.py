@@ -69,8 +69,7 @@ class WorkloadStrategy(Strategy):
 
         Workloads have nothing to allocate, so the returned list of store writes is always empty.
         """
-        format_entry = context.view.get(*formats.KEY)
-        if formats.from_value(format_entry.data if format_entry else None) < LEAN_TEMPLATES:
+        if formats.in_view(context.view) < LEAN_TEMPLATES:
             defaults.set_derived_fields(new.spec.template.spec)
         return []
 

@@ -24,11 +24,18 @@ from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.identity import ADMINS, Identity
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
 from holdfast.control.cache import Cache, CacheEntry, CacheEventType, CacheUpdate
-from holdfast.control.controllers.reconcile import Controller, CsiCall, Decision, ReconcileKey
+from holdfast.control.controllers.reconcile import (
+    Controller,
+    CsiCall,
+    Decision,
+    ReconcileKey,
+    RequestObserver,
+)
 from holdfast.control.registry import IdGenerator, Intent, IntentVerb, Registry, bootstrap
 from holdfast.control.registry.admission.transport import WebhookTransport
 from holdfast.control.scheduler import filters
 from holdfast.control.sessions.drivers import CsiCaller, CsiDriverError
+from holdfast.control.sessions.request_metrics import FinishedRequests
 from holdfast.control.store.commands import Commit, CommitResult
 from holdfast.control.store.engine import Listener
 from holdfast.control.store.state import StoreState
@@ -131,6 +138,12 @@ class World:
             handler = controller.event_handlers.get(resource)
             if handler is not None and only in (None, controller):
                 keys.update(dict.fromkeys(handler(self.cache, update)))
+
+    def deliver_requests(self, finished: FinishedRequests) -> None:
+        """Pass finished requests to the controllers that count them, as the runner does."""
+        for controller, keys in zip(self._controllers, self._keys, strict=True):
+            if isinstance(controller, RequestObserver):
+                keys.update(dict.fromkeys(controller.observe_requests(self.cache, finished)))
 
     async def step(self) -> bool:
         """Reconcile one random key. Return False if none is queued."""

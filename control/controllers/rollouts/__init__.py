@@ -1,0 +1,1 @@
+"""What the Deployment, StatefulSet and DaemonSet controllers share about rolling out revisions."""
