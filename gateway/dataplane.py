@@ -5,9 +5,13 @@ has these fields, separated by single spaces, with "-" for an empty one:
 
     TARGET STATUS MILLISECONDS BYTES CLIENT METHOD HOST TRACE_ID PATH
 
-`DataPlane.target_of` explains TARGET. STATUS is 0 for a TLS connection. PATH has no query, which
-may hold secrets. When the first request begins to wait for a backend without endpoints, the proxy
-sends the line "hold BACKEND_KEY". After its buffer was full, it sends "COUNT events dropped".
+`DataPlane.target_of` explains TARGET. PATH has no query, which may hold secrets. STATUS is 0 for a
+TLS connection, and otherwise "CODE:TERMINATION:STREAM". TERMINATION is HAProxy's termination state
+of two characters. If the response is a stream, STREAM is a sum of milliseconds such as "0+1+12":
+the time until its headers arrived. A worker that an older agent has started sends only CODE.
+
+When the first request begins to wait for a backend without endpoints, the proxy sends the line
+"hold BACKEND_KEY". After its buffer was full, it sends "COUNT events dropped".
 
 Pure module: no I/O, clock or randomness.
 """

@@ -17,6 +17,7 @@ from holdfast.api.kinds.indexes import SERVICE
 from holdfast.api.objects import events, gateway, owners
 from holdfast.api.routing.keys import backend_key
 from holdfast.api.rpc.v1.gateways_pb2 import BackendReference, ServiceBackend
+from holdfast.control.controllers import history
 from holdfast.control.controllers.endpointslice.controller import (
     MANAGED_BY,
     MANAGER,
@@ -26,7 +27,7 @@ from holdfast.control.controllers.endpointslice.controller import (
 from holdfast.control.controllers.endpointslice.controller import RESOURCE as SLICES
 from holdfast.control.controllers.gateway.inventory import SOURCE
 from holdfast.control.controllers.hpa.targets import selects
-from holdfast.control.gateway import destinations, scale_to_zero
+from holdfast.control.gateway import canaries, destinations, scale_to_zero
 from holdfast.control.gateway.destinations import ClusterAddresses, pod_addresses
 from holdfast.control.gateway.scale_to_zero import ZeroScaledWorkloads
 
@@ -45,6 +46,7 @@ RESOURCES = (
     "pods",
     scale_to_zero.AUTOSCALERS,
     *scale_to_zero.WORKLOADS,
+    history.RESOURCE,
     *_ADDRESS_RESOURCES,
 )
 """The resources whose updates `observe` needs."""
@@ -58,6 +60,7 @@ class _UsableEndpoint(NamedTuple):
     controller: str
     ready: bool
     """If false, it is terminating."""
+    revision: str = ""
 
 
 class _DecodedSlice(NamedTuple):
@@ -74,6 +77,8 @@ class _TrackedService:
     backend_keys: set[str] = field(default_factory=set)
     decoded: dict[str, _DecodedSlice] = field(default_factory=dict)
     """The slices with the EndpointSlice controller's label, by name. Anyone can set that label."""
+    controllers: set[str] = field(default_factory=set)
+    """The controllers of the pods in the slices, such as "ReplicaSet/web-5d9c"."""
 
 
 @dataclass(slots=True)
@@ -101,6 +106,10 @@ class _TrackedNamespace:
             self.slices_by_pod[pod].remove((service, name))
             if not self.slices_by_pod[pod]:
                 del self.slices_by_pod[pod]
+
+    def services_of(self, controller: str) -> list[str]:
+        """Return the names of the Services that have endpoints of a controller's pods."""
+        return [name for name, item in self.services.items() if controller in item.controllers]
 
     def move_pod(self, name: str, old: set[str], new: set[str]) -> None:
         """Record that a pod's addresses have changed."""
@@ -218,8 +227,13 @@ class BackendResolver:
         by_target = {(endpoint.address, number): endpoint for endpoint, number in chosen}
         for (address, number), endpoint in sorted(by_target.items()):
             backend.endpoints.add(
-                address=address, port=number, pod=endpoint.pod, controller=endpoint.controller
+                address=address,
+                port=number,
+                pod=endpoint.pod,
+                controller=endpoint.controller,
+                revision=endpoint.revision,
             )
+        canaries.split(self._view, backend)
         return backend
 
     def _observe_namespaced(
@@ -246,6 +260,8 @@ class BackendResolver:
         elif resource == scale_to_zero.AUTOSCALERS:
             self._stale_autoscalers.add((namespace_name, name))
         else:
+            if controller := canaries.changed_controller(update):
+                self._mark_stale(namespace, *namespace.services_of(controller))
             for autoscaler in namespace.workloads.autoscalers_of(name):
                 self._stale_autoscalers.add((namespace_name, autoscaler))
 
@@ -302,6 +318,7 @@ class BackendResolver:
             slices.append((entry.message, endpoints))
         for name in unused:
             namespace.forget_slice(metadata.name, name)
+        tracked.controllers = {item.controller for _, usable in slices for item in usable}
         return slices
 
     def _decode(
@@ -328,7 +345,8 @@ class BackendResolver:
             if pod is not None:
                 owner = owners.controller_of(pod.message.metadata)
                 controller = f"{owner.kind}/{owner.name}" if owner else ""
-                usable.append(_UsableEndpoint(text, pod.key.name, controller, ready))
+                revision = pod.message.metadata.labels.get(history.LABEL, "")
+                usable.append(_UsableEndpoint(text, pod.key.name, controller, ready, revision))
             else:
                 rejected.append(text)
         if rejected and hand_written:

@@ -256,7 +256,8 @@ def _http_frontend(frontend: FrontendPort, binds: str, private: str) -> str:
     )
     summary_format = "\\n".join(summary)
     trace, span = "%[var(txn.trace)]", "%[var(txn.trace),bytes(16)]"
-    log_format = f"%[{_TARGET}]/%s %ST %Ta %B %ci %HM %[{_HOST}] {trace} %HPO"
+    status = "%ST:%ts:%[var(txn.stream)]"
+    log_format = f"%[{_TARGET}]/%s {status} %Ta %B %ci %HM %[{_HOST}] {trace} %HPO"
     relay = f"unix@relay{port}.sock send-proxy-v2 proxy-v2-options authority"
     return f"""\
 frontend http{port} from http_frontend
@@ -266,6 +267,8 @@ frontend http{port} from http_frontend
     log-format "{log_format}"
     acl new_trace var(txn.route) -m beg |
     acl simple_path path -m reg '^(?:/(?![/.])[^/%\\\\]*+)++$'
+    acl stream status 101
+    acl stream res.fhdr(content-type) -m beg text/event-stream application/grpc
     http-request set-var-fmt(txn.request) "{summary_format}"
     http-request set-var(txn.route) var(txn.request),map_beg({SHORTCUTS_FILE}) if simple_path
     http-request set-var(txn.route) var(txn.request),lua.route unless {{ var(txn.route) -m found }}
@@ -283,6 +286,7 @@ frontend http{port} from http_frontend
     http-request track-sc0 {_TARGET} table in_flight
     http-request set-pathq %[var(txn.new_target)] if {{ var(txn.new_target) -m found }}
     http-request set-header host %[var(txn.new_host)] if {{ var(txn.new_host) -m found }}
+    http-response set-var-fmt(txn.stream) %TR+%Tw+%Tc+%Tr if stream
     http-response lua.respond if {{ var(txn.respond) -m found }}
     use_backend counter if {{ var(txn.body_bytes_max) -m found }}
     use_backend %[{_SLOT}]

@@ -47,6 +47,15 @@ class PoolServer(NamedTuple):
         return f"{self.slot}/{self.name}"
 
 
+class ServerGroup(NamedTuple):
+    """Servers of one backend that have a slot, and so retry only among themselves."""
+
+    key: str
+    """The owner of the slot. For a backend's first group, this is the backend's key."""
+    slot: str
+    weight: int
+
+
 def slot_kind(reference: BackendReference) -> str:
     """Return the kind of slot that a backend needs."""
     return TCP if reference.protocol == BackendReference.TCP else HTTP

@@ -22,9 +22,10 @@ from holdfast.api.rpc.v1.gateways_pb2 import BackendReference, RouteOwner
 from holdfast.gateway.haproxy.targets import target_token
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Collection, Iterable, Sequence
 
     from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
+    from holdfast.gateway.haproxy.pool import PoolServer, ServerGroup
 
 
 def item_record(item: RoutingItem) -> str:
@@ -39,9 +40,26 @@ def item_record(item: RoutingItem) -> str:
     return _encode({"key": item.key, "kind": kind, "value": value}) + "!"
 
 
-def backend_record(key: str, slot: str, servers: Mapping[str, str], *, holds_requests: bool) -> str:
-    """Return the record of a backend. `servers` has the addresses by server name."""
-    value = {"slot": slot, "servers": servers or None, "holds_requests": holds_requests or None}
+def backend_record(
+    key: str,
+    groups: Sequence[ServerGroup],
+    servers: Collection[PoolServer],
+    *,
+    holds_requests: bool,
+) -> str:
+    """Return the record of a backend. It has one group, unless its requests are split."""
+    value: dict[str, Any] = {
+        "slot": groups[0].slot,
+        "servers": {server.name: server.address for server in servers} or None,
+        "holds_requests": holds_requests or None,
+    }
+    if len(groups) > 1:
+        split = []
+        for group in groups:
+            names = {server.name: 1 for server in servers if server.slot == group.slot}
+            weight = group.weight if names and group.weight > 0 else None
+            split.append({"key": group.key, "slot": group.slot, "weight": weight, "servers": names})
+        value["split"] = {"backends": split}
     return _encode({"key": key, "kind": "backend", "value": value}) + "!"
 
 

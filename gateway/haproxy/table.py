@@ -8,12 +8,12 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
+from holdfast.api.rpc.v1.gateways_pb2 import EndpointGroup, RoutingItem
 from holdfast.gateway.dataplane import RequestTarget
 from holdfast.gateway.haproxy import records
 from holdfast.gateway.haproxy.certificates import CertificateIndex
 from holdfast.gateway.haproxy.config import FrontendPort
-from holdfast.gateway.haproxy.pool import pool_server, slot_kind
+from holdfast.gateway.haproxy.pool import ServerGroup, pool_server, slot_kind
 from holdfast.gateway.haproxy.targets import TokenRegistry, item_targets
 
 if TYPE_CHECKING:
@@ -44,6 +44,7 @@ class ProxyTable:
         self.records: dict[str, str] = {}
         self.servers: dict[str, tuple[PoolServer, ...]] = {}
         """By backend key."""
+        self._groups: dict[str, list[ServerGroup]] = {}  # by backend key
         self.frontends: dict[str, FrontendPort] = {}
         self.certificates = CertificateIndex()
         self.targets = TokenRegistry[RequestTarget]()
@@ -97,7 +98,7 @@ class ProxyTable:
         """Return the servers of all backends."""
         return (server for servers in self.servers.values() for server in servers)
 
-    def _record(self, item: RoutingItem, servers: Iterable[PoolServer]) -> str | None:
+    def _record(self, item: RoutingItem, servers: list[PoolServer]) -> str | None:
         if item.WhichOneof("value") is None:
             return None
         if item.HasField("frontend") and not 0 < item.frontend.port < 65536:
@@ -105,18 +106,17 @@ class ProxyTable:
         if not item.HasField("backend"):
             return records.item_record(item)
         return records.backend_record(
-            item.key,
-            self.pool.acquire(item.key, slot_kind(item.backend.reference)),
-            {server.name: server.address for server in servers},
-            holds_requests=item.backend.holds_requests,
+            item.key, self._groups[item.key], servers, holds_requests=item.backend.holds_requests
         )
 
     def _assign_servers(self, key: str, item: RoutingItem, change: ProxyChange) -> list[PoolServer]:
-        if item.HasField("backend"):
-            servers = self._backend_servers(key, item.backend)
-        else:
-            servers = {}
-            self.pool.release(key)
+        old_groups = self._groups.pop(key, [])
+        servers = self._backend_servers(key, item.backend) if item.HasField("backend") else {}
+        groups = self._groups.get(key, [])
+        for unused in sorted({group.key for group in old_groups} - {group.key for group in groups}):
+            self.pool.release(unused)
+        if len(groups) > 1 and len(old_groups) == 1:
+            change.outdates_shortcuts = True
         old = set(self.servers.pop(key, ()))
         slots = {server.slot for server in servers}
         if not item.HasField("backend") or any(server.slot not in slots for server in old):
@@ -131,9 +131,17 @@ class ProxyTable:
     def _backend_servers(
         self, key: str, backend: ServiceBackend
     ) -> dict[PoolServer, RequestTarget]:
-        slot = self.pool.acquire(key, slot_kind(backend.reference))
+        # The first group keeps the backend's slot. A canary's servers are therefore never in a slot
+        # to which a shortcut leads.
+        kind = slot_kind(backend.reference)
+        groups: list[ServerGroup] = []
+        for group in backend.groups or [EndpointGroup()]:
+            group_key = f"{key}#{group.name}" if groups else key
+            groups.append(ServerGroup(group_key, self.pool.acquire(group_key, kind), group.weight))
+        self._groups[key] = groups
         servers = {}
         for endpoint in backend.endpoints:
+            slot = groups[endpoint.group if 0 <= endpoint.group < len(groups) else 0].slot
             try:
                 server = pool_server(slot, key, backend.reference, endpoint)
             except ValueError as error:

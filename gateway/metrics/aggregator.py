@@ -22,6 +22,12 @@ if TYPE_CHECKING:
 
 SERIES_MAX = 5000
 """The most series in one report. The requests of further series are counted as lost."""
+EXACT_MS_MAX = 10_000
+"""Longer latencies are rounded up to three significant digits, which bounds a report's size."""
+_ABANDONED = (b"CR", b"CQ", b"CC", b"CH")
+"""The termination states of a client that left before the response. HAProxy makes up a status."""
+_TRUNCATED = (b"SD", b"sD")
+"""The termination states of a response whose pod closed the connection or fell silent."""
 _HOLD = b"hold "
 _DROPPED = re.compile(rb"(\d+) events? dropped")
 
@@ -33,9 +39,9 @@ class _TargetTally(NamedTuple):
     target: RequestTarget
 
 
-def round_up_ms(duration_ms: int) -> int:
-    """Round up to two significant digits, so that "at most 200 ms" can be counted exactly."""
-    unit: int = 10 ** max(len(str(duration_ms)) - 2, 0)
+def round_up_ms(duration_ms: int, digits: int = 2) -> int:
+    """Round up to some significant digits, so that "at most 200 ms" can be counted exactly."""
+    unit: int = 10 ** max(len(str(duration_ms)) - digits, 0)
     return -(-duration_ms // unit) * unit
 
 
@@ -99,21 +105,40 @@ def _series_of(
     """Return a target's series in the report, adding it if there is room."""
     route, backend, endpoint = target
     namespace, service = (backend.namespace, backend.service) if backend else ("", "")
-    controller = endpoint.controller if endpoint else ""
+    controller, revision = (endpoint.controller, endpoint.revision) if endpoint else ("", "")
     route_labels = (route.kind, route.namespace, route.name) if route else ()
-    labels = (*route_labels, namespace, service, controller)
+    labels = (*route_labels, namespace, service, controller, revision)
     if labels not in by_labels and len(by_labels) < SERIES_MAX:
         by_labels[labels] = report.series.add(
-            route=route, service_namespace=namespace, service=service, controller=controller
+            route=route,
+            service_namespace=namespace,
+            service=service,
+            controller=controller,
+            revision=revision,
+            failed=0,
         )
     return by_labels.get(labels)
 
 
 def _add_counts(series: SeriesReport, counts: Mapping[tuple[bytes, bytes], int]) -> None:
-    for (status, duration), count in counts.items():
+    for (outcome, duration), count in counts.items():
+        status, termination, stream, *_ = (*outcome.split(b":"), b"", b"")
         # HAProxy writes -1 for a status or a duration that does not exist.
         status_class = int(status) // 100 if status.isdigit() else 0
         duration_ms = int(duration) if duration.isdigit() else 0
         series.by_status_class[status_class] += count
         series.by_duration_ms[round_up_ms(duration_ms)] += count
         series.duration_sum_ms += duration_ms * count
+        if status == b"0":
+            continue  # A TLS connection is not a request.
+        is_stream = b"+" in stream
+        is_error = status_class == 5 and termination not in _ABANDONED
+        # A pod that rejects a request may close the connection without reading its body.
+        if is_error or (termination in _TRUNCATED and status_class == 2 and not is_stream):
+            series.failed += count
+            continue
+        if is_stream:
+            duration_ms = sum(int(part) for part in stream.split(b"+") if part.isdigit())
+        if duration_ms > EXACT_MS_MAX:
+            duration_ms = round_up_ms(duration_ms, 3)
+        series.succeeded_by_latency_ms[duration_ms] += count

@@ -91,3 +91,30 @@ def test_busy_routes_do_not_displace_the_log_of_a_quiet_one() -> None:
     subject.take_report([], {})
     assert len(log.ring_of(owner("quiet"))) == 1
     assert 0 < len(log.ring_of(owner("r0"))) <= access_log.LINES_MAX // 20
+
+
+@pytest.mark.parametrize(
+    ("outcome", "succeeded", "failed"),
+    [
+        ("200:--:- 125", {125: 1}, 0),
+        ("404:--:- 12341", {12400: 1}, 0),
+        ("200 125", {125: 1}, 0),
+        ("500:--:- 3", {}, 1),
+        ("500:CD:- 3", {}, 1),
+        ("502:SH:- 3", {}, 1),
+        ("200:SD:- 3", {}, 1),
+        ("413:SD:- 3", {3: 1}, 0),
+        ("503:CC:- 700", {700: 1}, 0),
+        ("-1:CH:- 700", {700: 1}, 0),
+        ("101:SD:1+0+2+9 90000", {12: 1}, 0),
+        ("0 90000", {}, 0),
+    ],
+)
+def test_requests_succeed_with_their_latency_or_fail(
+    outcome: str, succeeded: dict[int, int], failed: int
+) -> None:
+    subject, _ = parts()
+    subject.add([f"web/a1 {outcome} rest".encode()], 1)
+    (series,) = subject.take_report([], {}).series
+    assert series.HasField("failed")
+    assert (series.succeeded_by_latency_ms, series.failed) == (succeeded, failed)

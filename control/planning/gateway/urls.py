@@ -319,6 +319,8 @@ class _RequestTrace:
             for endpoint in backend.endpoints
         )
         self.sentences.append(f"{step}: {format_names(endpoints)}")
+        if backend.groups:
+            self.sentences.append(f"{step}: {wording.describe_split(backend)}")
         self._doubts += [f"{name} has a problem"] if diagnosis.problems else []
         self._report(step, diagnosis, [])
         if not context.may("list", network_policy.RESOURCE, namespace):

@@ -85,6 +85,21 @@ def describe_backends(
     return ", ".join(names) or "no backend"
 
 
+def describe_split(backend: routing.ServiceBackend) -> str:
+    """Return the share of requests that each group of a backend's endpoints gets."""
+    total = sum(group.weight for group in backend.groups)
+    shares = []
+    for index, group in enumerate(backend.groups):
+        kind, _, name = group.name.partition("/")
+        role = "the canary" if group.canary else "the other revisions of"
+        subject = f"{role} {kind.lower()}/{name}" if name else "other workloads"
+        pods = format_names(
+            item.pod or item.address for item in backend.endpoints if item.group == index
+        )
+        shares.append(f"{100 * group.weight / total:.3g}% to {subject} ({pods})")
+    return f"requests are split: {', '.join(shares)}"
+
+
 def describe_target(context: DiagnosisContext, owner: Key, rule: routing.RouteRule) -> str:
     """Return what answers the requests of a rule."""
     if rule.status:

@@ -74,6 +74,9 @@ local COMMANDS = {
     local lines = {}
     for key, backend in pairs(index.backends) do
       lines[#lines + 1] = backend.slot .. " " .. uri.encode(key)
+      for _, group in ipairs(backend.split and backend.split.backends or {}) do
+        lines[#lines + 1] = group.slot .. " " .. uri.encode(group.key)
+      end
     end
     return lines
   end,

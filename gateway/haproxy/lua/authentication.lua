@@ -1,6 +1,7 @@
 -- Basic and external authentication. Each check responds unless the request may go on.
 
 local Cache = require("cache")
+local balancing = require("balancing")
 local holding = require("holding")
 local uri = require("uri")
 
@@ -113,7 +114,11 @@ end
 function authentication.check_external(policy, request)
   local backend = policy.key and holding.wait_for(request.txn, policy.key)
   local response = backend
-    and exchange("subrequests.sock", subrequest(policy, request, backend.slot), read_head)
+    and exchange(
+      "subrequests.sock",
+      subrequest(policy, request, balancing.slot(backend)),
+      read_head
+    )
   if not response then
     request:reply(500)
   end

@@ -1,4 +1,4 @@
--- Chooses among the weighted backends of a rule or TLS host.
+-- Chooses among the weighted backends of a rule or TLS host, and among a backend's groups.
 
 local index = require("index")
 local matching = require("matching")
@@ -29,8 +29,29 @@ function balancing.by_weight(owner)
   end
 end
 
+-- Return the group of a split backend that has a server, unless that group gets no requests.
+local function group_of(backend, server)
+  for _, group in ipairs(backend.split.backends) do
+    if group.weight and group.servers[server] then
+      return group
+    end
+  end
+end
+
+-- Return the slot for a request to a backend. `server` is the one that its cookie names, if any.
+function balancing.slot(backend, server)
+  if not backend.split then
+    return backend.slot
+  end
+  local group = server and group_of(backend, server) or balancing.by_weight(backend.split)
+  return (group or backend).slot
+end
+
 local function has_server(weighted, server)
   local backend = weighted and server and index.backends[weighted.key]
+  if backend and backend.split then
+    return group_of(backend, server) ~= nil
+  end
   return backend and backend.servers and backend.servers[server] ~= nil
 end
 

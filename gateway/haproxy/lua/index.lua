@@ -199,6 +199,9 @@ function index.apply(record)
     -- A backend is starting from its first endpoint until one accepts a connection.
     local starting = old.value.starting or not old.value.servers
     record.value.starting = record.value.holds_requests and starting or nil
+    if record.value.split and old.value.split then
+      record.value.split.phase = old.value.split.phase -- Starting anew would distort the shares.
+    end
   end
   if record.value then
     change(record, true)

@@ -59,9 +59,9 @@ function requests.route(summary)
     local weighted = rule and rule.plain and balancing.by_weight(rule)
     local backend = weighted and index.backends[weighted.key]
     if backend and backend.servers and not backend.starting then
-      local slot, target = backend.slot, weighted.target
+      local slot, target = balancing.slot(backend), weighted.target
       local route = trace .. "|" .. slot .. "|" .. target .. "|" .. host .. "|" .. timeout_ms(rule)
-      if trace == "" and not rule.backends[2] and uri.is_simple(path) then
+      if trace == "" and not (rule.backends[2] or backend.split) and uri.is_simple(path) then
         local bytes_unread = math.max(#path + 1 - bytes_read, 0) -- With the final newline.
         shortcuts.add(summary:sub(1, #summary - bytes_unread), route)
       end
@@ -145,7 +145,7 @@ local function forward(match, request)
     request:reply(503)
   end
   rewrite(match, weighted, request)
-  request:set_route(backend.slot, weighted.target)
+  request:set_route(balancing.slot(backend, server), weighted.target)
   txn:set_var("txn.route", txn:get_var("txn.route") .. timeout_ms(rule))
   if request.body_bytes_max then
     txn:set_var("txn.body_bytes_max", request.body_bytes_max)

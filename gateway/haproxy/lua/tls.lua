@@ -22,7 +22,8 @@ local function forward(txn, host, name)
   local weighted = host and balancing.by_weight(host)
   local backend = weighted and weighted.key and holding.wait_for(txn, weighted.key)
   if backend then
-    txn:set_var("txn.route", ("|%s|%s|%s|"):format(backend.slot, weighted.target, name))
+    local slot = balancing.slot(backend)
+    txn:set_var("txn.route", ("|%s|%s|%s|"):format(slot, weighted.target, name))
   end
 end
 
