@@ -23,7 +23,7 @@ from holdfast.control.certificates.loop import CertificateLoop
 from holdfast.control.cluster.format_upgrade import FormatUpgrader
 from holdfast.control.controllers import create_controllers, tainteviction
 from holdfast.control.controllers.hpa import HpaController
-from holdfast.control.controllers.registration import ControllerCredentials
+from holdfast.control.controllers.registration import ControllerCredentials, ControllerRegistration
 from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.manager import Component
 from holdfast.control.planning.advice import SmallestChangeAdvisor
@@ -136,7 +136,7 @@ class LeaderComponents:
             component("routing", run=lambda term: deps.routing.lead(term, self._recorder)),
             component("controllers", run=self._run_controllers),
             component("certificates", run=self._run_certificates),
-            component("traffic", run=lambda _: deps.traffic.lead(self._wake_workloads)),
+            component("traffic", run=self._run_traffic),
             component("scheduler", run=self._run_scheduler),
             component("api-service-status", run=self._run_api_service_status),
         ]
@@ -172,11 +172,14 @@ class LeaderComponents:
             issue_token=deps.account_tokens.issue_for_secret,
             authentication_data=deps.catalog.backends.front.authentication_config,
         )
+        histograms = ControllerRegistration(
+            create=lambda _: deps.traffic.new_histogram_collector(), runs_in_plan=False
+        )
         controllers = create_controllers(
             deps.sessions.pod_metrics,
             deps.tolerations,
             credentials,
-            [AUTOREGISTER],
+            [AUTOREGISTER, histograms],
             deps.registry.ranges.dns_ip,
             deps.traffic,
         )
@@ -191,6 +194,12 @@ class LeaderComponents:
             deps.sessions.subscribe_metrics,
         )
         return runner.run(term, deps.routing.term)
+
+    def _run_traffic(self, _term: int) -> Coroutine[Any, Any, None]:
+        assert self._runner is not None, "the controllers start first"
+        deps = self._deps
+        deps.sessions.observe_pod_metrics(deps.traffic.on_pod_metrics)
+        return deps.traffic.lead(self._wake_workloads, self._runner.deliver_requests)
 
     def _run_certificates(self, term: int) -> Coroutine[Any, Any, None]:
         deps, routing = self._deps, self._deps.routing.term

@@ -33,6 +33,14 @@ class CustomMetric(NamedTuple):
     """A label selector over the metric's series, as text."""
 
 
+class RequestHistogram(NamedTuple):
+    """A histogram of request durations that pods expose. `wire.HistogramSelector` describes it."""
+
+    name: str
+    selector: str
+    errors: str
+
+
 class MetricInterest(NamedTuple):
     """A set of pods in one namespace, and the metrics that are wanted from them."""
 
@@ -42,6 +50,7 @@ class MetricInterest(NamedTuple):
     metrics: tuple[CustomMetric, ...] = ()
     usage: bool = False
     """Whether their CPU and memory usage is wanted too."""
+    histograms: tuple[RequestHistogram, ...] = ()
 
 
 class MetricSubscription(NamedTuple):
@@ -107,5 +116,9 @@ def _to_wire(interest: MetricInterest) -> wire.Interest:
         wire.Metric(name=metric.name, selector=metric.selector) for metric in interest.metrics
     ]
     return wire.Interest(
-        namespace=interest.namespace, pods=interest.pods, metrics=metrics, usage=interest.usage
+        namespace=interest.namespace,
+        pods=interest.pods,
+        metrics=metrics,
+        usage=interest.usage,
+        histograms=[wire.HistogramSelector(**item._asdict()) for item in interest.histograms],
     )

@@ -42,6 +42,14 @@ def no_metrics(_node: str, _uid: str, _now: float) -> PodMetricsSample | None:
     return None
 
 
+PodMetricsObserver = Callable[[str, wire.Followed], None]
+"""Takes a node name and its agent's report on subscribed pods."""
+
+
+def ignore_report(_node: str, _report: wire.Followed) -> None:
+    """Do nothing. This is the observer to use where nobody counts requests."""
+
+
 class NodeMetricsCache:
     """The metrics received over one session. They are discarded with it."""
 

@@ -80,3 +80,12 @@ class RequestMetrics(Protocol):
 
     def routed_services(self, namespace: str) -> Collection[str]:
         """Return the Services to which any route leads."""
+
+    def histogram_problem(self, namespace: str, name: str, now: float) -> str:
+        """Return why an objective's histogram is missing or incomplete, or "" if it is not.
+
+        When the answer changes, request observers get empty `FinishedRequests` of the objective.
+        """
+
+    def histogram_note(self, namespace: str, name: str) -> str:
+        """Return what a user should know about an objective's complete histogram, or ""."""

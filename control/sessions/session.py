@@ -24,7 +24,11 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1.usage_pb2 import Follow, NodeUsage
 from holdfast.control.sessions.metric_subscriptions import NOTHING
-from holdfast.control.sessions.pod_metrics import NodeMetricsCache
+from holdfast.control.sessions.pod_metrics import (
+    NodeMetricsCache,
+    PodMetricsObserver,
+    ignore_report,
+)
 
 HELLO_TIMEOUT_S = 10.0
 ACK_EVERY = 4
@@ -66,6 +70,7 @@ class NodeSession:
     __slots__ = (
         "_ended",
         "_gate",
+        "_on_pod_metrics",
         "_policy_checks",
         "_policy_status",
         "_probe_number",
@@ -94,6 +99,7 @@ class NodeSession:
         stream: DuplexStream,
         gate: asyncio.Semaphore,
         policy_status: Callable[[], wire.PolicyStatus] = wire.PolicyStatus,
+        on_pod_metrics: PodMetricsObserver = ignore_report,
     ) -> None:
         """Create the session in the task that will run `read_loop`; set `interval_s` before that.
 
@@ -116,6 +122,7 @@ class NodeSession:
         self._probe_number = 0
         self._writing: asyncio.Task[None] | None = None
         self._policy_status = policy_status
+        self._on_pod_metrics = on_pod_metrics
         self._policy_checks: set[asyncio.Task[None]] = set()
         self.opened_at = asyncio.get_running_loop().time()
         self.proxy_running_since = math.inf
@@ -225,6 +232,7 @@ class NodeSession:
                 self.metrics.set_usage(message.usage)
             case "followed":
                 self.metrics.set_subscribed(message.followed)
+                self._on_pod_metrics(self.node, message.followed)
             case "farewell":
                 self.shutting_down = True
             case "probe_result":

@@ -27,13 +27,18 @@ from holdfast.api.errors import ApiError, Reason, not_leader
 from holdfast.api.identity import NODE_PREFIX, Identity
 from holdfast.api.objects import network_policy
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
+from holdfast.api.rpc.v1.usage_pb2 import Followed
 from holdfast.control.cache.entries import CacheEventType, CacheUpdate
 from holdfast.control.sessions import liveness
 from holdfast.control.sessions.endpoint_draining import EndpointDrainTracker
 from holdfast.control.sessions.leases import FencingLeases
 from holdfast.control.sessions.metric_subscriptions import MetricSubscription, MetricSubscriptions
 from holdfast.control.sessions.node_writer import NodeStateWriter
-from holdfast.control.sessions.pod_metrics import PodMetricsSample
+from holdfast.control.sessions.pod_metrics import (
+    PodMetricsObserver,
+    PodMetricsSample,
+    ignore_report,
+)
 from holdfast.control.sessions.reachability import PeerReachability
 from holdfast.control.sessions.session import (
     DuplexStream,
@@ -127,6 +132,7 @@ class NodeSessions:
         self._gate = asyncio.Semaphore(WRITES_AT_ONCE)
         self._interval_s = liveness.interval_s(0)
         self._suspended = False
+        self._pod_metrics_observer: PodMetricsObserver = ignore_report
         self._reset(0, 0.0)
 
     def get(self, node: str) -> NodeSession | None:
@@ -144,6 +150,13 @@ class NodeSessions:
     def subscribe_metrics(self, key: object, subscription: MetricSubscription) -> None:
         """Have agents report some pods' metrics frequently, replacing the key's subscription."""
         self._subscriptions.subscribe(key, subscription)
+
+    def observe_pod_metrics(self, observer: PodMetricsObserver) -> None:
+        """Pass the agents' reports on subscribed pods to an observer, replacing any other."""
+        self._pod_metrics_observer = observer
+
+    def _on_pod_metrics(self, node: str, report: Followed) -> None:
+        self._pod_metrics_observer(node, report)
 
     def connected(self) -> int:
         """Return the number of open sessions."""
@@ -299,7 +312,7 @@ class NodeSessions:
                 ApiError(Reason.CONFLICT, f'another session of node "{node}" took over')
             )
         session = self._open[node] = NodeSession(
-            hello_message, stream, self._gate, self._policy_status
+            hello_message, stream, self._gate, self._policy_status, self._on_pod_metrics
         )
         self._probing.pop(node, None)
         if hello_message.probes_peers:

@@ -17,12 +17,17 @@ from holdfast.api import selectors
 
 SERIES_MAX = 10_000
 """The most series with requested names that one pod may expose."""
+COUNT_MAX = 2**48
+"""The highest count of a bucket. The sum of `SERIES_MAX` such counts fits in 63 bits."""
 COUNTER_SUFFIXES = {
     "counter": ("", "_total"),
     "histogram": ("_count", "_sum", "_bucket"),
     "summary": ("_count", "_sum"),
 }
 """For each metric type, the name suffixes of its cumulative series."""
+
+SeriesKey = tuple[tuple[str, str], ...]
+"""The sorted labels of a series."""
 
 
 class MetricQuery(NamedTuple):
@@ -57,6 +62,25 @@ def parse_sums(text: str, queries: Collection[MetricQuery]) -> dict[MetricQuery,
                     before = totals[metric].value if metric in totals else 0.0
                     totals[metric] = MetricSum(before + sample.value, metric.name in cumulative)
     return totals
+
+
+def parse_buckets(text: str, name: str) -> dict[SeriesKey, dict[float, int]] | None:
+    """Return each series of a histogram as its cumulative counts by upper bound.
+
+    Returns None if there is no such histogram. Raises ValueError for invalid text.
+    """
+    lines, cumulative = _select_lines({f"{name}_bucket"}, text)
+    if len(lines) > SERIES_MAX:
+        raise ValueError(f"more than {SERIES_MAX} series")
+    series: dict[SeriesKey, dict[float, int]] = {}
+    for family in text_string_to_metric_families("\n".join((*lines, ""))):
+        for sample in family.samples:
+            labels = dict(sample.labels)
+            bound = float(labels.pop("le", "nan"))
+            if not (bound >= 0 and 0 <= sample.value <= COUNT_MAX):
+                raise ValueError(f"{name} has a bucket with an invalid bound or count")
+            series.setdefault(tuple(sorted(labels.items())), {})[bound] = int(sample.value)
+    return series if series or cumulative else None
 
 
 def _select_lines(names: Collection[str], text: str) -> tuple[list[str], set[str]]:

@@ -111,6 +111,15 @@ def _value(
 
 async def read(url: str, metrics: Collection[MetricQuery]) -> Mapping[MetricQuery, MetricSum]:
     """Fetch and parse the metrics at a URL. Raises ValueError with the cause of a failure."""
+    text = await fetch(url)
+    try:
+        return await asyncio.to_thread(exposition.parse_sums, text, metrics)
+    except Exception as error:  # The parser may raise anything on untrusted text.
+        raise ValueError(f"{url}: not Prometheus' text format: {error}") from None
+
+
+async def fetch(url: str) -> str:
+    """Return the text at a URL. Raises ValueError with the cause of a failure."""
     exchange = ProbeRequest(url, (), AGENT, BODY_BYTES_MAX)
     try:
         async with asyncio.timeout(TIMEOUT_S):
@@ -125,8 +134,4 @@ async def read(url: str, metrics: Collection[MetricQuery]) -> Mapping[MetricQuer
         raise ValueError(f"{url}: answered with status {exchange.code}")
     if len(exchange.body) >= BODY_BYTES_MAX:
         raise ValueError(f"{url}: more than {BODY_BYTES_MAX >> 20} MiB")
-    text = exchange.body.decode(errors="replace")
-    try:
-        return await asyncio.to_thread(exposition.parse_sums, text, metrics)
-    except Exception as error:  # The parser may raise anything on untrusted text.
-        raise ValueError(f"{url}: not Prometheus' text format: {error}") from None
+    return exchange.body.decode(errors="replace")

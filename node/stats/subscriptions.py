@@ -26,6 +26,7 @@ from holdfast.node.machine.state import PodLifecycle, SandboxState
 from holdfast.node.stats import counters, scraper
 from holdfast.node.stats.counters import PodCounters, StatsSample, UsageCounters
 from holdfast.node.stats.exposition import MetricQuery
+from holdfast.node.stats.histograms import HistogramQuery, HistogramScraper, HistogramTarget
 from holdfast.node.stats.scraper import MetricsScraper, ScrapeResult, ScrapeTarget
 
 WINDOW_S = 10.0
@@ -47,6 +48,7 @@ class MetricsSubscription(NamedTuple):
     pods: selectors.LabelSelector
     metrics: frozenset[MetricQuery]
     usage: bool
+    histograms: frozenset[HistogramQuery] = frozenset()
 
 
 class SubscribedPod(NamedTuple):
@@ -56,6 +58,7 @@ class SubscribedPod(NamedTuple):
     """The pod's state machine, which holds its Pod object and its state on this node."""
     metrics: frozenset[MetricQuery]
     usage: bool
+    histograms: frozenset[HistogramQuery] = frozenset()
 
 
 class SubscriptionReporter:
@@ -80,9 +83,10 @@ class SubscriptionReporter:
         self._interval_s = 0.0
         self._has_subscriptions = (
             asyncio.Event()
-        )  # Set while there are subscriptions. Both loops wait for it.
+        )  # Set while there are subscriptions. All loops wait for it.
         self._readings: deque[StatsSample] = deque()  # The samples of the last WINDOW_S.
         self._scraper = MetricsScraper(clock)
+        self._histograms = HistogramScraper(clock)
 
     def subscribe(self, follow: wire.Follow) -> None:
         """Replace the subscriptions with those in `follow`, which is empty when a session ends."""
@@ -99,6 +103,7 @@ class SubscriptionReporter:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._keep_measuring())
             group.create_task(self._keep_scraping())
+            group.create_task(self._keep_scraping_histograms())
 
     async def _keep_measuring(self) -> None:
         while True:
@@ -112,6 +117,22 @@ class SubscriptionReporter:
             await self._has_subscriptions.wait()
             await self._scraper.scrape(dict(self._scrape_targets()))
             await asyncio.sleep(max(self._interval_s, scraper.EVERY_S))
+
+    async def _keep_scraping_histograms(self) -> None:
+        while True:
+            await self._has_subscriptions.wait()
+            await self.scrape_histograms()
+            await asyncio.sleep(self._interval_s)
+
+    async def scrape_histograms(self) -> None:
+        """Scrape the subscribed histograms once. The next report has the results."""
+        wanted = [item for item in self._subscriptions if item.histograms]
+        targets = {
+            pod.machine.uid: HistogramTarget(pod.machine.pod, ip, pod.histograms)
+            for pod in (select_pods(self._machines, wanted) if wanted else ())
+            if pod.histograms and (ip := _address_of(pod.machine))
+        }
+        await self._histograms.scrape(targets)
 
     async def measure(self) -> None:
         """Take one sample, and send a report if there is an earlier one."""
@@ -128,12 +149,13 @@ class SubscriptionReporter:
         self._readings.append(StatsSample(now, UsageCounters(), pods))
         if len(self._readings) > 1:
             reported = map(self._pod_report, selected)
-            self._report(wire.Followed(at_ms=round(now * 1000), pods=reported))
+            at_ms = round(now * 1000)
+            self._report(wire.Followed(at_ms=at_ms, pods=reported, scrapes_histograms=True))
 
     def _pod_report(self, subscribed: SubscribedPod) -> wire.FollowedPod:
         uid = subscribed.machine.uid
         scraped = self._scraper.results.get(uid, ScrapeResult())
-        report = wire.FollowedPod(trouble=scraped.trouble)
+        report = wire.FollowedPod(trouble=scraped.trouble, histograms=self._histograms.totals(uid))
         report.usage.uid = uid
         for metric, value in scraped.values.items():
             report.values.add(value=value).metric.MergeFrom(wire.Metric(**metric._asdict()))
@@ -154,11 +176,14 @@ class SubscriptionReporter:
         return None if first is None else _pod_sample(machine.uid, first)
 
     def _scrape_targets(self) -> Iterator[tuple[str, ScrapeTarget]]:
-        for machine, metrics, _ in select_pods(self._machines, self._subscriptions):
-            # A host-network pod has no sandbox IP, but its status holds the node's address.
-            ip = machine.ip or machine.pod.status.podIP
-            if metrics and ip:
+        for machine, metrics, *_ in select_pods(self._machines, self._subscriptions):
+            if metrics and (ip := _address_of(machine)):
                 yield machine.uid, ScrapeTarget(machine.pod, ip, metrics)
+
+
+def _address_of(machine: PodMachine) -> str:
+    """Return a pod's address. A host-network pod has no sandbox IP, but has one in its status."""
+    return machine.ip or machine.pod.status.podIP
 
 
 def _pod_sample(uid: str, reading: StatsSample) -> StatsSample:
@@ -173,16 +198,24 @@ def parse_subscriptions(request: wire.Follow) -> tuple[MetricsSubscription, ...]
         metrics = frozenset(
             MetricQuery(metric.name, metric.selector) for metric in interest.metrics
         )
+        histograms = frozenset(
+            HistogramQuery(item.name, item.selector, item.errors) for item in interest.histograms
+        )
         try:
             for metric in metrics:
                 selectors.parse_labels(metric.selector)
+            for histogram in histograms:
+                selectors.parse_labels(histogram.selector)
+                selectors.parse_labels(histogram.errors)
             pods = selectors.parse_labels(interest.pods)
         except ApiError as error:
             log.warning(
                 "invalid metrics subscription", namespace=interest.namespace, why=error.message
             )
             continue
-        subscriptions.append(MetricsSubscription(interest.namespace, pods, metrics, interest.usage))
+        subscriptions.append(
+            MetricsSubscription(interest.namespace, pods, metrics, interest.usage, histograms)
+        )
     return tuple(subscriptions)
 
 
@@ -203,8 +236,10 @@ def select_pods(
             if interest.namespace == meta.namespace and interest.pods.matches(meta.labels)
         ]
         metrics: frozenset[MetricQuery] = frozenset()
+        histograms: frozenset[HistogramQuery] = frozenset()
         if scrape_annotations.is_scrape_enabled(machine.pod):
+            histograms = histograms.union(*(interest.histograms for interest in matching))
             metrics = metrics.union(*(interest.metrics for interest in matching))
         usage = any(interest.usage for interest in matching)
-        if usage or metrics:
-            yield SubscribedPod(machine, metrics, usage)
+        if usage or metrics or histograms:
+            yield SubscribedPod(machine, metrics, usage, histograms)

@@ -43,7 +43,8 @@ def metric_families(table: SeriesTable) -> list[Metric]:
     )
     for labels, series in table.series.copy().items():
         owner_kind, _, owner_name = labels.controller.partition("/")
-        values = (*labels[:-1], owner_kind, owner_name)
+        route = (labels.namespace, labels.route_kind, labels.route)
+        values = (*route, labels.service_namespace, labels.service, owner_kind, owner_name)
         for status_class, count in sorted(dict(series.by_status_class).items()):
             requests.add_metric((*values, f"{status_class}xx" if status_class else "none"), count)
         buckets = list(zip(_BOUNDS, accumulate(series.buckets.copy()), strict=True))

@@ -16,8 +16,11 @@ from holdfast.api.objects import readiness
 from holdfast.api.rpc.v1.traffic_pb2 import AccessLogPage, AccessLogQuery, TrafficMessage
 from holdfast.control.controllers.gateway.inventory import is_gateway_node
 from holdfast.control.gateway.metrics import exposition
+from holdfast.control.gateway.metrics.finished import finished_requests
+from holdfast.control.gateway.metrics.histograms import HistogramCollector
 from holdfast.control.gateway.metrics.series import REPORT_DELAY_S, SERIES_MAX, SeriesTable
 from holdfast.control.sessions.request_metrics import WINDOW_S, RequestLoad, SeriesLabels
+from holdfast.control.taskgroup import run_together
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
@@ -26,11 +29,14 @@ if TYPE_CHECKING:
 
     from holdfast.api.identity import Identity
     from holdfast.api.rpc.v1.traffic_pb2 import TrafficReport
+    from holdfast.api.rpc.v1.usage_pb2 import Followed
     from holdfast.control.controllers.reconcile import ClusterView
     from holdfast.control.gateway.distributor import RoutingDistributor
+    from holdfast.control.sessions.request_metrics import FinishedRequests
     from holdfast.control.sessions.session import DuplexStream
 
 QUERY_TIMEOUT_S = 5.0
+HISTOGRAM_CHECK_S = 2.0
 NO_GATEWAY = "no gateway is connected"
 
 
@@ -71,6 +77,8 @@ class TrafficMonitor:
     ) -> None:
         """`clock` returns Unix seconds."""
         self.table = SeriesTable()
+        self._has_histograms = asyncio.Event()
+        self._histograms = HistogramCollector(self._has_histograms.set)
         self._view = view
         self._routing = routing
         self._clock = clock
@@ -78,20 +86,28 @@ class TrafficMonitor:
         self._streams: dict[str, _TrafficStream] = {}  # by node
         self._query_ids = itertools.count(1)
         self._on_held: Callable[[str], None] | None = None  # None between terms
+        self._on_finished: Callable[[FinishedRequests], None] | None = None  # likewise
         self._has_series = asyncio.Event()
 
-    async def lead(self, on_held: Callable[[str], None]) -> None:
-        """Serve one term. `on_held` gets the namespace of each Service that is newly held."""
-        self._on_held = on_held
+    def new_histogram_collector(self) -> HistogramCollector:
+        """Return the controller that subscribes to pods' histograms in a new term."""
+        self._histograms = HistogramCollector(self._has_histograms.set)
+        return self._histograms
+
+    async def lead(
+        self, on_held: Callable[[str], None], on_finished: Callable[[FinishedRequests], None]
+    ) -> None:
+        """Serve one term.
+
+        `on_held` gets the namespace of each Service that is newly held, and `on_finished` gets each
+        finished request once.
+        """
+        self._on_held, self._on_finished = on_held, on_finished
         try:
-            while True:
-                await self._has_series.wait()
-                await asyncio.sleep(WINDOW_S)
-                self.table.expire(self._clock())
-                if not self.table.series:
-                    self._has_series.clear()
+            await run_together(self._expire_series(), self._check_histograms(on_finished))
         finally:
-            self._on_held, self.table = None, SeriesTable()
+            self._on_held, self._on_finished, self.table = None, None, SeriesTable()
+            self.new_histogram_collector()
             while self._streams:
                 self._streams.popitem()[1].end(self._not_leader_error())
 
@@ -184,9 +200,41 @@ class TrafficMonitor:
         term = self._routing.term
         return term.routed_services(namespace) if term else ()
 
+    def histogram_problem(self, namespace: str, name: str, now: float) -> str:
+        """Return why an objective's histogram is missing or incomplete, or "" if it is not."""
+        return self._histograms.problem(namespace, name, now)
+
+    def histogram_note(self, namespace: str, name: str) -> str:
+        """Return what a user should know about an objective's complete histogram, or ""."""
+        return self._histograms.note(namespace, name)
+
+    def on_pod_metrics(self, node: str, report: Followed) -> None:
+        """Deliver the increases of the histograms in a node agent's report."""
+        if self._on_finished is not None:
+            for finished in self._histograms.add_report(node, report, self._clock()):
+                self._on_finished(finished)
+
     def metric_families(self) -> list[Metric]:
         """Return the metrics for Prometheus. Any thread may call this."""
         return exposition.metric_families(self.table) if self._streams or self.table.series else []
+
+    async def _expire_series(self) -> None:
+        while True:
+            await self._has_series.wait()
+            await asyncio.sleep(WINDOW_S)
+            self.table.expire(self._clock())
+            if not self.table.series:
+                self._has_series.clear()
+
+    async def _check_histograms(self, on_finished: Callable[[FinishedRequests], None]) -> None:
+        """Announce changed problems. This needs a timer, because a node may just fall silent."""
+        while True:
+            await self._has_histograms.wait()
+            await asyncio.sleep(HISTOGRAM_CHECK_S)
+            for finished in self._histograms.take_changes(self._clock()):
+                on_finished(finished)
+            if self._histograms.is_idle:
+                self._has_histograms.clear()
 
     def _require_gateway(self, node: str) -> None:
         if not is_gateway_node(self._view.get("nodes", "", node)):
@@ -206,6 +254,7 @@ class TrafficMonitor:
 
     def _on_report(self, node: str, report: TrafficReport) -> None:
         assert self._on_held is not None, "streams end with the term"
+        assert self._on_finished is not None
         newly_held = {
             item.namespace
             for item in report.held
@@ -215,3 +264,5 @@ class TrafficMonitor:
         self._has_series.set()
         for namespace in newly_held:
             self._on_held(namespace)
+        for finished in finished_requests(report, self._clock()):
+            self._on_finished(finished)

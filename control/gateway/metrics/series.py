@@ -160,7 +160,7 @@ class SeriesTable:
                     del self._by_namespace[namespace]
 
     def _series_of(self, item: SeriesReport) -> RequestSeries | None:
-        """Return a series, creating it if there is room."""
+        """Return a series, creating it if there is room. All revisions share one."""
         route = item.route
         backend = (item.service_namespace, item.service, item.controller)
         labels = SeriesLabels(route.namespace, route.kind, route.name, *backend)

@@ -16,6 +16,7 @@ from holdfast.control.gateway.distributor import RoutingDistributor
 from holdfast.control.gateway.metrics.monitor import TrafficMonitor
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import IdGenerator
+from holdfast.control.sessions.request_metrics import FinishedRequests
 from tests.control.controllers.world import World
 from tests.control.gateway.objects import add_gateway_node
 from tests.control.sessions.conftest import until
@@ -72,13 +73,17 @@ class TrafficLeader:
 
         self.world = world
         self.held: list[str] = []
+        self.finished: list[FinishedRequests] = []
         budget = EventBudget(lambda: world.cache.revision, clock)
         recorder = EventRecorder(budget, world.registry, clock, IdGenerator(random.Random(1)))
         routing = RoutingDistributor(
             world.cache, world.registry, clock, lambda *_: None, lambda: not_leader("no term")
         )
         self.monitor = TrafficMonitor(world.cache, routing, clock, lambda: not_leader("no term"))
-        jobs = (routing.lead(0, recorder), self.monitor.lead(self.held.append))
+        jobs = (
+            routing.lead(0, recorder),
+            self.monitor.lead(self.held.append, self.finished.append),
+        )
         self.tasks = [asyncio.create_task(job) for job in jobs]
         assert routing.term is not None
         self.term = routing.term

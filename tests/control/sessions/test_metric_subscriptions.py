@@ -82,6 +82,8 @@ def test_regular_usage_report_is_used_without_a_subscribed_sample() -> None:
 
 async def test_subscription_is_sent_in_reply_to_the_next_node_message(control: Control) -> None:
     control.sessions.subscribe_metrics("web", subscription_on("n1"))
+    reporters: list[str] = []
+    control.sessions.observe_pod_metrics(lambda node, _report: reporters.append(node))
     async with control.agent("n1") as stub:
         call = stub.Open()
         await call.write(hello("n1"))
@@ -105,6 +107,7 @@ async def test_subscription_is_sent_in_reply_to_the_next_node_message(control: C
         await until(lambda: control.sessions.pod_metrics("n1", "a", 0.0) is not None)
         pod_metrics = control.sessions.pod_metrics("n1", "a", 0.0)
         assert pod_metrics is not None
+        assert reporters == ["n1"]
         assert (pod_metrics.since, pod_metrics.values) == (
             7.0,
             {CustomMetric("jobs", "state=waiting"): 3.5},

@@ -65,6 +65,7 @@ async def test_requests_are_reported_while_held_in_flight_and_finished(tmp_path:
         echo.release.set()
         assert (await request).status == 200
         await until(lambda: _finished(monitor) == 1 and not monitor.held_services("shop"))
+        assert [(item.labels.service, item.total) for item in leader.finished] == [("echo", 1)]
 
         reader = AccessLogReader(monitor, AccessLogRequest(route=item.route.owner))
         (chunk,) = await reader.read(world.now)

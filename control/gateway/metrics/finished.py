@@ -1,0 +1,48 @@
+"""Converts a gateway's report for the controllers that count requests.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from holdfast.control.sessions.request_metrics import FinishedRequests, SeriesLabels
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from holdfast.api.rpc.v1.traffic_pb2 import SeriesReport, TrafficReport
+
+_NO_STATUS, _UPGRADE, _SERVER_ERROR = 0, 1, 5
+
+
+def finished_requests(report: TrafficReport, now: float) -> Iterator[FinishedRequests]:
+    """Yield the requests for Services in a report that arrived at `now`, in Unix seconds."""
+    start = now - max(report.period_ms, 1) / 1000
+    for item in report.series:
+        if item.HasField("failed"):
+            succeeded, failed = dict(item.succeeded_by_latency_ms), item.failed
+        else:
+            succeeded, failed = _estimate(item)
+        if item.service and (succeeded or failed):
+            route = item.route
+            backend = (item.service_namespace, item.service, item.controller, item.revision)
+            labels = SeriesLabels(route.namespace, route.kind, route.name, *backend)
+            yield FinishedRequests(labels, start, now, succeeded, failed)
+
+
+def _estimate(item: SeriesReport) -> tuple[dict[int, int], int]:
+    """Return the successes and errors of a gateway that reports all durations together.
+
+    Errors, WebSockets and TLS connections are taken to be the slowest, so that no request is bad
+    twice and no stream is slow.
+    """
+    classes = item.by_status_class
+    excluded = sum(classes.get(code, 0) for code in (_NO_STATUS, _UPGRADE, _SERVER_ERROR))
+    succeeded = {}
+    for duration_ms, count in sorted(item.by_duration_ms.items(), reverse=True):
+        if count > excluded:
+            succeeded[duration_ms] = count - excluded
+        excluded = max(excluded - count, 0)
+    return succeeded, classes.get(_SERVER_ERROR, 0)
