@@ -199,6 +199,18 @@
       ansible.builtin.import_role:
         name: holdfast.cluster.gateway
 
+- name: Set the nodes' prices
+  hosts: nodes
+  become: true
+  gather_facts: false
+  vars: *connection
+  tasks:
+    - name: Set the node's price
+      when: holdfast_installed is defined and holdfast_cost is not none
+      ansible.builtin.import_role:
+        name: holdfast.cluster.node
+        tasks_from: price
+
 - name: Fetch the administrator's kubeconfig
   hosts: control
   become: true

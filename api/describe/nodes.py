@@ -12,7 +12,7 @@ from holdfast.api.describe import parts
 from holdfast.api.describe.layout import DescribeBlock, DescribeTable, Fields
 from holdfast.api.describe.related import RelatedObjects
 from holdfast.api.kinds import cells
-from holdfast.api.objects import readiness, requests
+from holdfast.api.objects import cost, readiness, requests
 
 RESOURCES = (requests.CPU, requests.MEMORY, requests.STORAGE)
 
@@ -36,8 +36,21 @@ def describe_node(node: Any, related: RelatedObjects, now: float) -> Fields:
         ("PodCIDRs", ",".join(node.spec.podCIDRs)),
         (f"Non-terminated Pods ({len(active)} in total)", _pods(active, now)),
         ("Allocated resources", _allocation_table(node, active)),
+        *_cost_fields(node, active),
         ("Events", parts.events_table(related.events, now)),
     ]
+
+
+def _cost_fields(node: Any, pods: Iterable[Any]) -> Fields:
+    """Return the node's price and the part that no pod requests, if it has a price."""
+    if (price := cost.node_rate(node)) is None:
+        return []
+    rates = (cost.pod_rate(pod.spec, node) for pod in pods)
+    requested = sum(rate.amount_per_hour for rate in rates if rate)
+    unrequested = cost.Rate(max(price.amount_per_hour - requested, 0), price.currency)
+    rows = (("Price", price), ("Unrequested", unrequested))
+    fields: Fields = [(label, cost.format_hourly_and_monthly(rate)) for label, rate in rows]
+    return [("Cost", DescribeBlock(fields))]
 
 
 def _taint(taint: Any) -> str:

@@ -71,10 +71,20 @@ def format_amount(amount: float) -> str:
     return f"{whole}.{fraction:0<2}" if fraction else whole
 
 
+def format_money(amount: float, currency: str) -> str:
+    """Format an amount with its currency, such as "0.50$" or "3 CHF"."""
+    return f"{format_amount(amount)}{' ' if currency.isalpha() else ''}{currency}"
+
+
 def format_rate(rate: Rate) -> str:
     """Format a rate per hour, such as "3$/h", "0.50$/h" or "0.0548 CHF/h"."""
-    space = " " if rate.currency.isalpha() else ""
-    return f"{format_amount(rate.amount_per_hour)}{space}{rate.currency}/h"
+    return f"{format_money(*rate)}/h"
+
+
+def format_hourly_and_monthly(rate: Rate, sign: str = "") -> str:
+    """Format a rate such as "0.25$/h (182.50$/month)", with `sign` before each amount."""
+    monthly = format_money(rate.amount_per_hour * HOURS_PER_MONTH, rate.currency)
+    return f"{sign}{format_rate(rate)} ({sign}{monthly}/month)"
 
 
 def node_rate(node: core.Node) -> Rate | None:

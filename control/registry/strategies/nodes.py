@@ -11,6 +11,7 @@ from holdfast.api import quantity
 from holdfast.api.errors import Cause, CauseReason
 from holdfast.api.objects import readiness, taints
 from holdfast.api.objects.pods.resources import is_extended
+from holdfast.control.registry import node_prices
 from holdfast.control.registry.addresses import nodes
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.strategies.generic import Strategy
@@ -31,6 +32,12 @@ class NodeStrategy(Strategy):
 
     def before_create(self, new: Any, _context: RequestContext) -> None:
         """Keep the status: a node may report its capacity and readiness when it registers."""
+
+    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+        node_prices.admit(new, old, context.view)
+
+    def content_warnings(self, new: Any, _context: RequestContext) -> tuple[str, ...]:
+        return node_prices.warnings(new)
 
     def allocate(self, new: Any, old: Any, context: RequestContext) -> list[StoreWrite]:
         return nodes.allocate(new, old, context)

@@ -14,6 +14,9 @@ holdfast_ipv6_address: ""
 holdfast_labels: {}
 holdfast_taints: []
 holdfast_max_pods: 110
+# The node's price, such as "0.12$/h" or "40 EUR/month"; see docs/guides/cost.md. "" removes the
+# price, and null leaves it as it is.
+holdfast_cost: null
 
 # Registry mirrors, plain HTTP and private CAs for a node's containerd; see docs/guides/images.md.
 # For example: {registry.example.com: {ca: "{{ lookup('file', 'ca.pem') }}"}}
