@@ -38,6 +38,7 @@ nav:
       - guides/scheduling.md
       - guides/resources.md
       - guides/autoscaling.md
+      - guides/cost.md
       - guides/images.md
       - guides/networking.md
       - guides/services.md

@@ -57,6 +57,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     ),
     "config": ("holdfast.cli.commands.config", "View and modify kubeconfig files."),
     "cordon": ("holdfast.cli.commands.cordon:cordon", "Mark a node as unschedulable."),
+    "cost": ("holdfast.cli.commands.cost", "Show what pods cost, and their unused requests."),
     "cp": ("holdfast.cli.commands.cp", "Copy files to and from containers."),
     "create": ("holdfast.cli.commands.create", "Create resources from files or flags."),
     "debug": (

@@ -165,6 +165,8 @@ def _summary(counts: Counter[str], reply: wire.PlanReply) -> Iterator[str]:
     if counts["deleted"]:
         totals = [f"{counts['deleted']} deleted"]
     yield f"Objects: {', '.join(totals)}"
+    if reply.cost_change:
+        yield f"Cost: {reply.cost_change}"
     if not (reply.effects or reply.waiting or reply.remarks):
         yield "Pods: none would be created or removed"
         return

@@ -33,7 +33,7 @@ from holdfast.control.planning.advice import SmallestChangeAdvisor
 from holdfast.control.planning.connections import losses
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, Permits, permit_all
 from holdfast.control.planning.gateway import changes
-from holdfast.control.planning.simulation import mistakes, outcome
+from holdfast.control.planning.simulation import cost_change, mistakes, outcome
 from holdfast.control.planning.simulation.agents import SimulatedAgents
 from holdfast.control.planning.simulation.engine import OBJECTS_MAX, SimulationEngine, entries_of
 from holdfast.control.planning.simulation.outcome import PodSnapshot, WorkloadKey
@@ -170,6 +170,8 @@ class PlanSimulation:
         reply.warnings.extend(self._warnings)
         context = DiagnosisContext(self._cache, self._clock(), permits)
         reply.warnings.extend(await mistakes.find_mistakes(context, written))
+        if context.may("list", "nodes"):
+            reply.cost_change = cost_change.describe(self._cache, comparison, readable)
         routes = await changes.served_routes(self._cache, resources)
         reply.route_changes.extend(changes.describe_changes(context, old_routes, routes, written))
         dns_address = self._registry.ranges.dns_ip
