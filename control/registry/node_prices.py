@@ -20,7 +20,7 @@ _PREFIX = "holdfast.dev/"
 _LABEL_RULE = "must be an amount, a currency code and a period, such as 0.12USD-per-h"
 
 
-def admit(new: core.Node, old: core.Node | None, view: formats.RowLookup) -> None:
+def admit_price(new: core.Node, old: core.Node | None, view: formats.RowLookup) -> None:
     """Raise ApiError if a new or changed price is invalid, or the cluster is being upgraded."""
     errors = FieldErrors()
     for field in ("annotations", "labels"):
@@ -44,7 +44,7 @@ def admit(new: core.Node, old: core.Node | None, view: formats.RowLookup) -> Non
         raise invalid("Node", new.metadata.name, errors)
 
 
-def warnings(node: core.Node) -> tuple[str, ...]:
+def price_warnings(node: core.Node) -> tuple[str, ...]:
     """Return a warning for each key that was probably meant to be the price."""
     return tuple(
         f'"{key}" has no effect; did you mean "{cost.PRICE}"?'

@@ -11,9 +11,9 @@ from holdfast.api import quantity
 from holdfast.api.errors import Cause, CauseReason
 from holdfast.api.objects import readiness, taints
 from holdfast.api.objects.pods.resources import is_extended
-from holdfast.control.registry import node_prices
 from holdfast.control.registry.addresses import nodes
 from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.registry.node_prices import admit_price, price_warnings
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store.commands import StoreWrite
 
@@ -34,10 +34,10 @@ class NodeStrategy(Strategy):
         """Keep the status: a node may report its capacity and readiness when it registers."""
 
     def admit(self, new: Any, old: Any, context: RequestContext) -> None:
-        node_prices.admit(new, old, context.view)
+        admit_price(new, old, context.view)
 
     def content_warnings(self, new: Any, _context: RequestContext) -> tuple[str, ...]:
-        return node_prices.warnings(new)
+        return price_warnings(new)
 
     def allocate(self, new: Any, old: Any, context: RequestContext) -> list[StoreWrite]:
         return nodes.allocate(new, old, context)
