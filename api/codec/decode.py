@@ -170,6 +170,8 @@ def _setter(field: FieldRules) -> Setter | None:
         return _message(field)
     if field.form is JsonForm.NUMBER:
         return _number(field)
+    if field.accepts_number:
+        return _string_or_number(field)
     return _bytes(field) if field.form is JsonForm.BYTES else None
 
 
@@ -276,6 +278,19 @@ def _number(field: FieldRules) -> Setter:
         elif value or pointer:
             setattr(message, name, value)
 
+    return put
+
+
+def _string_or_number(field: FieldRules) -> Setter:
+    name = field.name
+
+    def put(message: Any, value: Any, location: Location, causes: list[Cause]) -> None:
+        if type(value) in (int, float):
+            setattr(message, name, repr(value))
+        else:
+            _fill(message, {location[1]: value}, {field.json: plain}, location[0], causes)
+
+    plain: Row = (name, str, field.pointer, None)
     return put
 
 

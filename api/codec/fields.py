@@ -85,6 +85,8 @@ class FieldRules:
     """The strategy for strategic merge patches."""
     patch_key: str
     """The merge key for strategic merge patches."""
+    accepts_number: bool
+    """Whether a string may also be written as a number."""
 
 
 @cache  # one entry per message type
@@ -135,4 +137,5 @@ def _field(field: FieldDescriptor) -> FieldRules:
         omit_zero=rules.empty == OMIT_ZERO,
         patch_strategy=rules.patch_strategy,
         patch_key=rules.patch_key,
+        accepts_number=rules.accepts_number,
     )

@@ -229,6 +229,8 @@ def _element(field: FieldRules) -> Schema:
         if not _is_special(field.message):
             return {"allOf": [reference(field.message)], "default": {}}
         return reference(field.message)
+    if field.accepts_number:
+        return dict(_SPECIAL["Quantity"])
     if field.form is JsonForm.INTEGER:
         int_format = "int64" if field.descriptor.type == FieldDescriptor.TYPE_INT64 else "int32"
         return {"type": "integer", "format": int_format, "default": 0}
