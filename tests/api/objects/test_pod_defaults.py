@@ -186,6 +186,7 @@ STABLE: dict[str, dict[str, Any]] = {
     "controllerrevisions.apps": {"data": {"a": 1}, "revision": 1},
     "limitranges": {"spec": {"limits": [{"type": "Container", "max": {"cpu": "2"}}]}},
     "resourcequotas": {"spec": {"hard": {"pods": "10"}, "scopes": ["BestEffort"]}},
+    "servicelevelobjectives.holdfast.dev": {"spec": {"percent": 99.9, "selector": {"app": "web"}}},
     "horizontalpodautoscalers.autoscaling": {"spec": {"maxReplicas": 3, "behavior": {}}},
     "poddisruptionbudgets.policy": {"spec": {"minAvailable": 1}},
     "cronjobs.batch": {"spec": {"jobTemplate": {"spec": {"template": {"spec": {}}}}}},

@@ -78,6 +78,7 @@ BASES: dict[str, Tree] = {
     "controllerrevisions.apps": {"data": {"a": 1}, "revision": 1},
     "limitranges": {"spec": {"limits": [{"type": "Container", "max": {"cpu": "2000m"}}]}},
     "resourcequotas": {"spec": {"hard": {"cpu": "2000m"}, "scopes": ["NotBestEffort"]}},
+    "servicelevelobjectives.holdfast.dev": {"spec": {"percent": 99.9, "selector": {"app": "web"}}},
     "horizontalpodautoscalers.autoscaling": {
         "spec": {
             "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"},
