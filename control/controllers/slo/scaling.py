@@ -1,0 +1,139 @@
+"""Decides the replicas of all workloads of one objective, within its bounds and its cost.
+
+Each workload has a policy of its own, which sees only that workload's requests. The cost is shared:
+the workloads take what is left of it in the order of their names.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, NamedTuple
+
+from holdfast.api.objects import cost, slo
+from holdfast.control.controllers.slo import inventory
+from holdfast.control.controllers.slo.policy import (
+    PolicyInput,
+    Recommendation,
+    ScalingPolicy,
+    ScalingReason,
+)
+from holdfast.control.controllers.slo.spending import PodPrices
+
+if TYPE_CHECKING:
+    from holdfast.api.slo.v1.slo_pb2 import ServiceLevelObjective
+    from holdfast.control.cache import CacheEntry
+
+REPLICAS_MAX = 100
+"""The count beyond which an objective without `maxReplicas` adds no pods."""
+
+
+@dataclass(slots=True)
+class SelectedWorkload:
+    """What the controller remembers about one workload of one objective."""
+
+    entry: CacheEntry
+    policy: ScalingPolicy
+    prices: PodPrices = field(default_factory=PodPrices)
+    other_scaler: str = ""
+    """The HPA or the older objective that scales it, as KIND/NAME, or ""."""
+
+    @property
+    def replicas(self) -> int:
+        """Return the desired number of pods."""
+        return inventory.desired_replicas(self.entry.message)
+
+
+class ScalingConditions(NamedTuple):
+    """What holds for all workloads of an objective. See `PolicyInput`."""
+
+    now: float
+    incomplete: str
+    has_budget: bool
+
+
+def recommend_all(
+    objective: ServiceLevelObjective,
+    workloads: Sequence[SelectedWorkload],
+    conditions: ScalingConditions,
+) -> Iterator[Recommendation]:
+    """Yield the replicas for each workload."""
+    spec = objective.spec
+    limit = cost.parse_rate(spec.cost) if spec.cost else None
+    is_comparable = limit is None or currencies(workloads) <= {limit.currency}
+    planned = sum(workload.prices.total(workload.replicas) for workload in workloads)
+    for workload in workloads:
+        if (idle := _reason_not_to_scale(objective, workload)) is not None:
+            yield idle
+            continue
+        replicas, prices = workload.replicas, workload.prices
+        most = spec.maxReplicas or max(REPLICAS_MAX, replicas, spec.minReplicas)
+        message = f"more pods are needed, but the most replicas allowed are {most}"
+        ceiling = Recommendation(most, ScalingReason.MAXIMUM, message)
+        if limit is not None:
+            others = planned - prices.total(replicas)
+            affordable = prices.affordable(limit.amount_per_hour - others)
+            message = f"more pods are needed, but they would cost more than {spec.cost}"
+            if not is_comparable:
+                affordable = replicas
+                message = "more pods are needed, but the nodes are priced in another currency"
+            if affordable < most:
+                count = max(int(affordable), spec.minReplicas)
+                ceiling = Recommendation(count, ScalingReason.COST, message)
+        recommendation = _recommend(workload, spec.minReplicas, ceiling, conditions)
+        planned += prices.total(recommendation.replicas) - prices.total(replicas)
+        yield recommendation
+
+
+def currencies(workloads: Sequence[SelectedWorkload]) -> set[str]:
+    """Return the currencies in which the workloads' nodes are priced."""
+    return {currency for workload in workloads for currency in workload.prices.currencies}
+
+
+def _recommend(
+    workload: SelectedWorkload, minimum: int, ceiling: Recommendation, conditions: ScalingConditions
+) -> Recommendation:
+    message, replicas = workload.entry.message, workload.replicas
+    wanted = workload.policy.recommend(
+        PolicyInput(
+            now=conditions.now,
+            replicas=replicas,
+            ready=message.status.readyReplicas,
+            minimum=minimum,
+            maximum=ceiling.replicas,
+            revision=inventory.revision_of(message),
+            is_rolling_out=inventory.is_rolling_out(message),
+            incomplete=conditions.incomplete,
+            has_budget=conditions.has_budget,
+        )
+    )
+    if wanted.replicas > ceiling.replicas:
+        if replicas <= ceiling.replicas:
+            return ceiling
+        bound = "spec.cost" if ceiling.reason is ScalingReason.COST else "spec.maxReplicas"
+        return ceiling._replace(message=f"{bound} does not allow {replicas} replicas")
+    if wanted.replicas < minimum:
+        return Recommendation(minimum, ScalingReason.MINIMUM, f"spec.minReplicas is {minimum}")
+    return wanted
+
+
+def _reason_not_to_scale(
+    objective: ServiceLevelObjective, workload: SelectedWorkload
+) -> Recommendation | None:
+    if objective.spec.mode == slo.REPORT:
+        reason, message = ScalingReason.REPORT_ONLY, "spec.mode is Report"
+    elif not slo.is_acting(objective):
+        reason, message = ScalingReason.REPORT_ONLY, "only an objective with a latency scales"
+    elif workload.entry.key.resource not in slo.SCALABLE:
+        reason, message = ScalingReason.NOT_SCALABLE, "a DaemonSet cannot be scaled"
+    elif workload.entry.message.metadata.HasField("deletionTimestamp"):
+        reason, message = ScalingReason.NOT_SCALABLE, "it is being deleted"
+    elif workload.other_scaler:
+        reason, message = ScalingReason.OTHER_SCALER, f"{workload.other_scaler} scales it"
+    elif not workload.replicas:
+        reason, message = ScalingReason.ZERO, "it was scaled to zero, and stays there"
+    else:
+        return None
+    return Recommendation(workload.replicas, reason, message)
