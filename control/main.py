@@ -504,7 +504,11 @@ class ControlNode:
         self, core: _Core, verbs: ApiVerbs, leader: LeaderComponents
     ) -> metrics.ControlCollector:
         definitions = self._metrics(core.sessions, leader, core.event_budget, verbs.flow_control)
-        return metrics.ControlCollector(self._lag, definitions, core.traffic.metric_families)
+        return metrics.ControlCollector(
+            self._lag,
+            definitions,
+            lambda: core.traffic.metric_families() + leader.objective_metrics(),
+        )
 
     def _maintain_kubeconfig(self, member_list: MemberList) -> None:
         if self.config.kubeconfig is not None:

@@ -17,6 +17,7 @@ from holdfast.api.describe import (
     layout,
     network_policies,
     nodes,
+    objectives,
     pods,
     quotas,
     services,
@@ -53,6 +54,7 @@ PAGES: Mapping[str, Page] = MappingProxyType(
         "replicationcontrollers": workloads.replica_set,
         "resourcequotas": quotas.resource_quota,
         "secrets": configs.describe_secret,
+        "servicelevelobjectives.holdfast.dev": objectives.describe_objective,
         "services": services.describe_service,
         "storageclasses.storage.k8s.io": storage.storage_class,
     }

@@ -25,6 +25,7 @@ from holdfast.control.controllers import create_controllers, tainteviction
 from holdfast.control.controllers.hpa import HpaController
 from holdfast.control.controllers.registration import ControllerCredentials, ControllerRegistration
 from holdfast.control.controllers.runner import ControllerRunner
+from holdfast.control.controllers.slo import ObjectiveController, exposition
 from holdfast.control.manager import Component
 from holdfast.control.planning.advice import SmallestChangeAdvisor
 from holdfast.control.planning.rebalancer import Rebalancer
@@ -35,6 +36,7 @@ from holdfast.control.store.engine import StoreError
 
 if TYPE_CHECKING:
     import numpy as np
+    from prometheus_client.metrics_core import Metric
 
     from holdfast.control.access.ca import CertificateAuthority
     from holdfast.control.access.service_accounts import ServiceAccountTokens
@@ -109,6 +111,7 @@ class LeaderComponents:
             dependencies.registry, dependencies.member_list.releases, self._bootstrap
         )
         self._recorder = dependencies.new_recorder()
+        self._objectives: ObjectiveController | None = None
         self._node_table: NodeTable | None = None
         self._runner: ControllerRunner | None = None
         self._hpa: HpaController | None = None
@@ -154,6 +157,11 @@ class LeaderComponents:
         """The number of Events dropped in this term, for /metrics."""
         return self._recorder.dropped
 
+    def objective_metrics(self) -> list[Metric]:
+        """Return the metrics of the ServiceLevelObjectives, which only the leader has."""
+        controller = self._objectives
+        return exposition.metric_families(controller, self._deps.clock()) if controller else []
+
     # These methods build their object at once and return its coroutine, so that a later component
     # can use what an earlier one has built.
 
@@ -193,7 +201,17 @@ class LeaderComponents:
             deps.drivers,
             deps.sessions.subscribe_metrics,
         )
-        return runner.run(term, deps.routing.term)
+        objectives = next(item for item in controllers if isinstance(item, ObjectiveController))
+        routing = deps.routing.term
+
+        async def run() -> None:
+            self._objectives = objectives
+            try:
+                await runner.run(term, routing)
+            finally:
+                self._objectives = None
+
+        return run()
 
     def _run_traffic(self, _term: int) -> Coroutine[Any, Any, None]:
         assert self._runner is not None, "the controllers start first"

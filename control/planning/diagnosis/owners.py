@@ -15,6 +15,7 @@ from holdfast.api.kinds.cells import duration
 from holdfast.api.objects import readiness
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.planning import event_history, workloads
+from holdfast.control.planning.diagnosis import objectives
 from holdfast.control.planning.diagnosis.context import (
     Diagnosis,
     DiagnosisContext,
@@ -71,6 +72,7 @@ def diagnose_workload(
     # If a pod is not ready, that pod's own diagnosis explains the shortfall.
     if ready < wanted and not diagnosis.problems and all(ready_flags):
         diagnosis.add(f"only {diagnosis.summary} so far")
+    objectives.add_to_workload(context, entry, diagnosis)
     return diagnosis
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.objects import eviction, gateway, network_policy
+from holdfast.api.objects import eviction, gateway, network_policy, slo
 from holdfast.api.objects.storage import claims
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.controllers.gateway.gateway_api.objects import ROUTES
@@ -18,6 +18,7 @@ from holdfast.control.planning.diagnosis import (
     generic,
     network_policies,
     nodes,
+    objectives,
     owners,
     policies,
     services,
@@ -72,6 +73,7 @@ _BY_RESOURCE: Mapping[str, Examination] = {
     "horizontalpodautoscalers.autoscaling": Examination(
         autoscalers.diagnose_autoscaler, configuration=autoscalers.diagnose_configuration
     ),
+    slo.RESOURCE: Examination(objectives.diagnose, configuration=objectives.diagnose_configuration),
     "nodes": Examination(nodes.node, nodes.stranded_pods),
     eviction.RESOURCE: Examination(policies.disruption_budget, policies.covered_pods),
     "resourcequotas": Examination(policies.diagnose_quota),

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import codec
 from holdfast.api.errors import ApiError
+from holdfast.api.objects import slo
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.api.objects.pods import defaults
 from holdfast.control.registry.drafts import RequestContext
@@ -53,12 +54,14 @@ class WorkloadStrategy(Strategy):
                 )
 
     def keep_autoscaled_replicas(self, new: Any, old: Any, context: RequestContext) -> None:
-        """Keep the replica count if an update omits it and an autoscaler targets the workload.
+        """Keep the replica count if an update omits it and an HPA or an objective scales it.
 
         Kubernetes would reset it to one.
         """
         if "replicas" not in new.spec.DESCRIPTOR.fields_by_name or new.spec.HasField("replicas"):
             return
+        if slo.scaling(context.view, old) is not None:
+            new.spec.replicas = old.spec.replicas
         for entry in context.view.list(AUTOSCALERS, old.metadata.namespace):
             target = entry.message.spec.scaleTargetRef
             if (target.kind, target.name) == (old.DESCRIPTOR.name, old.metadata.name):
