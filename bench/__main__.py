@@ -19,6 +19,8 @@ LIBRARY = {
     "pod_templates",
     "programs",
     "results",
+    "slo_load",
+    "slo_prometheus",
 }
 """The modules of this package that are not benchmarks."""
 
