@@ -23,6 +23,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -137,6 +138,10 @@ def _apply(local: Cluster, objects: list[Tree]) -> None:
     local.holdfast("apply", "-f", "-", stdin="\n---\n".join(map(json.dumps, objects)))
 
 
+def _succeeds(local: Cluster, command: Sequence[str]) -> bool:
+    return not local.attempt(*command).returncode
+
+
 def deploy(local: Cluster, cases: Sequence[Case]) -> int:
     """Start the applications, wait until the gateway serves them, and return its port."""
     _apply(local, [tree for case in cases for tree in application(case)])
@@ -147,7 +152,7 @@ def deploy(local: Cluster, cases: Sequence[Case]) -> int:
     port = int(local.holdfast(*service, "-o", "jsonpath={.spec.ports[0].nodePort}"))
     for case in cases:
         curl = ("curl", "-sf", "-H", f"Host: {case.name}.test", f"http://127.0.0.1:{port}/ready")
-        until(lambda curl=curl: not local.attempt(*curl).returncode, case.name, WAIT_S)
+        until(partial(_succeeds, local, curl), case.name, WAIT_S)
     time.sleep(3)  # so that those requests are reported before the objectives exist
     return port
 

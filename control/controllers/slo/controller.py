@@ -82,6 +82,7 @@ class ObjectiveController:
         self._requests = requests
         self._source = events.EventSource(self.name)
         self._inventory = inventory.WorkloadInventory()
+        self._is_used = False  # whether an objective has existed in this term
         self.states: dict[ReconcileKey, ObjectiveState] = {}
         self.event_handlers: Mapping[str, EventHandler] = {
             **dict.fromkeys(slo.WORKLOADS, self._workload_changed),
@@ -94,7 +95,7 @@ class ObjectiveController:
         self, view: ClusterView, finished: FinishedRequests
     ) -> Iterable[ReconcileKey]:
         """Count requests for the objectives that cover them, and return those objectives."""
-        if not self.states:
+        if not self._is_used:
             return ()
         objectives, workload_key = self._inventory.attribute(view, finished.labels)
         keys = []
@@ -122,10 +123,10 @@ class ObjectiveController:
         state = self._state(view, entry)
         objective, ratio = entry.message, state.level.ratio
         counts = state.ledger.last(state.ledger.window_s, now)
-        has_budget = counts.bad <= (1 - PROBE_BUDGET_MIN) * (1 - ratio) * counts.total
+        spare_budget = (1 - PROBE_BUDGET_MIN) * (1 - ratio) * counts.total - counts.bad
         incomplete = self._incomplete(objective, now)
         workloads = [*state.workloads.values()]
-        conditions = ScalingConditions(now, incomplete, has_budget)
+        conditions = ScalingConditions(now, incomplete, spare_budget)
         recommendations = scaling.recommend_all(objective, workloads, conditions)
         decisions = [*zip(workloads, recommendations, strict=True)]
         actions = [self._scale(entry, w, d) for w, d in decisions if d.replicas != w.replicas]
@@ -241,7 +242,7 @@ class ObjectiveController:
 
     def _objective_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         """Queue an objective with a new spec, and those with which it shares workloads."""
-        old, new = update.old, update.new
+        old, new, self._is_used = update.old, update.new, True
         if old and new and _version(old.message) == _version(new.message):
             return ()
         keys = []

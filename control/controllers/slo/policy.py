@@ -44,8 +44,8 @@ PROBE_FAILURES_MAX = 4
 """Each failed probe, up to this many, triples those waits."""
 FUTILE_S = 1800.0
 """How long more pods are not tried again for a problem that they did not cure."""
-DEBT_S = 600.0
-"""The account holds at most the earnings of this long, as credit or as debt."""
+CREDIT_S, DEBT_S = 300.0, 3600.0
+"""The account holds at most the earnings of this long, as credit and as debt."""
 SEVERE = 0.3
 """The share of bad requests from which pods count as saturated."""
 
@@ -93,8 +93,8 @@ class PolicyInput(NamedTuple):
     is_rolling_out: bool
     incomplete: str
     """Why requests may be missing from the traffic, or ""."""
-    has_budget: bool
-    """Whether enough of the objective's error budget is left to risk some of it."""
+    spare_budget: float
+    """The number of bad requests that the objective's error budget can spare for probes."""
 
 
 @dataclass(slots=True)
@@ -148,6 +148,7 @@ class ScalingPolicy:
         self._experiment: _Experiment | None = None
         self._futility: _Futility | None = None
         self._has_probed = False  # since the last overload
+        self._before_probe = 0.0  # the capacity before the last probe
         self._counts = (0, 0)  # desired and ready replicas
         self._changed_at = self._scaled_down_at = self._evaluated_to = 0.0
 
@@ -189,13 +190,12 @@ class ScalingPolicy:
         if elapsed_s <= 0:
             return
         recent = self.traffic.last(RATE_S)
-        self._rates.appendleft(recent.rate + recent.noise / 2)
+        self._rates.appendleft(recent.rate + recent.noise)
         earnings_per_s = recent.rate * self.allowed * 0.75
         self._balance += earnings_per_s * elapsed_s
         if self._experiment is not None:
             self._balance -= self.traffic.last(SHORT_S).bad / SHORT_S * elapsed_s
-        limit = earnings_per_s * DEBT_S
-        self._balance = min(max(self._balance, -limit), limit)
+        self._balance = min(max(self._balance, -earnings_per_s * DEBT_S), earnings_per_s * CREDIT_S)
         if self._balance >= 0:
             self._debt_peak = 0.0
         elif self._experiment is not None:
@@ -241,7 +241,8 @@ class ScalingPolicy:
 
     def _start_experiment(self, symptom: TrafficSum, state: PolicyInput) -> Recommendation:
         is_severe = symptom.bad_share >= SEVERE
-        rate = max(self._rate(), symptom.rate)
+        # A slight violation comes from a burst that the same mean rate will bring again.
+        rate = max(self._rate(), symptom.rate) if is_severe else self._rate()
         self._balance -= symptom.bad
         self._futility = None
         self._experiment = experiment = _Experiment(
@@ -342,6 +343,7 @@ class ScalingPolicy:
             capacity = max(capacity, 0.85 * self.capacity)
         if self._has_probed:
             self.failed_probes = min(self.failed_probes + 1, PROBE_FAILURES_MAX)
+            capacity = min(capacity, self._before_probe or math.inf)
         self.capacity = min(capacity, self.capacity or math.inf)
         self._served_well = min(self._served_well, self.capacity)
         self._has_probed = self._is_inherited = False
@@ -384,12 +386,18 @@ class ScalingPolicy:
         if self._balance < 0 or state.ready < state.replicas or calm.bad > budget / 2:
             return None
         # By Little's law, busy_s / seconds is the mean number of requests in progress.
-        looks_safe = calm.near <= budget or calm.busy_s / calm.seconds < 0.05 * state.replicas
+        is_idle = calm.busy_s / calm.seconds < 0.05 * state.replicas
+        is_known = self.capacity and not self._is_inherited
+        is_far = is_known and peak > 1.5 * self.capacity * (state.replicas - 1)
+        looks_safe = is_idle or (calm.near <= budget and not is_far)
         replicas = state.replicas - (max(1, state.replicas // 4) if looks_safe else 1)
         replicas = max(replicas, state.minimum)
         load = peak / replicas
         is_small_step = load <= 1.15 * self.capacity if self.capacity else replicas >= 3
-        if not looks_safe and (not state.has_budget or (self.capacity and not is_small_step)):
+        if not looks_safe and (state.spare_budget < 0 or (self.capacity and not is_small_step)):
+            return None
+        # Taking a third of the pods or more can cost a few seconds' worth of requests.
+        if 3 * replicas <= 2 * state.replicas and not is_idle and state.spare_budget < 3 * peak:
             return None
         is_exploring = not self.capacity or self._is_inherited or self._has_probed
         wait_s = PROBE_S if looks_safe or is_small_step else PROBE_BOLD_S
@@ -399,7 +407,7 @@ class ScalingPolicy:
             return None
         if self._has_probed:
             self.failed_probes = max(0, self.failed_probes - 1)
-        self._has_probed = True
+        self._has_probed, self._before_probe = True, self.capacity
         self.capacity = self.capacity and max(self.capacity, load)
         message = "the objective is met with room to spare, so fewer pods are tried"
         return Recommendation(replicas, ScalingReason.PROBE, message)

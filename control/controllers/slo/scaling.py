@@ -51,7 +51,7 @@ class ScalingConditions(NamedTuple):
 
     now: float
     incomplete: str
-    has_budget: bool
+    spare_budget: float
 
 
 def recommend_all(
@@ -106,7 +106,7 @@ def _recommend(
             revision=inventory.revision_of(message),
             is_rolling_out=inventory.is_rolling_out(message),
             incomplete=conditions.incomplete,
-            has_budget=conditions.has_budget,
+            spare_budget=conditions.spare_budget,
         )
     )
     if wanted.replicas > ceiling.replicas:
