@@ -47,8 +47,6 @@ class QueueingModel:
         self.rng = random.Random(self.seed)
         self.second = self.total = self.bad = 0
         self.history: list[int] = []
-        self.busy_s: list[float] = []
-        """The time that all workers together were given to work, for each second."""
         self._pods = [(0, [0.0] * self.application.workers) for _ in range(self.replicas)]
         self._finished: dict[int, Counter[int]] = defaultdict(Counter)  # -1 is an error
 
@@ -72,14 +70,13 @@ class QueueingModel:
         del self._pods[self.replicas :]
         while len(self._pods) < self.replicas:
             self._pods.append((now + START_S, [0.0] * app.workers))
-        at, ready, rate, busy_s = float(now), self.ready, self.rate(now), 0.0
+        at, ready, rate = float(now), self.ready, self.rate(now)
         while rate and (at := at + rng.expovariate(rate)) < now + 1:
             workers = self._pods[self.total % ready][1]
             self.total += 1
             end, duration_ms = at, -1
             if workers[0] - at < app.sheds_after_s and rng.random() >= app.error_share:
                 service_s = app.service_s * rng.uniform(0.5, 1.5)
-                busy_s += service_s
                 end = max(at, workers[0]) + service_s
                 heapq.heapreplace(workers, end)
                 end += rng.random() < app.slow_share
@@ -87,7 +84,6 @@ class QueueingModel:
             self.bad += not 0 <= duration_ms <= LATENCY_MS
             self._finished[int(end)][duration_ms] += 1
         self.history.append(self.replicas)
-        self.busy_s.append(busy_s)
         self.second += 1
         report = self._finished.pop(now - 1, Counter())
         failed = report.pop(-1, 0)
@@ -116,7 +112,7 @@ class PolicyRun:
                 revision="1",
                 is_rolling_out=False,
                 incomplete="",
-                has_budget=model.bad <= 0.75 * ALLOWED * model.total,
+                spare_budget=0.75 * ALLOWED * model.total - model.bad,
             )._replace(**overrides)  # type: ignore[arg-type]
             recommendation = self.policy.recommend(state)
             model.replicas = min(max(recommendation.replicas, state.minimum), state.maximum)
