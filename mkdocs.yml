@@ -39,6 +39,7 @@ nav:
       - guides/resources.md
       - guides/autoscaling.md
       - guides/cost.md
+      - guides/slo.md
       - guides/images.md
       - guides/networking.md
       - guides/services.md
