@@ -135,7 +135,8 @@ class ObjectiveController:
         old, new = objective.status, ServiceLevelObjectiveStatus()
         new.CopyFrom(old)
         new.observedGeneration = objective.metadata.generation
-        status.set_attainment(new, counts, ratio, _explain_no_data(objective, incomplete), now)
+        note = self._note(objective) if counts.total else _explain_no_data(objective, incomplete)
+        status.set_attainment(new, counts, ratio, note, now)
         status.set_burn_rates(new, state.ledger.burn_counts(now), ratio, now)
         status.set_workloads(new, decisions, now)
         status.set_cost(new, objective.spec.cost, workloads, now)
@@ -162,6 +163,12 @@ class ObjectiveController:
             metadata = objective.metadata
             return self._requests.histogram_problem(metadata.namespace, metadata.name, now)
         return self._requests.incomplete(now)
+
+    def _note(self, objective: ServiceLevelObjective) -> str:
+        """Return why a histogram's counts are inexact, or ""."""
+        if self._requests is None or not objective.spec.HasField("histogram"):
+            return ""
+        return self._requests.histogram_note(objective.metadata.namespace, objective.metadata.name)
 
     def _scale(
         self, entry: CacheEntry, workload: SelectedWorkload, decision: Recommendation

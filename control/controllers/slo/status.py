@@ -49,16 +49,16 @@ _ALARMS = {slo.MET: "False", slo.BURNING: "True", slo.LIMITED: "True", slo.WITHI
 
 
 def set_attainment(
-    status: Status, counts: RequestCounts, ratio: float, no_data: str, now: float
+    status: Status, counts: RequestCounts, ratio: float, note: str, now: float
 ) -> None:
-    """Set the counts of the window, and the Met condition. `no_data` explains a lack of any."""
+    """Set the counts of the window, and the Met condition. `note` qualifies the counts."""
     total, bad = round(counts.total), round(counts.bad)
     set_count(status, "requests", total)
     set_count(status, "badRequests", bad)
     if not total:
         status.ClearField("attainment")
         status.ClearField("errorBudgetRemaining")
-        set_condition(status.conditions, slo.MET, "Unknown", now, "NoRequests", no_data)
+        set_condition(status.conditions, slo.MET, "Unknown", now, "NoRequests", note)
         return
     # Rounding down, with one digit more than the target has, never shows a miss as the target.
     decimals = max(2, len(f"{ratio * 100:.9f}".rstrip("0").partition(".")[2]) + 1)
@@ -72,7 +72,7 @@ def set_attainment(
         state, reason = "Unknown", "TooFewRequests"
     else:
         state, reason = "False", "ObjectiveMissed"
-    message = f"{bad} of {total} requests failed or were too slow"
+    message = f"{bad} of {total} requests failed or were too slow" + (f"; {note}" if note else "")
     set_condition(status.conditions, slo.MET, state, now, reason, message)
 
 
