@@ -1,4 +1,4 @@
-"""List a workload's revisions, roll it back, and build the patches that restart or pause it."""
+"""List a workload's revisions, roll it back, and build the patches that steer its rollout."""
 
 from __future__ import annotations
 
@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import codec
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.objects import conditions, rollouts
+from holdfast.api.objects.rollouts import RevisionPhase, RolloutAction
 from holdfast.api.rollout import status
 
 if TYPE_CHECKING:
@@ -87,6 +89,47 @@ def pause_patch(kind: Kind, deployment: Any, *, paused: bool) -> dict[str, Any]:
         state = "already paused" if paused else "not paused"
         raise ApiError(Reason.CONFLICT, f'deployment "{deployment.metadata.name}" is {state}')
     return {"spec": {"paused": paused}}
+
+
+def action_patch(kind: Kind, workload: Any, action: RolloutAction) -> dict[str, Any]:
+    """Return the patch that requests an action. Raises ApiError if it would have no effect."""
+    subject = f'{kind.singular} "{workload.metadata.name}"'
+    if rollouts.policy_of(workload) is None:
+        message = f"{subject} has neither {rollouts.AUTO_ROLLBACK} nor {rollouts.CANARY_STEPS}"
+        raise ApiError(Reason.BAD_REQUEST, message)
+    analysis = conditions.condition(workload.status.conditions, rollouts.ANALYSIS)
+    is_unobserved = workload.status.observedGeneration < workload.metadata.generation
+    is_checked = is_unobserved or (analysis is not None and analysis.status != "False")
+    is_rolled_back = rollouts.true_condition(workload, rollouts.ROLLED_BACK) is not None
+    problem = ""
+    if pending := rollouts.action_of(workload):
+        problem = "" if action is RolloutAction.ABORT else f"has yet to perform {pending}"
+    elif action is RolloutAction.RETRY:
+        problem = "" if is_rolled_back else "was not rolled back"
+    elif is_rolled_back and not is_unobserved:
+        if action is not RolloutAction.PROMOTE_FULL:
+            problem = (
+                "was rolled back: use `rollout retry`, or `rollout promote --full` to force it"
+            )
+    elif not is_checked:
+        problem = "has no rollout in progress that can be rolled back"
+    elif action is RolloutAction.PROMOTE and (analysis is None or analysis.status != "True"):
+        problem = "is not at a canary step: use --full to skip the remaining checks"
+    if problem:
+        raise ApiError(Reason.CONFLICT, f"{subject} {problem}")
+    return {"metadata": {"annotations": {rollouts.ACTION: action.value}}}
+
+
+def outcome_of(revision: Any) -> str:
+    """Return what became of a revision's supervised rollout, or "" if it had none."""
+    record = rollouts.record_of(revision)
+    if record is None:
+        return ""
+    if record.phase is RevisionPhase.FAILED:
+        return record.message
+    if record.phase in (RevisionPhase.STABLE, RevisionPhase.RETIRED):
+        return "last good" if record.phase is RevisionPhase.STABLE else "good"
+    return "superseded" if record.superseded else "in progress"
 
 
 def _check_not_paused(workload: Any) -> None:

@@ -6,10 +6,10 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import owners, readiness
+from holdfast.api.objects import dependencies, owners, readiness, rollouts
 
 if TYPE_CHECKING:
     from holdfast.api.apps.v1 import apps_pb2 as apps
@@ -32,14 +32,36 @@ class RolloutStatus(NamedTuple):
     """Whether the rollout has completed successfully."""
 
 
+def _supervised_status(workload: Any, subject: str) -> RolloutStatus | None:
+    """Return the status while dependencies, a canary step or an analysis are pending, or None.
+
+    Raises ApiError if the workload was rolled back.
+    """
+    waiting = f"Waiting for {subject} rollout to finish: "
+    if (action := rollouts.action_of(workload)) and rollouts.policy_of(workload):
+        return RolloutStatus(f"{waiting}{action} is requested...", False)
+    if failure := rollouts.true_condition(workload, rollouts.ROLLED_BACK):
+        raise ApiError(Reason.TIMEOUT, failure.message)
+    if dependencies.is_waiting(workload):
+        return RolloutStatus(f"{waiting}its dependencies are not met yet...", False)
+    if analysis := rollouts.true_condition(workload, rollouts.ANALYSIS):
+        return RolloutStatus(f"{waiting}{analysis.message}...", False)
+    return None
+
+
 def daemon_set_status(daemon_set: apps.DaemonSet) -> RolloutStatus:
-    """Return a DaemonSet's rollout status. Raises ApiError if its strategy is OnDelete."""
+    """Return a DaemonSet's rollout status.
+
+    Raises ApiError if its strategy is OnDelete or it was rolled back.
+    """
     name, status = daemon_set.metadata.name, daemon_set.status
     if daemon_set.spec.updateStrategy.type != "RollingUpdate":
         message = f'daemon set "{name}" replaces its pods when they are deleted (OnDelete)'
         raise ApiError(Reason.BAD_REQUEST, message)
     if status.observedGeneration < daemon_set.metadata.generation:
         return RolloutStatus("Waiting for daemon set spec update to be observed...", False)
+    if supervised := _supervised_status(daemon_set, f'daemon set "{name}"'):
+        return supervised
     waiting = f'Waiting for daemon set "{name}" rollout to finish: '
     updated, wanted = status.updatedNumberScheduled, status.desiredNumberScheduled
     if updated < wanted:
@@ -52,13 +74,18 @@ def daemon_set_status(daemon_set: apps.DaemonSet) -> RolloutStatus:
 
 
 def stateful_set_status(stateful_set: apps.StatefulSet) -> RolloutStatus:
-    """Return a StatefulSet's rollout status. Raises ApiError if its strategy is OnDelete."""
+    """Return a StatefulSet's rollout status.
+
+    Raises ApiError if its strategy is OnDelete or it was rolled back.
+    """
     name, spec, status = stateful_set.metadata.name, stateful_set.spec, stateful_set.status
     if spec.updateStrategy.type != "RollingUpdate":
         message = f'statefulset "{name}" replaces its pods when they are deleted (OnDelete)'
         raise ApiError(Reason.BAD_REQUEST, message)
     if status.observedGeneration < stateful_set.metadata.generation:
         return RolloutStatus("Waiting for statefulset spec update to be observed...", False)
+    if supervised := _supervised_status(stateful_set, f'statefulset "{name}"'):
+        return supervised
     if status.readyReplicas < spec.replicas:
         missing = spec.replicas - status.readyReplicas
         return RolloutStatus(f"Waiting for {missing} pods to be ready...", False)
@@ -73,11 +100,13 @@ def stateful_set_status(stateful_set: apps.StatefulSet) -> RolloutStatus:
 def deployment_status(deployment: apps.Deployment) -> RolloutStatus:
     """Return a Deployment's rollout status.
 
-    Raises ApiError if it exceeded its progress deadline.
+    Raises ApiError if it exceeded its progress deadline or was rolled back.
     """
     name, spec, status = deployment.metadata.name, deployment.spec, deployment.status
     if status.observedGeneration < deployment.metadata.generation:
         return RolloutStatus("Waiting for deployment spec update to be observed...", False)
+    if supervised := _supervised_status(deployment, f'deployment "{name}"'):
+        return supervised
     for condition in status.conditions:
         if condition.type == "Progressing" and condition.reason == "ProgressDeadlineExceeded":
             message = f'deployment "{name}" exceeded its progress deadline: {condition.message}'
@@ -164,7 +193,7 @@ def find_revision(
     revision_number: int,
     word: str = "deployment",
 ) -> RevisionT:
-    """Return revision `revision_number`, or the previous revision if `revision_number` is 0.
+    """Return revision `revision_number`, or if that is 0, the previous one that has not failed.
 
     `revisions` holds the workload's (number, revision) pairs, oldest first. `word` is the
     workload's kind as it appears in error messages. Raises ApiError if that revision does not
@@ -181,7 +210,13 @@ def find_revision(
             f"{available}"
         )
         raise ApiError(Reason.NOT_FOUND, message)
-    if len(revisions) < 2:
+    earlier = [candidate for _, candidate in revisions[:-1] if not _has_failed(candidate)]
+    if not earlier:
         message = f'{word} "{name}" has no earlier revision to go back to'
         raise ApiError(Reason.NOT_FOUND, message)
-    return revisions[-2][1]
+    return earlier[-1]
+
+
+def _has_failed(revision: Any) -> bool:
+    record = rollouts.record_of(revision)
+    return record is not None and record.phase is rollouts.RevisionPhase.FAILED

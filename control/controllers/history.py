@@ -156,6 +156,14 @@ def prune(
     ]
 
 
+def template_of(revision: apps.ControllerRevision) -> core.PodTemplateSpec:
+    """Return the pod template stored in a revision."""
+    tree = json.loads(revision.data.raw)["spec"]["template"]
+    tree.pop("$patch", None)
+    template: core.PodTemplateSpec = codec.from_json(core.PodTemplateSpec, tree)[0]
+    return template
+
+
 def hash_of(entry: CacheEntry) -> str:
     """Return the revision's hash, which its pods carry in the label `LABEL`."""
     return str(entry.message.metadata.labels.get(LABEL, ""))

@@ -32,11 +32,15 @@ from holdfast.control.controllers.reconcile import (
     set_count,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
+from holdfast.control.controllers.rollouts import reports
 from holdfast.control.controllers.rollouts.effective import effective_workload
+from holdfast.control.controllers.rollouts.revisions import RevisionedWorkload
+from holdfast.control.controllers.rollouts.supervisor import RolloutSupervisor, Supervision
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate
+    from holdfast.control.sessions.request_metrics import FinishedRequests
 
 RESOURCE = "daemonsets.apps"
 KIND = "DaemonSet"
@@ -70,20 +74,28 @@ class DaemonSetController:
         self._tally = tally or PodTally()
         # The number of failed pods, by the DaemonSet's uid and the node's name.
         self._failures: dict[tuple[str, str], int] = {}
-        self._fits: dict[str, CachedNodeFits] = {}  # by the DaemonSet's uid
+        self._fits: dict[str, CachedNodeFits] = {}  # by the DaemonSet's uid and a role
         self._revisions = history.RevisionAdopter(KIND, RESOURCE)
+        self._supervisor = RolloutSupervisor(SOURCE)
         self.event_handlers: Mapping[str, EventHandler] = {
             RESOURCE: own_key,
             history.RESOURCE: self._revisions.changed,
             "nodes": _node_changed,
-            "pods": pod_event_handler(self._tally, RESOURCE),
+            "pods": self._supervisor.with_pod_changes(pod_event_handler(self._tally, RESOURCE)),
         }
+
+    def observe_requests(
+        self, _view: ClusterView, finished: FinishedRequests
+    ) -> Iterable[ReconcileKey]:
+        """Count the requests of workloads whose rollouts are supervised."""
+        return self._supervisor.observe_requests(finished)
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
         """Take the next step towards one up-to-date pod on every eligible node."""
         entry = view.get(RESOURCE, key.namespace, key.name)
         if entry is None or entry.message.metadata.HasField("deletionTimestamp"):
             self._fits = {uid: cached for uid, cached in self._fits.items() if cached.key != key}
+            self._supervisor.forget(key)
             return NOTHING
         daemon_set: apps.DaemonSet | None = effective_workload(entry.message)
         if daemon_set is None:
@@ -107,26 +119,66 @@ class DaemonSetController:
             return Decision(actions)
         assert revisions.current is not None
         snapshot = self._take_snapshot(view, daemon_set, history.hash_of(revisions.current), now)
+        replicas = sum(fit is DaemonFit.RUNS for fit in snapshot.fits.values())
+        workload = RevisionedWorkload(entry, *revisions, replicas)
+        supervision = self._supervisor.supervise(view, workload, now)
+        return supervision.decision or self._sync_pods(
+            view, owner, revisions, snapshot, supervision
+        )
+
+    def _sync_pods(
+        self,
+        view: ClusterView,
+        owner: PodOwner,
+        revisions: history.RevisionHistory,
+        snapshot: rollout.DaemonSetSnapshot,
+        supervision: Supervision,
+    ) -> Decision:
+        """Create and delete pods, prune the history and update the status."""
+        daemon_set, now, stable = snapshot.daemon_set, snapshot.now, supervision.stable
+        snapshot = snapshot._replace(is_waiting=supervision.is_waiting)
+        templates = {snapshot.digest: daemon_set.spec.template}
+        if stable is not None and supervision.new_pods is not None:
+            digest = history.hash_of(stable)
+            templates[digest] = history.template_of(stable.message)
+            canary_nodes = rollout.choose_canary_nodes(snapshot, supervision.new_pods)
+            # The stable template decides about the other nodes: the new one may select too few.
+            fits = self._fits_of(view, daemon_set, digest, templates[digest], "/stable")
+            fits.update(dict.fromkeys(canary_nodes, DaemonFit.RUNS))
+            snapshot = snapshot._replace(
+                fits=fits, stable=digest, canary_nodes=canary_nodes, is_waiting=False
+            )
         steps = rollout.next_steps(snapshot)
-        actions, requeue_at = self._actions(view, owner, snapshot, steps)
+        actions, requeue_at = self._actions(view, owner, snapshot, steps, templates)
         used_hashes = {pod.metadata.labels.get(history.LABEL) or "" for pod in _all_pods(snapshot)}
+        if stable is not None:
+            used_hashes.add(history.hash_of(stable))
         actions += history.prune(revisions, used_hashes, daemon_set.spec.revisionHistoryLimit)
         has_more = len(actions) >= WRITES_MAX or len(steps.create) > CREATIONS_MAX
         status, available_at = compute_status(snapshot)
+        reports.set_condition(status, supervision.condition, now)
         due = [deadline for deadline in (requeue_at, available_at) if deadline is not None]
         return Decision(
             [*actions[: WRITES_MAX - 1], *_update_status(daemon_set, status)],
-            now if has_more else min(due, default=None),
+            now if has_more else supervision.earliest(min(due, default=None)),
         )
 
-    def _take_snapshot(
-        self, view: ClusterView, daemon_set: apps.DaemonSet, digest: str, now: float
-    ) -> rollout.DaemonSetSnapshot:
-        """Collect the DaemonSet's pods and nodes. Only changed nodes are evaluated again."""
+    def _fits_of(
+        self,
+        view: ClusterView,
+        daemon_set: apps.DaemonSet,
+        digest: str,
+        template: core.PodTemplateSpec,
+        role: str = "",
+    ) -> dict[str, DaemonFit]:
+        """Return each node's eligibility for a template. Only changed nodes are evaluated again.
+
+        `role` tells the cached results for several templates apart.
+        """
         meta = daemon_set.metadata
-        cached = self._fits.get(meta.uid)
+        cached = self._fits.get(meta.uid + role)
         cached_nodes = cached.nodes if cached is not None and cached.digest == digest else {}
-        spec = nodes.build_template(daemon_set.spec.template, digest).spec
+        spec = nodes.build_template(template, digest).spec
         evaluated: dict[str, tuple[CacheEntry, DaemonFit]] = {}
         for node in view.list("nodes"):
             name = node.key.name
@@ -134,18 +186,24 @@ class DaemonSetController:
             if node_and_fit is None or node_and_fit[0] is not node:
                 node_and_fit = (node, nodes.fit(spec, node.message))
             evaluated[name] = node_and_fit
-        self._fits[meta.uid] = CachedNodeFits(
+        self._fits[meta.uid + role] = CachedNodeFits(
             ReconcileKey(meta.namespace, meta.name), digest, evaluated
         )
+        return {name: fit for name, (_, fit) in evaluated.items()}
+
+    def _take_snapshot(
+        self, view: ClusterView, daemon_set: apps.DaemonSet, digest: str, now: float
+    ) -> rollout.DaemonSetSnapshot:
+        """Collect the DaemonSet's pods and nodes."""
         pods: dict[str, list[core.Pod]] = {}
         terminating_nodes: set[str] = set()
-        for entry in view.by_index("pods", "owner", meta.uid):
+        for entry in view.by_index("pods", "owner", daemon_set.metadata.uid):
             name = nodes.target_node(entry.message)
             if not entry.message.metadata.HasField("deletionTimestamp"):
                 pods.setdefault(name, []).append(entry.message)
             elif entry.message.status.phase not in readiness.FINISHED:
                 terminating_nodes.add(name)
-        fits = {name: fit for name, (_, fit) in evaluated.items()}
+        fits = self._fits_of(view, daemon_set, digest, daemon_set.spec.template)
         return rollout.DaemonSetSnapshot(daemon_set, digest, fits, pods, terminating_nodes, now)
 
     def _actions(
@@ -154,8 +212,9 @@ class DaemonSetController:
         owner: PodOwner,
         snapshot: rollout.DaemonSetSnapshot,
         steps: rollout.DaemonSetSteps,
+        templates: Mapping[str, core.PodTemplateSpec],
     ) -> tuple[list[WriteAction], float | None]:
-        """Return the writes for these steps, and when the next backoff ends."""
+        """Return the steps' writes, and when the next backoff ends. `templates` is by hash."""
         uid, requeue_at = snapshot.daemon_set.metadata.uid, None
         actions = [owner.delete_pod(view, pod.metadata.name) for pod in steps.delete]
         for pod in steps.ended:
@@ -170,8 +229,11 @@ class DaemonSetController:
                 del self._failures[next(iter(self._failures))]
             actions.append(owner.delete_pod(view, pod.metadata.name))
         if steps.create and accepts_new_objects(view, snapshot.daemon_set.metadata.namespace):
-            template = nodes.build_template(snapshot.daemon_set.spec.template, snapshot.digest)
+            built = {
+                digest: nodes.build_template(spec, digest) for digest, spec in templates.items()
+            }
             for node in steps.create[:CREATIONS_MAX]:
+                template = built[snapshot.digest_for(node)]
                 actions += owner.create_pods(nodes.pin_to_node(template, node), 1)
         return actions, requeue_at
 
@@ -199,7 +261,7 @@ def compute_status(
         ("currentNumberScheduled", len(oldest_pods)),
         ("numberMisscheduled", sum(bool(scheduled[node]) for node in scheduled.keys() - eligible)),
         ("numberReady", len(ready)),
-        ("updatedNumberScheduled", sum(map(snapshot.is_new, oldest_pods))),
+        ("updatedNumberScheduled", sum(map(snapshot.is_updated, oldest_pods))),
         ("numberAvailable", available),
         ("numberUnavailable", len(eligible) - available),
     ):

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.objects import intorstring, readiness
-from holdfast.control.controllers.daemonset.nodes import DaemonFit
+from holdfast.control.controllers.daemonset.nodes import DaemonFit, target_node
 from holdfast.control.controllers.history import LABEL
 from holdfast.control.controllers.pod_tally import ready_since
 
@@ -62,6 +62,16 @@ class DaemonSetSnapshot(NamedTuple):
     terminating: Collection[str]
     """The nodes that have a terminating pod."""
     now: float
+    stable: str = ""
+    """The hash of the last good revision during a canary step or after a rollback, or ""."""
+    canary_nodes: Collection[str] = ()
+    """If `stable` is set, the nodes that get the current revision. The others get `stable`."""
+    is_waiting: bool = False
+    """Whether the set waits for its dependencies, so that no pod may be replaced."""
+
+    def digest_for(self, node: str) -> str:
+        """Return the hash of the revision that a node should run."""
+        return self.stable if self.stable and node not in self.canary_nodes else self.digest
 
     def is_available(self, pod: core.Pod) -> bool:
         """Return whether the pod has been ready for `minReadySeconds`."""
@@ -78,8 +88,22 @@ class DaemonSetSnapshot(NamedTuple):
         return new, next((pod for pod in node_pods if not self.is_new(pod)), None)
 
     def is_new(self, pod: core.Pod) -> bool:
+        """Return whether the pod belongs to the revision that its node should run."""
+        digest = self.digest_for(target_node(pod)) if self.stable else self.digest
+        return pod.metadata.labels.get(LABEL) == digest
+
+    def is_updated(self, pod: core.Pod) -> bool:
         """Return whether the pod belongs to the current revision."""
         return pod.metadata.labels.get(LABEL) == self.digest
+
+
+def choose_canary_nodes(snapshot: DaemonSetSnapshot, count: int) -> frozenset[str]:
+    """Return `count` eligible nodes: those that run the current revision, and then by name."""
+    eligible = [node for node, fit in snapshot.fits.items() if fit is DaemonFit.RUNS]
+    eligible.sort(
+        key=lambda node: (not any(map(snapshot.is_updated, snapshot.pods.get(node, ()))), node)
+    )
+    return frozenset(eligible[:count])
 
 
 def resolve_limits(daemon_set: apps.DaemonSet, number: int) -> DaemonSetLimits:
@@ -103,6 +127,8 @@ def next_steps(snapshot: DaemonSetSnapshot) -> DaemonSetSteps:
     limits = resolve_limits(snapshot.daemon_set, eligible_count)
     steps = _manage(snapshot, limits.surge > 0)
     if steps or snapshot.daemon_set.spec.updateStrategy.type != "RollingUpdate":
+        return steps
+    if snapshot.is_waiting:
         return steps
     return (
         _surge_update(snapshot, limits.surge, eligible_count)

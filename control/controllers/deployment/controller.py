@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from holdfast.api import kinds, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.objects import events, intorstring, owners
+from holdfast.api.objects import events, intorstring, owners, rollouts
 from holdfast.control.controllers.deployment import progress, revisions, sizes
 from holdfast.control.controllers.reconcile import (
     NOTHING,
@@ -32,10 +32,17 @@ from holdfast.control.controllers.reconcile import (
 )
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.controllers.rollouts.effective import effective_workload
+from holdfast.control.controllers.rollouts.revisions import RevisionedWorkload
+from holdfast.control.controllers.rollouts.supervisor import (
+    UNSUPERVISED,
+    RolloutSupervisor,
+    Supervision,
+)
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate
+    from holdfast.control.sessions.request_metrics import FinishedRequests
 
 RESOURCE = revisions.RESOURCE
 SETS = "replicasets.apps"
@@ -52,6 +59,7 @@ class DeploymentRollout(NamedTuple):
     olds: list[CacheEntry]
     """All other ReplicaSets, oldest first, including those scaled to zero."""
     desired: sizes.DesiredScale
+    supervision: Supervision = UNSUPERVISED
 
     @property
     def all_sets(self) -> list[CacheEntry]:
@@ -60,7 +68,7 @@ class DeploymentRollout(NamedTuple):
 
 
 class DeploymentController:
-    """Reconciles Deployments. It remembers only why a ReplicaSet could not be created."""
+    """Reconciles Deployments. It remembers rejected ReplicaSets and supervised rollouts."""
 
     name = "deployment-controller"
     interval_s = 0.025
@@ -70,35 +78,50 @@ class DeploymentController:
         self._rejections: dict[
             ReconcileKey, str
         ] = {}  # why the last ReplicaSet creation failed, for the next reconcile
+        self._supervisor = RolloutSupervisor(SOURCE)
         self.event_handlers: Mapping[str, EventHandler] = {
             RESOURCE: own_key,
             SETS: _replica_set_changed,
-            "pods": _pod_gone,
+            "pods": self._supervisor.with_pod_changes(_pod_gone),
         }
+
+    def observe_requests(
+        self, _view: ClusterView, finished: FinishedRequests
+    ) -> Iterable[ReconcileKey]:
+        """Count the requests of workloads whose rollouts are supervised."""
+        return self._supervisor.observe_requests(finished)
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
         """Take the next step in rolling out or scaling the Deployment."""
         rejection = self._rejections.pop(key, "")
         entry = view.get(RESOURCE, key.namespace, key.name)
-        if entry is None or (deployment := effective_workload(entry.message)) is None:
+        if entry is None:
+            self._supervisor.forget(key)
+            return NOTHING
+        deployment = effective_workload(entry.message)
+        if entry.message.metadata.HasField("deletionTimestamp"):
+            self._supervisor.forget(key)
+            return Decision(_status(_load_rollout(view, deployment or entry.message), now)[0])
+        if deployment is None:
             return NOTHING
         rollout = _load_rollout(view, deployment)
-        if entry.message.metadata.HasField("deletionTimestamp"):
-            return Decision(_status(rollout, now)[0])
         ownership_writes = _claim_replica_sets(view, entry.message)
         if ownership_writes:
             return Decision(ownership_writes)
+        workload = RevisionedWorkload(entry, rollout.new, rollout.olds, rollout.desired.replicas)
+        supervision = self._supervisor.supervise(view, workload, now)
+        if supervision.decision is not None:
+            return supervision.decision
+        rollout = rollout._replace(supervision=supervision)
         actions = [self._track_rejection(key, action) for action in _step(view, rollout)]
         revision_update = _sync_revision(entry, rollout)
         if revision_update is not None:
             return Decision([*actions, WriteAction(revision_update)])
         status, computed = _status(rollout, now, actions, rejection)
-        if computed.complete:
-            actions += [
-                _delete_old_set(old)
-                for old in revisions.beyond_history_limit(rollout.deployment, rollout.olds)
-            ]
-        return Decision((actions + status)[:WRITES_MAX], computed.requeue_at)
+        if computed.complete or (supervision.new_pods == 0 and not actions):
+            prunable = [old for old in rollout.olds if old is not supervision.stable]
+            actions += map(_delete_old_set, revisions.beyond_history_limit(deployment, prunable))
+        return Decision((actions + status)[:WRITES_MAX], supervision.earliest(computed.requeue_at))
 
     def _track_rejection(self, key: ReconcileKey, action: WriteAction) -> WriteAction:
         """Make a creation save its error for the next reconcile. Other actions are unchanged."""
@@ -131,13 +154,18 @@ def _load_rollout(view: ClusterView, deployment: apps.Deployment) -> DeploymentR
 
 def _step(view: ClusterView, rollout: DeploymentRollout) -> list[WriteAction]:
     """Create the new ReplicaSet, resize ReplicaSets, or update the new one's annotations."""
-    deployment, new, old_entries, desired = rollout
+    deployment, new, old_entries, desired, supervision = rollout
     rolling = deployment.spec.strategy.type != "Recreate"
     new_set = _size_of(new) if new else None
     old_sets = [_size_of(old) for old in old_entries]
-    if deployment.spec.paused or _is_scaling_event(rollout):
+    if supervision.new_pods is not None:
+        return _apply_sizes(rollout, _supervised_sizes(view, rollout, supervision.new_pods))
+    is_held = deployment.spec.paused or (
+        supervision.is_waiting and any(old.replicas for old in old_sets)
+    )
+    if is_held or _is_scaling_event(rollout):
         wanted = sizes.scale(desired, new_set, old_sets, rolling=rolling)
-        if wanted or deployment.spec.paused:
+        if wanted or is_held:
             return _apply_sizes(rollout, wanted)
     if new is None or new_set is None:
         return _create_new_set(view, rollout, old_sets)
@@ -149,11 +177,27 @@ def _step(view: ClusterView, rollout: DeploymentRollout) -> list[WriteAction]:
     return _apply_sizes(rollout, wanted)
 
 
+def _supervised_sizes(view: ClusterView, rollout: DeploymentRollout, new_pods: int) -> sizes.Sizes:
+    """Return the sizes for a canary step or, if `new_pods` is 0, for a step of the rollback."""
+    desired, new, stable = rollout.desired, rollout.new, rollout.supervision.stable
+    assert new is not None
+    assert stable is not None
+    others = [old for old in rollout.olds if old is not stable]
+    other_sets = [_size_of(other) for other in others]
+    if new_pods:
+        return sizes.canary_step(desired, _size_of(new), new_pods, _size_of(stable), other_sets)
+    other_sets.append(_size_of(new))
+    if rollout.deployment.spec.strategy.type != "Recreate":
+        return sizes.rolling_update_step(desired, _size_of(stable), other_sets)
+    has_other_pods = any(_has_pods(view, other) for other in (*others, new))
+    return sizes.recreate_step(desired, _size_of(stable), other_sets, has_other_pods)
+
+
 def _create_new_set(
     view: ClusterView, rollout: DeploymentRollout, old_sets: list[sizes.ReplicaSetSize]
 ) -> list[WriteAction]:
     """Create the new template's ReplicaSet. The Recreate strategy first removes the old pods."""
-    deployment, _new, old_entries, desired = rollout
+    deployment, _new, old_entries, desired, supervision = rollout
     if not accepts_new_objects(view, deployment.metadata.namespace):
         return []
     empty_set = sizes.ReplicaSetSize("", 0, 0, 0)
@@ -162,6 +206,10 @@ def _create_new_set(
         if scaled_down or any(_has_pods(view, old) for old in old_entries):
             return _apply_sizes(rollout, scaled_down)
         replicas = desired.replicas
+    elif (
+        supervision.stable is not None and rollouts.CANARY_STEPS in deployment.metadata.annotations
+    ):
+        replicas = 0  # its share of requests must be recorded before it has pods
     else:
         replicas = sizes.new_replica_set_size(desired, empty_set, old_sets)
     name = revisions.name_of(deployment)
@@ -187,7 +235,7 @@ def _create_new_set(
 
 def _apply_sizes(rollout: DeploymentRollout, new_sizes: sizes.Sizes) -> list[WriteAction]:
     """Return the updates that apply new sizes and refresh outdated annotations."""
-    deployment, new, _olds, desired = rollout
+    deployment, new, _olds, desired, _supervision = rollout
     revision_number = revisions.next_revision(rollout.olds)
     actions = []
     for entry in rollout.all_sets:
@@ -246,7 +294,7 @@ def _status(
     """Return the status write, if one is due after `actions`, and the computed progress."""
     deployment = rollout.deployment
     computed = progress.compute_status(
-        deployment, rollout.new, rollout.olds, rollout.desired, now, rejection
+        deployment, rollout.new, rollout.olds, rollout.desired, now, rejection, rollout.supervision
     )
     for action in actions:
         if action.intent.resource == RESOURCE:  # the collision count is written on its own

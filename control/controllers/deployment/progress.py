@@ -10,6 +10,10 @@ pods, fewer old pods, the end of a pause, or any change to the spec after the ro
 The reasons and messages are the same as in Kubernetes. The ReplicaSet name in a condition's message
 identifies the rollout that it describes.
 
+The deadline does not run while the Deployment waits for its dependencies, for a canary step or for
+the rollback window. A rollback is reported as an exceeded deadline, which is the only failure that
+kubectl, Helm, Argo CD and Flux know.
+
 Pure module: no I/O, clock or randomness.
 """
 
@@ -19,8 +23,10 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api.apps.v1 import apps_pb2 as apps
-from holdfast.api.objects import readiness
+from holdfast.api.objects import readiness, rollouts
 from holdfast.control.controllers.reconcile import set_count
+from holdfast.control.controllers.rollouts import reports
+from holdfast.control.controllers.rollouts.supervisor import UNSUPERVISED, Supervision
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
@@ -32,6 +38,7 @@ UPDATED, FINISHED = "ReplicaSetUpdated", "NewReplicaSetAvailable"
 TIMED_OUT, CREATE_FAILED = "ProgressDeadlineExceeded", "ReplicaSetCreateError"
 PROGRESSING, FAILURE = "Progressing", "ReplicaFailure"
 PAUSED, RESUMED = "DeploymentPaused", "DeploymentResumed"
+WAITING, ANALYZING = "WaitingForDependencies", "RolloutAnalysis"
 
 
 class ProgressingCondition(NamedTuple):
@@ -59,6 +66,7 @@ def compute_status(
     desired: DesiredScale,
     now: float,
     rejection: str = "",
+    supervision: Supervision = UNSUPERVISED,
 ) -> DeploymentProgress:
     """Compute the status from the ReplicaSets. `now` is in Unix seconds.
 
@@ -80,8 +88,30 @@ def compute_status(
         and not any(old.message.spec.replicas for old in old_sets)
     )
     _copy_failure_condition(status, [*([new] if new else []), *old_sets], now)
+    reports.set_condition(status, supervision.condition, now)
+    if held := _held_progressing(deployment, supervision, complete):
+        readiness.set_condition(status.conditions, PROGRESSING, held.status, now, *held[1:])
+        return DeploymentProgress(status, None, complete)
+    if rollouts.true_condition(deployment, rollouts.ROLLED_BACK):
+        _remove_condition(status, PROGRESSING)  # it reports the rollback, which is over
     requeue_at = _update_progressing(deployment, status, new, complete, now, rejection)
     return DeploymentProgress(status, requeue_at, complete)
+
+
+def _held_progressing(
+    deployment: apps.Deployment, supervision: Supervision, complete: bool
+) -> ProgressingCondition | None:
+    """Return the Progressing condition of a rollout whose deadline is not running, or None."""
+    supervised = supervision.condition
+    if supervised is not None and supervised.type == rollouts.ROLLED_BACK:
+        return ProgressingCondition("False", TIMED_OUT, supervised.message)
+    if deployment.spec.paused:
+        return None
+    if not complete and supervision.is_waiting:
+        return ProgressingCondition("Unknown", WAITING, "Deployment waits for its dependencies")
+    if supervised and supervised.status == "True" and supervised.reason != reports.CANARY_STARTING:
+        return ProgressingCondition("True", ANALYZING, "The new revision is being analyzed")
+    return None
 
 
 def _count_replicas(

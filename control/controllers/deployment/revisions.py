@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import codec, kinds, names
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import owners, templates
+from holdfast.api.objects import owners, rollouts, templates
 from holdfast.api.objects.labels import LAST_APPLIED
 
 if TYPE_CHECKING:
@@ -27,7 +27,10 @@ REVISION = "deployment.kubernetes.io/revision"
 HISTORY = "deployment.kubernetes.io/revision-history"
 DESIRED = "deployment.kubernetes.io/desired-replicas"
 MAXIMUM = "deployment.kubernetes.io/max-replicas"
-OWN = (LAST_APPLIED, REVISION, HISTORY, DESIRED, MAXIMUM)
+OWN = (
+    *(LAST_APPLIED, REVISION, HISTORY, DESIRED, MAXIMUM),
+    *(rollouts.ACTION, rollouts.CANARY_TRAFFIC, rollouts.RECORD),
+)
 """The annotations that are not copied from a Deployment to its ReplicaSet."""
 HISTORY_CHARACTERS_MAX = 2000
 

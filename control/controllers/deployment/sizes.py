@@ -85,6 +85,29 @@ def new_replica_set_size(
     return new.replicas + max(0, min(headroom, desired.replicas - new.replicas))
 
 
+def canary_step(
+    desired: DesiredScale,
+    new: ReplicaSetSize,
+    new_pods: int,
+    stable: ReplicaSetSize,
+    others: Sequence[ReplicaSetSize],
+) -> Sizes:
+    """Return the sizes for a canary step, whose pods come on top of a full stable ReplicaSet.
+
+    The `others` keep available pods only for as long as the stable ReplicaSet lacks them.
+    """
+    wanted = {new.name: new_pods, stable.name: desired.replicas}
+    lacking = max(0, desired.replicas - stable.available)
+    for other in others:
+        wanted[other.name] = min(other.available, lacking)
+        lacking -= wanted[other.name]
+    return {
+        replica_set.name: wanted[replica_set.name]
+        for replica_set in (new, stable, *others)
+        if wanted[replica_set.name] != replica_set.replicas
+    }
+
+
 def recreate_step(
     desired: DesiredScale,
     new: ReplicaSetSize | None,

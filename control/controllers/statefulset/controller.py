@@ -33,7 +33,10 @@ from holdfast.control.controllers.reconcile import (
     set_count,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
+from holdfast.control.controllers.rollouts import reports
 from holdfast.control.controllers.rollouts.effective import effective_workload
+from holdfast.control.controllers.rollouts.revisions import RevisionedWorkload
+from holdfast.control.controllers.rollouts.supervisor import RolloutSupervisor, Supervision
 from holdfast.control.controllers.statefulset import members, rollout
 from holdfast.control.controllers.statefulset.rollout import StatefulSetSnapshot
 from holdfast.control.registry.intents import Intent, IntentVerb
@@ -41,6 +44,7 @@ from holdfast.control.registry.intents import Intent, IntentVerb
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate
     from holdfast.control.controllers.history import RevisionHistory
+    from holdfast.control.sessions.request_metrics import FinishedRequests
 
 RESOURCE = "statefulsets.apps"
 KIND = "StatefulSet"
@@ -52,7 +56,7 @@ CREATIONS_MAX = 50
 class StatefulSetController:
     """Reconciles StatefulSets.
 
-    Between reconciles it keeps only its indexes of pods and revisions.
+    Between reconciles it keeps only its indexes of pods and revisions, and supervised rollouts.
     """
 
     name = "statefulset-controller"
@@ -62,17 +66,25 @@ class StatefulSetController:
         """Create the controller. `tally` may be shared with other controllers."""
         self._tally = tally or PodTally()
         self._revisions = history.RevisionAdopter(KIND, RESOURCE)
+        self._supervisor = RolloutSupervisor(SOURCE)
         self.event_handlers: Mapping[str, EventHandler] = {
             RESOURCE: own_key,
             history.RESOURCE: self._revisions.changed,
-            "pods": pod_event_handler(self._tally, RESOURCE),
+            "pods": self._supervisor.with_pod_changes(pod_event_handler(self._tally, RESOURCE)),
             CLAIMS: _claim_gone,
         }
+
+    def observe_requests(
+        self, _view: ClusterView, finished: FinishedRequests
+    ) -> Iterable[ReconcileKey]:
+        """Count the requests of workloads whose rollouts are supervised."""
+        return self._supervisor.observe_requests(finished)
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
         """Take the next step towards the desired members."""
         entry = view.get(RESOURCE, key.namespace, key.name)
         if entry is None or entry.message.metadata.HasField("deletionTimestamp"):
+            self._supervisor.forget(key)
             return NOTHING
         stateful_set: apps.StatefulSet | None = effective_workload(entry.message)
         if stateful_set is None:
@@ -97,29 +109,49 @@ class StatefulSetController:
         is_member = lambda name: members.ordinal(stateful_set, name) >= 0  # noqa: E731
         if actions := owner.claim_pods(view, self._tally, selector, is_member, finished=True):
             return Decision(actions)
-        assert revisions.current is not None
-        snapshot = _take_snapshot(view, stateful_set, revisions.current.key.name, now)
-        actions = _update_claim_owners(view, snapshot)
-        if not actions:
-            steps = rollout.next_steps(snapshot)
-            actions = [
-                owner.delete_pod(view, pod.metadata.name) for pod in steps.delete[:WRITES_MAX]
-            ]
-            if accepts_new_objects(view, stateful_set.metadata.namespace):
-                for ordinal in steps.create[:CREATIONS_MAX]:
-                    actions += _create_member(view, owner, snapshot, revisions, ordinal)
-                actions += _missing_claims(view, owner, snapshot)
-        used = {pod.metadata.labels.get(history.LABEL) or "" for pod in snapshot.pods.values()}
-        status = compute_status(snapshot)
-        live_revisions = used | {status.currentRevision}
-        unused_revisions = revisions._replace(
-            olds=[old for old in revisions.olds if old.key.name not in live_revisions]
-        )
-        actions += history.prune(unused_revisions, (), stateful_set.spec.revisionHistoryLimit)
-        return Decision(
-            [*actions[: WRITES_MAX - 1], *_update_status(stateful_set, status)],
-            _next_available_at(snapshot),
-        )
+        workload = RevisionedWorkload(entry, *revisions, stateful_set.spec.replicas)
+        supervision = self._supervisor.supervise(view, workload, now)
+        return supervision.decision or _sync_members(view, owner, revisions, supervision, now)
+
+
+def _sync_members(
+    view: ClusterView,
+    owner: PodOwner,
+    revisions: RevisionHistory,
+    supervision: Supervision,
+    now: float,
+) -> Decision:
+    """Create and delete members, prune the history and update the status."""
+    assert revisions.current is not None
+    stateful_set: apps.StatefulSet = owner.message
+    snapshot = _take_snapshot(view, stateful_set, revisions.current.key.name, now)
+    snapshot = snapshot._replace(is_waiting=supervision.is_waiting)
+    if supervision.stable is not None and supervision.new_pods is not None:
+        stable = supervision.stable.key.name
+        snapshot = snapshot._replace(stable=stable, new_pods=supervision.new_pods)
+    actions = _update_claim_owners(view, snapshot)
+    if not actions:
+        steps = rollout.next_steps(snapshot)
+        actions = [owner.delete_pod(view, pod.metadata.name) for pod in steps.delete[:WRITES_MAX]]
+        if accepts_new_objects(view, stateful_set.metadata.namespace):
+            for ordinal in steps.create[:CREATIONS_MAX]:
+                actions += _create_member(view, owner, snapshot, revisions, ordinal)
+            actions += _missing_claims(view, owner, snapshot)
+    used = {pod.metadata.labels.get(history.LABEL) or "" for pod in snapshot.pods.values()}
+    status = compute_status(snapshot)
+    reports.set_condition(status, supervision.condition, now)
+    live_revisions = used | {status.currentRevision}
+    unused = [
+        old
+        for old in revisions.olds
+        if old.key.name not in live_revisions and old is not supervision.stable
+    ]
+    history_limit = stateful_set.spec.revisionHistoryLimit
+    actions += history.prune(revisions._replace(olds=unused), (), history_limit)
+    return Decision(
+        [*actions[: WRITES_MAX - 1], *_update_status(stateful_set, status)],
+        supervision.earliest(_next_available_at(snapshot)),
+    )
 
 
 def compute_status(snapshot: StatefulSetSnapshot) -> apps.StatefulSetStatus:
@@ -132,12 +164,13 @@ def compute_status(snapshot: StatefulSetSnapshot) -> apps.StatefulSetStatus:
     status.CopyFrom(stateful_set.status)
     status.observedGeneration = stateful_set.metadata.generation
     status.updateRevision = snapshot.revision
-    status.currentRevision = stateful_set.status.currentRevision or snapshot.revision
+    status.currentRevision = snapshot.current or snapshot.revision
     active = {n: pod for n, pod in snapshot.pods.items() if not rollout.is_terminating(pod)}
     ready = [n for n, pod in active.items() if readiness.pod_ready(pod)]
     revisions = [pod.metadata.labels.get(history.LABEL) for pod in active.values()]
     updated = revisions.count(snapshot.revision)
-    if updated == len(ready) == stateful_set.spec.replicas == len(snapshot.pods):
+    is_updated = updated == len(ready) == stateful_set.spec.replicas == len(snapshot.pods)
+    if is_updated and not snapshot.stable:
         status.currentRevision = snapshot.revision
     for field, value in (
         ("replicas", len(snapshot.pods)),
@@ -182,14 +215,14 @@ def _create_member(
         elif existing.message.metadata.HasField("deletionTimestamp"):
             return []
     template, revision = stateful_set.spec.template, snapshot.revision
-    # A member below the rolling update's partition is recreated with the old revision.
-    if ordinal < snapshot.first_new and stateful_set.spec.updateStrategy.type == "RollingUpdate":
-        previous_revisions = [
-            old for old in revisions.olds if old.key.name == stateful_set.status.currentRevision
-        ]
+    # A member below the rolling update's partition is recreated with the old revision. So is any
+    # member while the new revision waits for its dependencies.
+    keeps_revision = ordinal < snapshot.first_new or snapshot.is_waiting
+    if keeps_revision and stateful_set.spec.updateStrategy.type == "RollingUpdate":
+        previous_revisions = [old for old in revisions.olds if old.key.name == snapshot.current]
         if previous_revisions:
             template, revision = (
-                members.template_of(previous_revisions[0].message),
+                history.template_of(previous_revisions[0].message),
                 previous_revisions[0].key.name,
             )
     member_template = members.pod_template(stateful_set, template, revision, ordinal)

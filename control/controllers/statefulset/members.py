@@ -5,11 +5,10 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-import json
 import re
 from typing import TYPE_CHECKING
 
-from holdfast.api import codec, kinds
+from holdfast.api import kinds
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import owners
 from holdfast.control.controllers.history import LABEL
@@ -32,14 +31,6 @@ def ordinal(stateful_set: apps.StatefulSet, name: str) -> int:
         and str(int(match[2])) == match[2]
     )
     return int(match[2]) if match is not None and is_member else -1
-
-
-def template_of(revision: apps.ControllerRevision) -> core.PodTemplateSpec:
-    """Return the pod template stored in a revision."""
-    tree = json.loads(revision.data.raw)["spec"]["template"]
-    tree.pop("$patch", None)
-    template: core.PodTemplateSpec = codec.from_json(core.PodTemplateSpec, tree)[0]
-    return template
 
 
 def pod_template(

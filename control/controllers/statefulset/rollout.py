@@ -42,6 +42,17 @@ class StatefulSetSnapshot(NamedTuple):
     pods: Mapping[int, core.Pod]
     """The pods by ordinal."""
     now: float
+    stable: str = ""
+    """The last good revision during a canary step or after a rollback, and otherwise ""."""
+    new_pods: int = 0
+    """If `stable` is set, how many members get the update revision. The others get `stable`."""
+    is_waiting: bool = False
+    """Whether the set waits for its dependencies, so that no member may be replaced."""
+
+    @property
+    def current(self) -> str:
+        """Return the revision of the members below `first_new`."""
+        return self.stable or str(self.stateful_set.status.currentRevision)
 
     @property
     def ordinals(self) -> range:
@@ -57,13 +68,18 @@ class StatefulSetSnapshot(NamedTuple):
     @property
     def first_new(self) -> int:
         """Return the lowest ordinal that gets the newest template."""
+        if self.stable:
+            return self.ordinals.stop - self.new_pods
         return self.ordinals.start + self.stateful_set.spec.updateStrategy.rollingUpdate.partition
 
     def is_old(self, number: int) -> bool:
         """Return whether a rolling update must replace the member."""
-        if self.stateful_set.spec.updateStrategy.type != "RollingUpdate" or number < self.first_new:
+        if self.stateful_set.spec.updateStrategy.type != "RollingUpdate":
             return False
-        return self.pods[number].metadata.labels.get(LABEL) != self.revision
+        revision = self.pods[number].metadata.labels.get(LABEL)
+        if number < self.first_new:
+            return bool(self.stable) and revision != self.stable
+        return revision != self.revision and not self.is_waiting
 
     def is_available(self, number: int) -> bool:
         """Return whether the member is running and has been ready for `minReadySeconds`."""
@@ -78,7 +94,7 @@ class StatefulSetSnapshot(NamedTuple):
 
         A template is known to work if any pod that has it is available.
         """
-        current = self.stateful_set.status.currentRevision
+        current = self.current
         on_current = [
             n for n, pod in self.pods.items() if pod.metadata.labels.get(LABEL) == current
         ]
