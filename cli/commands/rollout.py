@@ -1,4 +1,4 @@
-"""`holdfast rollout`: show the status and history of rollouts, and undo, restart or pause them."""
+"""`holdfast rollout`: show the status and history of rollouts, and steer or undo them."""
 
 from __future__ import annotations
 
@@ -12,10 +12,13 @@ from holdfast.api import codec
 from holdfast.api.describe.table import format_table
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
+from holdfast.api.objects.rollouts import RolloutAction
 from holdfast.api.rollout import status as rollout_status
 from holdfast.api.rollout.history import (
     REVISION_RESOURCES,
+    action_patch,
     fetch_revisions,
+    outcome_of,
     pause_patch,
     pod_template,
     restart_patch,
@@ -25,7 +28,7 @@ from holdfast.cli import completers, mutation, session
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import selection
 from holdfast.cli.input.selection import ObjectSelection, SelectedObject
-from holdfast.cli.output import rollout_progress, write_results
+from holdfast.cli.output import diagnosis, rollout_progress, write_results
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import parse_duration
 
@@ -147,7 +150,13 @@ def _format_history(
         [str(number), snapshot.metadata.annotations.get(rollout_status.CHANGE_CAUSE, "<none>")]
         for number, snapshot in revisions
     ]
-    return "\n".join(format_table(["REVISION", "CHANGE-CAUSE"], rows))
+    header = ["REVISION", "CHANGE-CAUSE"]
+    outcomes = [outcome_of(snapshot) for _, snapshot in revisions]
+    if any(outcomes):
+        header.append("OUTCOME")
+        for row, outcome in zip(rows, outcomes, strict=True):
+            row.append(diagnosis.sanitize_line(outcome) or "<none>")
+    return "\n".join(format_table(header, rows))
 
 
 @command.command("undo")
@@ -214,6 +223,38 @@ def _pause_change(paused: bool) -> mutation.Change:
     return lambda kind, deployment: pause_patch(kind, deployment, paused=paused)
 
 
+def _action_change(action: RolloutAction) -> mutation.Change:
+    return lambda kind, workload: action_patch(kind, workload, action)
+
+
+@command.command("promote")
+@words_argument
+@session.flags
+@mutation.flags
+@click.option(
+    "--full",
+    is_flag=True,
+    help="Skip all remaining steps and checks. This also forces a revision that was rolled back.",
+)
+def promote(target: ClusterTarget, words: tuple[str, ...], full: bool, **opts: Any) -> None:
+    """End the present canary step or rollback window, as in `rollout promote deployment/web`."""
+    change = _action_change(RolloutAction.PROMOTE_FULL if full else RolloutAction.PROMOTE)
+    object_selection = _select_workloads(target, words, opts)
+    mutation.run(target, object_selection, change, opts, "promoted", "kubectl-rollout")
+
+
+_register_patch_command(
+    "abort",
+    "aborted",
+    "Return to the last good revision without changing the spec, as in `rollout abort deploy/web`.",
+    _action_change(RolloutAction.ABORT),
+)
+_register_patch_command(
+    "retry",
+    "retried",
+    "Roll out a revision again after a rollback, as in `rollout retry deployment/web`.",
+    _action_change(RolloutAction.RETRY),
+)
 _register_patch_command(
     "restart",
     "restarted",
