@@ -13,6 +13,7 @@ from holdfast.api import codec
 from holdfast.api.describe import parts
 from holdfast.api.describe.layout import DescribeBlock, Fields, Value
 from holdfast.api.describe.related import RelatedObjects
+from holdfast.api.describe.rollouts import rollout_fields
 
 _WORD_BOUNDARY = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
 _SHOWN_ABOVE = ("metadata", "apiVersion", "kind")  # top-level fields that are not listed in full
@@ -26,6 +27,7 @@ def describe_object(message: Any, related: RelatedObjects, now: float) -> Fields
         *parts.labels_and_annotations(message),
         ("CreationTimestamp", parts.format_time(message.metadata.creationTimestamp)),
         *((_label(k), _value(v)) for k, v in tree.items() if k not in _SHOWN_ABOVE),
+        *rollout_fields(message),
         ("Events", parts.events_table(related.events, now)),
     ]
 

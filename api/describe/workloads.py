@@ -13,6 +13,7 @@ from typing import Any
 from holdfast.api.describe import parts, pods
 from holdfast.api.describe.layout import Fields
 from holdfast.api.describe.related import RelatedObjects
+from holdfast.api.describe.rollouts import rollout_fields
 from holdfast.api.kinds import cells
 from holdfast.api.objects import intorstring
 from holdfast.api.rollout import status
@@ -41,6 +42,7 @@ def deployment(found: Any, related: RelatedObjects, now: float) -> Fields:
         ("Pod Template", pods.describe_template(spec.template)),
         ("Conditions", parts.conditions_table(status.conditions)),
         *_replica_sets(found, related),
+        *rollout_fields(found),
         ("Events", parts.events_table(related.events, now)),
     ]
 
@@ -104,6 +106,7 @@ def daemon_set(found: Any, related: RelatedObjects, now: float) -> Fields:
         ),
         ("Number of Nodes Scheduled with Available Pods", str(status.numberAvailable)),
         ("Number of Nodes Misscheduled", str(status.numberMisscheduled)),
+        *rollout_fields(found),
         ("Pods Status", _phases(related)),
         ("Pod Template", pods.describe_template(found.spec.template)),
         ("Events", parts.events_table(related.events, now)),

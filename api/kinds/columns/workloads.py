@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.kinds import cells
+from holdfast.api.kinds.columns import rollouts
 from holdfast.api.kinds.kind import AGE, NAME, Column
 
 if TYPE_CHECKING:
@@ -101,7 +102,9 @@ _TEMPLATE = (
 DEPLOYMENTS = (
     NAME,
     Column("Ready", "string", 0, _ready),
-    Column("Up-to-date", "integer", 0, lambda o, _now: str(o.status.updatedReplicas)),
+    Column(
+        "Up-to-date", "integer", 0, lambda o, _now: f"{o.status.updatedReplicas}{rollouts.note(o)}"
+    ),
     Column("Available", "integer", 0, lambda o, _now: str(o.status.availableReplicas)),
     AGE,
     *_TEMPLATE,
@@ -121,7 +124,12 @@ DAEMON_SETS = (
     Column("Desired", "integer", 0, lambda o, _now: str(o.status.desiredNumberScheduled)),
     Column("Current", "integer", 0, lambda o, _now: str(o.status.currentNumberScheduled)),
     Column("Ready", "integer", 0, lambda o, _now: str(o.status.numberReady)),
-    Column("Up-to-date", "integer", 0, lambda o, _now: str(o.status.updatedNumberScheduled)),
+    Column(
+        "Up-to-date",
+        "integer",
+        0,
+        lambda o, _now: f"{o.status.updatedNumberScheduled}{rollouts.note(o)}",
+    ),
     Column("Available", "integer", 0, lambda o, _now: str(o.status.numberAvailable)),
     Column("Node Selector", "string", 0, _node_selector),
     AGE,
@@ -153,7 +161,7 @@ JOBS = (
 
 STATEFUL_SETS = (
     NAME,
-    Column("Ready", "string", 0, _ready),
+    Column("Ready", "string", 0, lambda o, now: _ready(o, now) + rollouts.note(o)),
     AGE,
     *_TEMPLATE[:2],
 )

@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api import cron
 from holdfast.api.kinds.cells import duration
 from holdfast.api.objects import readiness
+from holdfast.api.objects.rollouts import ROLLED_BACK
 from holdfast.control.cache.indexes import OWNER
-from holdfast.control.planning import event_history, workloads
+from holdfast.control.planning import event_history, rollouts, workloads
 from holdfast.control.planning.diagnosis.context import (
     Diagnosis,
     DiagnosisContext,
@@ -53,7 +54,8 @@ def diagnose_workload(
         command = f"holdfast describe resourcequota -n {namespace}"
         diagnosis.suggest("compare what the pods request with the namespace's quota", command)
     progressing = readiness.condition(message.status.conditions, "Progressing")
-    if progressing is not None and progressing.reason == "ProgressDeadlineExceeded":
+    is_late = progressing is not None and progressing.reason == "ProgressDeadlineExceeded"
+    if is_late and not readiness.is_true(message.status.conditions, ROLLED_BACK):
         diagnosis.add(f"its rollout made no progress for {message.spec.progressDeadlineSeconds} s")
         if message.status.updatedReplicas < message.status.replicas:
             command = f"holdfast rollout undo deployment/{entry.key.name} -n {namespace}"
@@ -67,6 +69,7 @@ def diagnose_workload(
     diagnosis.summary = (
         f"{ready} of {format_count(wanted, 'pod')} {'is' if wanted == 1 else 'are'} ready"
     )
+    rollouts.explain(entry, diagnosis)
     ready_flags = (readiness.pod_ready(pod.message) for pod in pods)
     # If a pod is not ready, that pod's own diagnosis explains the shortfall.
     if ready < wanted and not diagnosis.problems and all(ready_flags):

@@ -14,7 +14,7 @@ from holdfast.api import kinds
 from holdfast.api.objects import readiness
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.control.cache.indexes import NODE_AT
-from holdfast.control.planning import snippets, workloads
+from holdfast.control.planning import rollouts, snippets, workloads
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
@@ -101,11 +101,13 @@ def compare(
     )
     for (workload, reason), count in sorted(waiting.items()):
         reply.waiting.add(pods=count, reason=reason, **workload._asdict())
+    replacing = {(e.resource, e.namespace, e.name) for e in reply.effects if e.made and e.removed}
     for workload in sorted(written_keys):
         if workload.resource in workloads.OWNERS and (entry := view.get(*workload)) is not None:
             failed_create = failed_creates.get(entry.message.metadata.uid, "")
             subject = f"{kinds.by_resource(workload.resource).singular}/{workload.name}"
             texts = workloads.describe(view, entry, failed_create)
+            texts += rollouts.plan_remarks(entry, replaces_pods=workload in replacing)
             reply.remarks.extend(f"{subject}: {text}" for text in texts)
             reply.blocked += bool(workloads.rejection_reason(view, entry, failed_create))
     for namespace, name in sorted(spent_budgets(view) - spent):

@@ -26,6 +26,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.api.objects.pods import defaults
 from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.registry.strategies import rollouts
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store import formats
 from holdfast.control.store.commands import StoreWrite
@@ -72,6 +73,12 @@ class WorkloadStrategy(Strategy):
         if formats.in_view(context.view) < LEAN_TEMPLATES:
             defaults.set_derived_fields(new.spec.template.spec)
         return []
+
+    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+        rollouts.admit(new, old, context)
+
+    def content_warnings(self, new: Any, _context: RequestContext) -> tuple[str, ...]:
+        return rollouts.warnings(new)
 
 
 class PodTemplateStrategy(Strategy):
