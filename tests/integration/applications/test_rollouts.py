@@ -1,0 +1,185 @@
+"""Test canary steps and automatic rollbacks on real containers, through the real gateway."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import json
+import threading
+import time
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import pytest
+
+from holdfast.api.objects import rollouts
+from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
+from tests.machines.light.waiting import until
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
+
+WAIT_S = 300
+WORKLOADS, ROUNDS = 10, 5
+BUSY_WORKLOADS = 3
+SERVER = r"""
+mkdir -p /tmp/www/cgi-bin && cd /tmp/www && echo ok >index.html
+printf '#!/bin/sh\nprintf "HTTP/1.0 %s\\r\\nContent-Length: 0\\r\\n\\r\\n"\n' "$STATUS" \
+    >cgi-bin/item
+chmod +x cgi-bin/item
+exec httpd -f -p 8080
+"""
+PATHS = ("/cgi-bin/item", *("/",) * 9)
+"""A tenth of the requests go to a script that responds with $STATUS."""
+
+
+@pytest.fixture(scope="module")
+def lab() -> Iterator[Cluster]:
+    with cluster() as local, node_address(local):
+        local.holdfast("up", "--detach")
+        yield local
+
+
+def application(
+    name: str, annotations: dict[str, str], version: int = 0, status: str = "200 OK"
+) -> str:
+    """Return the manifests of a Deployment, its Service and an Ingress for NAME.example."""
+    container = {
+        "name": "main",
+        "image": "localhost/holdfast-demo:1",
+        "command": ["sh", "-c", SERVER],
+        "env": [{"name": "STATUS", "value": status}, {"name": "VERSION", "value": str(version)}],
+        "readinessProbe": {"tcpSocket": {"port": 8080}, "periodSeconds": 1, "timeoutSeconds": 10},
+    }
+    pod = {"terminationGracePeriodSeconds": 1, "containers": [container]}
+    template = {"metadata": {"labels": {"app": name}}, "spec": pod}
+    backend = {"service": {"name": name, "port": {"number": 80}}}
+    paths = [{"path": "/", "pathType": "Prefix", "backend": backend}]
+    objects: list[tuple[str, str, dict[str, Any]]] = [
+        (
+            "apps/v1",
+            "Deployment",
+            {"selector": {"matchLabels": {"app": name}}, "template": template},
+        ),
+        ("v1", "Service", {"selector": {"app": name}, "ports": [{"port": 80, "targetPort": 8080}]}),
+        (
+            "networking.k8s.io/v1",
+            "Ingress",
+            {"rules": [{"host": f"{name}.example", "http": {"paths": paths}}]},
+        ),
+    ]
+    documents = []
+    for api_version, kind, spec in objects:
+        metadata = {"name": name, "annotations": annotations if kind == "Deployment" else {}}
+        tree = {"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec}
+        documents.append(f"---\n{json.dumps(tree)}\n")
+    return "".join(documents)
+
+
+class GatewayClients:
+    """Sends requests to the gateway, and records the time and the status of each response."""
+
+    def __init__(self, lab: Cluster) -> None:
+        service = ("--namespace=kube-system", "service/holdfast-ingress")
+        lab.holdfast("wait", "--for=create", *service, f"--timeout={WAIT_S}s")
+        self._lab = lab
+        self._address = lab.holdfast("get", *service, "-o", "jsonpath={.spec.clusterIP}")
+        self.responses: list[tuple[float, int]] = []
+
+    def get(self, name: str, path: str = "/") -> int:
+        """Return the response's status, or 0 if there is none."""
+        connection = http.client.HTTPConnection(self._address, timeout=30)
+        try:
+            with self._lab.home.entered():
+                connection.connect()
+            connection.request("GET", path, headers={"Host": f"{name}.example"})
+            response = connection.getresponse()
+            response.read()
+            return response.status
+        except (OSError, http.client.HTTPException):
+            return 0
+        finally:
+            connection.close()
+
+    @contextlib.contextmanager
+    def load(self, streams: Sequence[tuple[str, float]]) -> Iterator[None]:
+        """Send a stream of requests for each workload name and number of requests a second."""
+        stop = threading.Event()
+
+        def send(name: str, rate: float) -> None:
+            started_at, count = time.monotonic(), 0
+            while not stop.wait(started_at + count / rate - time.monotonic()):
+                status = self.get(name, PATHS[count % len(PATHS)])
+                self.responses.append((time.monotonic(), status))
+                count += 1
+
+        with ThreadPoolExecutor(len(streams)) as pool:
+            futures = [pool.submit(send, *stream) for stream in streams]
+            try:
+                yield
+            finally:
+                stop.set()
+        for future in futures:
+            future.result()
+
+
+def test_a_release_that_fails_a_tenth_of_its_requests_is_rolled_back(lab: Cluster) -> None:
+    # One long step at the default's first share, so that a slow machine gives the same result.
+    annotations = {rollouts.CANARY_STEPS: "5%:10m"}
+    lab.holdfast("apply", "-f", "-", stdin=application("shop", annotations))
+    clients = GatewayClients(lab)
+    until(lambda: clients.get("shop") == 200, "the first release to be served", WAIT_S)
+    bad = application("shop", annotations, 1, "500 Internal Server Error")
+    assert "its canary steps are 5 % for 10m" in lab.holdfast("plan", "-f", "-", stdin=bad)
+    with clients.load([("shop", 37), ("shop", 41), ("shop", 43), ("shop", 47)]):
+        lab.holdfast("apply", "-f", "-", stdin=bad)
+        started_at = time.monotonic()
+        output = lab.refused("rollout", "status", "deployment/shop", f"--timeout={WAIT_S}s")
+        seconds = time.monotonic() - started_at
+    statuses = [status for at, status in clients.responses if at >= started_at]
+    failed_share = sum(status != 200 for status in statuses) / len(statuses)
+    print(  # noqa: T201
+        f"{output}rolled back after {seconds:.1f} s; {failed_share:.2%} of {len(statuses)} failed"
+    )
+    assert "canary step 1 of 1" in output
+    assert "% errors, against 0 % before" in output.splitlines()[-1]
+    assert failed_share < 0.01
+    assert "unchanged" in lab.holdfast("apply", "-f", "-", stdin=bad).splitlines()[0]
+    for command in (("rollout", "history"), ("get",), ("describe",)):
+        assert "rolled back" in lab.holdfast(*command, "deployment/shop")
+    assert "rollout retry" in lab.attempt(HOLDFAST, "why", "deployment/shop").stdout
+    assert "was rolled back" in lab.refused("rollout", "promote", "deployment/shop")
+    lab.holdfast("rollout", "retry", "deployment/shop")
+    lab.holdfast(
+        "wait", "--for=condition=RolloutAnalysis", "deployment/shop", f"--timeout={WAIT_S}s"
+    )
+    lab.holdfast("rollout", "abort", "deployment/shop")
+    assert "aborted on request" in lab.refused("rollout", "status", "deployment/shop")
+    lab.holdfast("rollout", "undo", "deployment/shop")
+    lab.holdfast("rollout", "status", "deployment/shop", f"--timeout={WAIT_S}s")
+    lab.holdfast("delete", "deployment/shop")
+
+
+def test_fifty_good_releases_are_never_rolled_back(lab: Cluster) -> None:
+    annotations = {rollouts.CANARY_STEPS: "25%:4s, 50%:4s", rollouts.ROLLBACK_WINDOW: "4s"}
+    names = [f"good-{number}" for number in range(WORKLOADS)]
+
+    def release(version: int) -> None:
+        # The first workload always fails a tenth of its requests.
+        manifests = [
+            application(name, annotations, version, "500 Error" if name == names[0] else "200 OK")
+            for name in names
+        ]
+        lab.holdfast("apply", "-f", "-", stdin="".join(manifests))
+        lab.holdfast("rollout", "status", "deployment", *names, f"--timeout={WAIT_S}s")
+
+    release(0)
+    clients = GatewayClients(lab)
+    until(lambda: all(clients.get(name) == 200 for name in names), "all to be served", WAIT_S)
+    streams = [(name, 20 if n < BUSY_WORKLOADS else 0.2) for n, name in enumerate(names)]
+    with clients.load(streams):
+        for version in range(1, ROUNDS + 1):
+            release(version)
+    for name in names:
+        history = lab.holdfast("rollout", "history", f"deployment/{name}")
+        assert history.count(" good") == ROUNDS + 1, history
