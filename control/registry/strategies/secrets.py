@@ -8,10 +8,10 @@ from __future__ import annotations
 from typing import Any
 
 from holdfast.control.registry.drafts import RequestContext
-from holdfast.control.registry.strategies.generic import Strategy
+from holdfast.control.registry.strategies.configuration import SourceStrategy
 
 
-class SecretStrategy(Strategy):
+class SecretStrategy(SourceStrategy):
     """Moves `stringData` into `data`. If both have a key, `stringData` wins, as in Kubernetes."""
 
     def before_create(self, new: Any, context: RequestContext) -> None:
