@@ -8,11 +8,11 @@ from __future__ import annotations
 import json
 import shlex
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
-from difflib import SequenceMatcher
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api.objects import dns_service, intorstring, load_balancer_pool, readiness
+from holdfast.api.objects.references import SIMILAR_MIN, format_labels, selects, similarity
 from holdfast.api.objects.service_proxy import PROXY_NAME_LABEL
 from holdfast.control.cache.indexes import SERVICE
 from holdfast.control.planning import workloads
@@ -33,8 +33,6 @@ SLICES = "endpointslices.discovery.k8s.io"
 INGRESS_CLASSES = "ingressclasses.networking.k8s.io"
 COMPARED_MAX = 200
 """The most pods or workloads whose labels and ports are compared with a Service's."""
-SIMILAR_MIN = 0.5
-"""How alike a pod's labels and a selector must be, from 0 to 1, to suggest a mistake."""
 
 
 def selected_pods(context: DiagnosisContext, entry: CacheEntry) -> Iterator[CacheEntry | None]:
@@ -44,7 +42,7 @@ def selected_pods(context: DiagnosisContext, entry: CacheEntry) -> Iterator[Cach
     """
     selector = dict(entry.message.spec.selector)
     for pod in context.list("pods", entry.key.namespace) if selector else ():
-        is_selected = _selects(selector, pod.message.metadata.labels)
+        is_selected = selects(selector, pod.message.metadata.labels)
         yield pod if is_selected and readiness.pod_active(pod.message) else None
 
 
@@ -107,14 +105,6 @@ def _has_dns_address(context: DiagnosisContext, service: core.Service) -> bool:
     return allocation is not None and allocation.data.decode() == DNS_OWNER
 
 
-def _selects(selector: Mapping[str, str], labels: Mapping[str, str]) -> bool:
-    return all(labels.get(key) == value for key, value in selector.items())
-
-
-def _pairs(labels: Mapping[str, str]) -> str:
-    return ",".join(f"{key}={value}" for key, value in sorted(labels.items()))
-
-
 def _ready_endpoints(context: DiagnosisContext, entry: CacheEntry) -> int:
     slices = context.by_index(SLICES, SERVICE, f"{entry.key.namespace}/{entry.key.name}")
     by_family = Counter(
@@ -130,34 +120,29 @@ def _no_pods(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis)
     """Look for the workload that should have created the pods, or for a mistake in the selector."""
     selector, namespace = dict(entry.message.spec.selector), entry.key.namespace
     diagnosis.add(
-        f"it has no endpoints: its selector {_pairs(selector)} matches no pod in {namespace}"
+        f"it has no endpoints: its selector {format_labels(selector)} matches no pod in {namespace}"
     )
     for resource in (workloads.DEPLOYMENTS, workloads.STATEFUL_SETS, workloads.DAEMON_SETS):
         for owner in context.list(resource, namespace)[:COMPARED_MAX]:
-            if _selects(selector, owner.message.spec.template.metadata.labels):
+            if selects(selector, owner.message.spec.template.metadata.labels):
                 diagnosis.related.append(owner)
     pods = [pod.message for pod in context.list("pods", namespace)[:COMPARED_MAX]]
     pods = [pod for pod in pods if readiness.pod_active(pod)]
-    closest = max(pods, key=lambda pod: _similarity(selector, pod), default=None)
-    if diagnosis.related or closest is None or _similarity(selector, closest) < SIMILAR_MIN:
+    closest = max(pods, key=lambda pod: similarity(selector, pod.metadata.labels), default=None)
+    if (
+        diagnosis.related
+        or closest is None
+        or similarity(selector, closest.metadata.labels) < SIMILAR_MIN
+    ):
         return
     labels = closest.metadata.labels
-    diagnosis.add(f"the closest match is pod {closest.metadata.name}, labelled {_pairs(labels)}")
+    diagnosis.add(
+        f"the closest match is pod {closest.metadata.name}, labelled {format_labels(labels)}"
+    )
     changes = {key: labels.get(key) for key, value in selector.items() if labels.get(key) != value}
     if any(key in labels for key in selector):
         command = _patch(entry, {"selector": changes})
         diagnosis.suggest("if that is the intended pod, correct the selector", command)
-
-
-def _similarity(selector: Mapping[str, str], pod: core.Pod) -> float:
-    labels = pod.metadata.labels
-
-    def alike(key: str, value: str) -> float:
-        if key not in labels:
-            return SIMILAR_MIN if value in labels.values() else 0.0
-        return SequenceMatcher(None, value, labels.get(key, "")).ratio()
-
-    return sum(alike(key, value) for key, value in selector.items()) / len(selector)
 
 
 def check_target_port(
