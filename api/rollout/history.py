@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import codec
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.objects import configuration
 from holdfast.api.rollout import status
 
 if TYPE_CHECKING:
@@ -62,10 +63,14 @@ async def roll_back(
     target = status.find_revision(workload, revisions, to_revision, kind.singular)
     number = next(number for number, candidate in revisions if candidate is target)
     template = pod_template(target)
+    templates = [template]
     if template == codec.to_json(workload.spec.template):
-        return number, False
-    body = json.dumps([{"op": "replace", "path": "/spec/template", "value": template}])
-    await client.patch(kind.resource, name, namespace, "json", body.encode(), dry_run=dry_run)
+        if (intermediate := configuration.superseded_undo(workload)) is None:
+            return number, False
+        templates.insert(0, codec.to_json(intermediate))
+    for value in templates:
+        body = json.dumps([{"op": "replace", "path": "/spec/template", "value": value}])
+        await client.patch(kind.resource, name, namespace, "json", body.encode(), dry_run=dry_run)
     return number, True
 
 

@@ -13,6 +13,7 @@ from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import owners, readiness
 from holdfast.api.rollout import status
+from holdfast.api.rollout.configuration import confirm
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -72,7 +73,7 @@ async def watch_rollout(
                 raise ApiError(Reason.NOT_FOUND, f'{kind.singular} "{name}" was deleted')
             pods.track_revision(workload)
             try:
-                status = evaluate(workload)
+                status = await confirm(client, workload, evaluate(workload))
             except ApiError as error:
                 if error.reason is Reason.TIMEOUT:
                     await observer.stalled()

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api import codec, names, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import owners, templates
+from holdfast.api.objects import configuration, owners, templates
 from holdfast.control.controllers.ownership import OrphanIndex, find_adopters
 from holdfast.control.controllers.reconcile import (
     WRITES_MAX,
@@ -113,6 +113,7 @@ def sync_current(
         created.metadata.ownerReferences.append(
             owners.controller_reference(owner.kind, owner.message)
         )
+        created.metadata.annotations.update(configuration.change_cause(owner.message))
         created.data.raw = _revision_data(template)
         return [
             WriteAction(

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import codec, kinds, names
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import owners, templates
+from holdfast.api.objects import configuration, owners, templates
 from holdfast.api.objects.labels import LAST_APPLIED
 
 if TYPE_CHECKING:
@@ -98,7 +98,7 @@ def annotate(
     to its history.
     """
     annotations = replica_set.metadata.annotations
-    for key, value in deployment.metadata.annotations.items():
+    for key, value in configuration.revision_annotations(deployment).items():
         if key not in OWN:
             annotations[key] = value
     before = revision_of(replica_set)

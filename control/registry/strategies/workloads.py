@@ -26,6 +26,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.api.objects.pods import defaults
 from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.registry.strategies.configuration import prepare_workload, starts_revision
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store import formats
 from holdfast.control.store.commands import StoreWrite
@@ -52,6 +53,9 @@ class WorkloadStrategy(Strategy):
                     new.spec.template.spec, old.spec.template.spec, manifest.spec.template.spec
                 )
 
+    def spec_changed(self, new: Any, old: Any) -> bool:
+        return super().spec_changed(new, old) or starts_revision(new, old)
+
     def keep_autoscaled_replicas(self, new: Any, old: Any, context: RequestContext) -> None:
         """Keep the replica count if an update omits it and an autoscaler targets the workload.
 
@@ -64,13 +68,14 @@ class WorkloadStrategy(Strategy):
             if (target.kind, target.name) == (old.DESCRIPTOR.name, old.metadata.name):
                 new.spec.replicas = old.spec.replicas
 
-    def allocate(self, new: Any, _old: Any, context: RequestContext) -> list[StoreWrite]:
-        """Add the legacy template defaults if the cluster writes storage format 1.
+    def allocate(self, new: Any, old: Any, context: RequestContext) -> list[StoreWrite]:
+        """Add the legacy template defaults in storage format 1, and keep the configuration record.
 
         Workloads have nothing to allocate, so the returned list of store writes is always empty.
         """
         if formats.in_view(context.view) < LEAN_TEMPLATES:
             defaults.set_derived_fields(new.spec.template.spec)
+        prepare_workload(new, old, context)
         return []
 
 
