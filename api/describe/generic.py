@@ -11,6 +11,7 @@ from typing import Any
 
 from holdfast.api import codec
 from holdfast.api.describe import parts
+from holdfast.api.describe.configuration import configuration_fields
 from holdfast.api.describe.layout import DescribeBlock, Fields, Value
 from holdfast.api.describe.related import RelatedObjects
 
@@ -25,6 +26,7 @@ def describe_object(message: Any, related: RelatedObjects, now: float) -> Fields
         *parts.name_fields(message),
         *parts.labels_and_annotations(message),
         ("CreationTimestamp", parts.format_time(message.metadata.creationTimestamp)),
+        *configuration_fields(message),
         *((_label(k), _value(v)) for k, v in tree.items() if k not in _SHOWN_ABOVE),
         ("Events", parts.events_table(related.events, now)),
     ]

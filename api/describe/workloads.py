@@ -11,6 +11,7 @@ from collections import Counter
 from typing import Any
 
 from holdfast.api.describe import parts, pods
+from holdfast.api.describe.configuration import configuration_fields
 from holdfast.api.describe.layout import Fields
 from holdfast.api.describe.related import RelatedObjects
 from holdfast.api.kinds import cells
@@ -38,6 +39,7 @@ def deployment(found: Any, related: RelatedObjects, now: float) -> Fields:
         ("MinReadySeconds", str(spec.minReadySeconds)),
         *_strategy(spec.strategy),
         ("Paused", parts.format_bool(spec.paused)),
+        *configuration_fields(found),
         ("Pod Template", pods.describe_template(spec.template)),
         ("Conditions", parts.conditions_table(status.conditions)),
         *_replica_sets(found, related),
@@ -96,6 +98,7 @@ def daemon_set(found: Any, related: RelatedObjects, now: float) -> Fields:
             cells.joined(f"{key}={value}" for key, value in sorted(node_selector.items())),
         ),
         *parts.labels_and_annotations(found),
+        *configuration_fields(found),
         ("Desired Number of Nodes Scheduled", str(status.desiredNumberScheduled)),
         ("Current Number of Nodes Scheduled", str(status.currentNumberScheduled)),
         (

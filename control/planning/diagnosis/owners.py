@@ -15,6 +15,7 @@ from holdfast.api.kinds.cells import duration
 from holdfast.api.objects import readiness
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.planning import event_history, workloads
+from holdfast.control.planning.diagnosis import configuration
 from holdfast.control.planning.diagnosis.context import (
     Diagnosis,
     DiagnosisContext,
@@ -67,11 +68,15 @@ def diagnose_workload(
     diagnosis.summary = (
         f"{ready} of {format_count(wanted, 'pod')} {'is' if wanted == 1 else 'are'} ready"
     )
-    ready_flags = (readiness.pod_ready(pod.message) for pod in pods)
     # If a pod is not ready, that pod's own diagnosis explains the shortfall.
-    if ready < wanted and not diagnosis.problems and all(ready_flags):
+    if ready < wanted and not diagnosis.problems and _are_ready(pods):
         diagnosis.add(f"only {diagnosis.summary} so far")
+    configuration.explain(entry, diagnosis, is_ready=_are_ready(pods) and ready >= wanted)
     return diagnosis
+
+
+def _are_ready(pods: Sequence[CacheEntry]) -> bool:
+    return all(readiness.pod_ready(pod.message) for pod in pods)
 
 
 def _replicas(entry: CacheEntry) -> tuple[int, int]:

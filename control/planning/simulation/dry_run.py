@@ -13,6 +13,7 @@ import contextlib
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum
+from itertools import filterfalse
 from typing import TYPE_CHECKING, Any
 
 import structlog
@@ -22,7 +23,7 @@ from holdfast.api import kinds
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.grpc_status import status_bytes
-from holdfast.api.objects import network_policy
+from holdfast.api.objects import network_policy, references
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.api.rpc.v1 import resources_pb2
 from holdfast.control.cache import Cache
@@ -31,6 +32,7 @@ from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.event_budget import EventBudget
 from holdfast.control.planning.advice import SmallestChangeAdvisor
 from holdfast.control.planning.connections import losses
+from holdfast.control.planning.diagnosis.configuration import caused_rollouts
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, Permits, permit_all
 from holdfast.control.planning.gateway import changes
 from holdfast.control.planning.simulation import mistakes, outcome
@@ -157,6 +159,7 @@ class PlanSimulation:
         policies = self._cache.list(network_policy.RESOURCE)
         resources = {target_of(write).resource for write in request.writes}
         old_routes = await changes.served_routes(self._cache, resources)
+        start_revision = self._cache.revision
         (write_task,) = self._start(self._write(request.writes, who))
         unfinished = await self._settle() or unfinished
         outcomes: list[wire.WriteOutcome] = write_task.result() if write_task.done() else []
@@ -167,9 +170,11 @@ class PlanSimulation:
         reply = outcome.compare(
             self._cache, comparison, written, readable, self._recorder.failed_creates
         )
-        reply.warnings.extend(self._warnings)
+        # References are checked below, when all objects of the change exist.
+        reply.warnings.extend(filterfalse(references.is_reference_warning, self._warnings))
         context = DiagnosisContext(self._cache, self._clock(), permits)
         reply.warnings.extend(await mistakes.find_mistakes(context, written))
+        reply.remarks.extend(caused_rollouts(context, written, start_revision))
         routes = await changes.served_routes(self._cache, resources)
         reply.route_changes.extend(changes.describe_changes(context, old_routes, routes, written))
         dns_address = self._registry.ranges.dns_ip
