@@ -15,7 +15,8 @@ from holdfast.api.errors import ApiError
 from holdfast.api.kinds import Kind
 from holdfast.cli import session
 from holdfast.cli.failures import ErrorCollector
-from holdfast.cli.input import discovery
+from holdfast.cli.input import discovery, pending_references
+from holdfast.cli.input.pending_references import PendingObject
 from holdfast.cli.output import write_results
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
@@ -47,6 +48,12 @@ async def create_and_print(
     the values of -o and --dry-run, and `success_text` is the past participle to print.
     """
     failures = ErrorCollector()
+    new_objects = list(new_objects)
+    if client is not None:
+        keyed = [(_key(namespace, new), new) for new in new_objects]
+        pending_references.correct_warnings(
+            client, [PendingObject(new.kind, key.namespace, new.message) for key, new in keyed]
+        )
     dry_run, output_format = opts["dry_run"], opts["output"]
     created = []
     async with StatusLine("creating") as progress:

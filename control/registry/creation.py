@@ -26,6 +26,7 @@ from holdfast.api.objects.pods import security
 from holdfast.api.protowire import first_field_end
 from holdfast.control.registry.drafts import Draft, RequestContext
 from holdfast.control.registry.intents import Intent
+from holdfast.control.registry.reference_warnings import WriteWarner
 from holdfast.control.registry.sizes import serialize
 from holdfast.control.registry.strategies.generic import has_spec
 from holdfast.control.registry.strategies.namespaces import terminating_error
@@ -55,6 +56,7 @@ class CreatePreparer:
         "_open_namespaces",
         "_stamp",
         "_strategy",
+        "_warner",
         "_within_limits",
     )
 
@@ -63,6 +65,7 @@ class CreatePreparer:
         self._context = context
         self._message: type[Message] = kind.message  # the kind's protobuf class
         self._strategy = strategies.for_kind(kind)
+        self._warner = WriteWarner(kind, context)
         self._is_pod = kind.resource == "pods"
         # Whether new pods get the service account token volume in their spec.
         self._is_volume_due = self._is_pod and service_accounts.needs_token_volume(context)
@@ -129,13 +132,14 @@ class CreatePreparer:
         if not name:
             key = Key(kind.resource, namespace, meta.name)
         write = StoreWrite(key, data, ABSENT)
+        warnings = self._strategy.warnings + self._strategy.content_warnings(new, context)
         return Draft(
             key,
             (write, *allocation_writes),
             data,
             pinned=True,
             retry_if_exists=not name,
-            warnings=self._strategy.warnings + self._strategy.content_warnings(new, context),
+            warnings=warnings + self._warner.warnings(new, None, cached_body),
         )
 
     def draft_for_mutation(self, intent: Intent, key: Key) -> Draft:

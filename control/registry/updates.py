@@ -23,6 +23,7 @@ from holdfast.api.kinds import Kind
 from holdfast.control.registry.drafts import Draft, RequestContext, unchanged
 from holdfast.control.registry.intents import Intent
 from holdfast.control.registry.ownership import managed_fields
+from holdfast.control.registry.reference_warnings import WriteWarner
 from holdfast.control.registry.sizes import serialize
 from holdfast.control.store.commands import Key, StoreWrite
 from holdfast.control.validation import objects
@@ -143,4 +144,6 @@ def update(intent: Intent, kind: Kind, context: RequestContext) -> Draft:
         return deletion.remove(target, kind, context)
     draft = target.draft(new, kind, allocation_writes)
     draft.warnings = strategy.content_warnings(new, context)
+    if content_changed:
+        draft.warnings += WriteWarner(kind, context).warnings(new, target.old)
     return draft
