@@ -20,7 +20,7 @@ from holdfast.cli import session
 from holdfast.cli.commands import apply_prune, apply_server_side
 from holdfast.cli.commands.apply_server_side import FIELD_MANAGER
 from holdfast.cli.failures import ErrorCollector, print_error
-from holdfast.cli.input import discovery, last_applied, manifests
+from holdfast.cli.input import discovery, last_applied, manifests, pending_references
 from holdfast.cli.input.manifests import ObjectManifest
 from holdfast.cli.output import write_results
 from holdfast.cli.progress import StatusLine
@@ -78,7 +78,12 @@ def command(target: ClusterTarget, **opts: Any) -> None:
         (apply_server_side.apply, FIELD_MANAGER) if opts["server_side"] else (_apply, MANAGER)
     )
     manager = opts["field_manager"] or manager
-    session.run(target, lambda client: apply(client, selected, opts, failures), manager)
+
+    async def work(client: Client) -> None:
+        pending_references.correct_warnings(client, selected)
+        await apply(client, selected, opts, failures)
+
+    session.run(target, work, manager)
     failures.exit_if_failed()
 
 
