@@ -114,6 +114,8 @@ async def test_warnings_on_apply(world: IngressWorld) -> None:
         "so it is ignored",
     )
     foreign = ingress("other/b", nginx=snippet, ingressClassName="traefik")
-    assert await warnings(world, IntentVerb.CREATE, foreign) == ()
+    assert await warnings(world, IntentVerb.CREATE, foreign) == (
+        'ingress/b: it is not served until the IngressClass "traefik" exists',
+    )
     (warning,) = await warnings(world, IntentVerb.CREATE, ingress("other/c"))
     assert warning.startswith(f'The host "{HOST}" belongs to the namespace "default"')
