@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import owners, references
 from holdfast.api.objects.references import COMPARED_MAX, ObjectDependency
-from holdfast.control.access import decide
+from holdfast.control.access.authorization import decide
 from holdfast.control.registry.strategies import configuration
 
 if TYPE_CHECKING:

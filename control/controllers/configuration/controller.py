@@ -207,7 +207,7 @@ def _create_copies(
     timers.retry_at = now + RETRY_S
 
     def create(resource: str, copy: Any) -> WriteAction:
-        source = copy.metadata.annotations[configuration.COPY_OF].partition(" ")[0]
+        source = copy.metadata.annotations.get(configuration.COPY_OF, "").partition(" ")[0]
         prefix = f"{configuration.label(resource, source)} cannot be copied: "
 
         def on_rejected(message: str) -> None:
