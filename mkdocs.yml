@@ -36,6 +36,7 @@ nav:
       - guides/plan.md
       - guides/workloads.md
       - guides/rollouts.md
+      - guides/configuration.md
       - guides/scheduling.md
       - guides/resources.md
       - guides/autoscaling.md

@@ -17,6 +17,7 @@ from holdfast.api.objects.rollouts import ROLLED_BACK
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.planning.diagnosis import objectives
 from holdfast.control.planning import event_history, rollouts, workloads
+from holdfast.control.planning.diagnosis import configuration
 from holdfast.control.planning.diagnosis.context import (
     Diagnosis,
     DiagnosisContext,
@@ -73,10 +74,15 @@ def diagnose_workload(
     rollouts.explain(entry, diagnosis)
     ready_flags = (readiness.pod_ready(pod.message) for pod in pods)
     # If a pod is not ready, that pod's own diagnosis explains the shortfall.
-    if ready < wanted and not diagnosis.problems and all(ready_flags):
+    if ready < wanted and not diagnosis.problems and _are_ready(pods):
         diagnosis.add(f"only {diagnosis.summary} so far")
     objectives.add_to_workload(context, entry, diagnosis)
+    configuration.explain(entry, diagnosis, is_ready=_are_ready(pods) and ready >= wanted)
     return diagnosis
+
+
+def _are_ready(pods: Sequence[CacheEntry]) -> bool:
+    return all(readiness.pod_ready(pod.message) for pod in pods)
 
 
 def _replicas(entry: CacheEntry) -> tuple[int, int]:
