@@ -11,11 +11,13 @@ from __future__ import annotations
 import contextlib
 import json
 import signal
+from collections.abc import Collection
 from pathlib import Path
 from typing import NamedTuple
 
 SIGNAL = signal.SIGUSR1
 _REQUEST = "stop-request"
+_HELD = "stop-held"
 _PROGRESS = "stop-progress.json"
 
 
@@ -47,6 +49,28 @@ def grace_limit_s(directory: Path) -> int | None:
         return None
 
 
+def hold(directory: Path, pods: Collection[str]) -> None:
+    """Ask the agent to keep these pods, given as NAMESPACE/NAME, running until the next call.
+
+    If the request cannot be written, as on a full disk, no pod is held.
+    """
+    temporary = directory / f".{_HELD}"
+    try:
+        temporary.write_text("\n".join(pods))
+        temporary.replace(directory / _HELD)
+    except OSError:
+        with contextlib.suppress(OSError):
+            (directory / _HELD).unlink()
+
+
+def held(directory: Path) -> frozenset[str]:
+    """Return the pods that must keep running, because pods that depend on them still run."""
+    try:
+        return frozenset((directory / _HELD).read_text().split())
+    except (OSError, ValueError):
+        return frozenset()
+
+
 def write_progress(directory: Path, progress: StopProgress) -> None:
     """Write the agent's progress file.
 
@@ -69,6 +93,6 @@ def progress(directory: Path) -> StopProgress | None:
 
 def clear(directory: Path) -> None:
     """Remove the files of an earlier stop."""
-    for name in (_REQUEST, _PROGRESS):
+    for name in (_REQUEST, _HELD, _PROGRESS):
         with contextlib.suppress(OSError):
             (directory / name).unlink()

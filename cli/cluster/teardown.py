@@ -17,7 +17,7 @@ from pathlib import Path
 
 from holdfast.api import gateway_files, podstop
 from holdfast.api.errors import ApiError, Reason
-from holdfast.cli.cluster import conflicts, host_state, network, plan
+from holdfast.cli.cluster import conflicts, host_state, network, plan, stop_order
 from holdfast.cli.cluster.console import StopReporter, print_line
 from holdfast.cli.cluster.plan import BRIDGE, ProcessSpec
 from holdfast.cli.cluster.processes import run
@@ -40,6 +40,7 @@ async def ask_agents_to_stop_pods(
     The control nodes and proxies must still run: preStop hooks may need them.
     """
     supervisor.stop_restarting(NODE.name)
+    sequence = await _start_sequence(settings, supervisor)
     nodes = [node for node in settings.node_names if supervisor.send_signal(node, podstop.SIGNAL)]
     asked_at, reporter = time.time(), StopReporter()
 
@@ -54,8 +55,30 @@ async def ask_agents_to_stop_pods(
 
     while nodes := [node for node in nodes if is_stopping_pods(node)]:
         await asyncio.sleep(POLL_S)
+        reports = [podstop.progress(settings.node_dir(node)) for node in nodes]
+        running = {pod for report in reports if report for pod in report.running}
+        if None not in reports and sequence.advance(running, time.time()):
+            _hold(settings, sequence.held())
         for line in reporter.lines(stop_progress(settings), time.time()):
             print_line(line)
+
+
+async def _start_sequence(
+    settings: LocalClusterSettings, supervisor: ProcessSupervisor
+) -> stop_order.StopSequence:
+    """Tell the agents which pods must keep running until their dependants have stopped."""
+    nodes = [node for node in settings.node_names if supervisor.send_signal(node, 0)]
+    limit_s = podstop.grace_limit_s(settings.node_dir(nodes[0])) if nodes else 0
+    waves = [] if settings.hollow or limit_s == 0 else await stop_order.fetch_waves(settings)
+    sequence = stop_order.StopSequence(waves, limit_s, time.time())
+    if waves:
+        _hold(settings, sequence.held())
+    return sequence
+
+
+def _hold(settings: LocalClusterSettings, pods: frozenset[str]) -> None:
+    for node in settings.node_names:
+        podstop.hold(settings.node_dir(node), pods)
 
 
 def stop_progress(settings: LocalClusterSettings) -> list[podstop.StopProgress]:

@@ -44,7 +44,8 @@ PURGE_GRACE_S = 2
 def command(data_dir: Path, purge: bool, grace_period: int | None = None) -> None:
     """Stop the cluster on this machine. Its data is kept for the next `holdfast up`.
 
-    Pods get their preStop hooks, SIGTERM and their grace periods. Critical pods stop last.
+    Pods get their preStop hooks, SIGTERM and their grace periods. They stop before the pods that
+    they depend on, and critical pods stop last.
     """
     data_dir = data_dir.absolute()
     settings = settings_module.load(data_dir)

@@ -71,8 +71,9 @@ async def stop_pods(pods: PodManager, directory: Path, is_behind: Callable[[], b
     """Stop every pod for `holdfast down`, without deleting it.
 
     `directory` is the agent's data directory. The agent and `holdfast down` exchange files there:
-    the command writes its limit on grace periods, and this function writes its progress (see
-    `api.podstop`). `is_behind` returns whether status writes are pending.
+    the command writes its limit on grace periods and the pods that others still depend on, and this
+    function writes its progress (see `api.podstop`). `is_behind` returns whether status writes are
+    pending.
     """
     limit_s = podstop.grace_limit_s(directory)
     machines = dict(pods.machines)
@@ -83,19 +84,23 @@ async def stop_pods(pods: PodManager, directory: Path, is_behind: Callable[[], b
 
     for uids, _ in stages([each.pod for each in machines.values()], 0):
         stage = [machines[uid] for uid in uids]
-        for machine in stage:
-            pods.deliver(machine.uid, events.NodeStopping(grace_s(machine)))
-        reported = None
-        deadline = time.time() + max(
-            (grace_s(pod_machine) for pod_machine in stage if pod_machine.busy()), default=0
-        )
-        while any(pod_machine.busy() for pod_machine in stage) and time.time() < deadline + KILL_S:
-            running = tuple(
-                _name(pod_machine.pod) for pod_machine in machines.values() if pod_machine.busy()
-            )
-            if running != reported:
+        unasked, reported, deadline = stage, None, time.time()
+        while True:
+            held = podstop.held(directory) if unasked else frozenset()
+            for machine in unasked:
+                if _name(machine.pod) not in held:
+                    pods.deliver(machine.uid, events.NodeStopping(grace_s(machine)))
+                if machine.busy():  # a held pod's deadline moves until it is released
+                    deadline = max(deadline, time.time() + grace_s(machine))
+            unasked = [machine for machine in unasked if _name(machine.pod) in held]
+            is_busy = any(machine.busy() for machine in stage) and time.time() < deadline + KILL_S
+            if not (unasked or is_busy):
+                break
+            running = tuple(_name(machine.pod) for machine in machines.values() if machine.busy())
+            deadline = max(deadline, time.time()) if unasked else deadline
+            if (running, int(deadline)) != reported:
                 podstop.write_progress(directory, podstop.StopProgress(running, deadline))
-                reported = running
+                reported = (running, int(deadline))
             await asyncio.sleep(POLL_S)
     running = tuple(
         _name(pod_machine.pod) for pod_machine in machines.values() if pod_machine.busy()

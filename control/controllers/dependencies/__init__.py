@@ -1,0 +1,1 @@
+"""Lets the pods of a workload start once its dependencies are met."""

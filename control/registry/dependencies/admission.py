@@ -1,0 +1,146 @@
+"""Checks the dependencies of a written workload or Service, and maintains its dependency status.
+
+A write of the whole object cannot change the status annotation, so that a manifest neither drops
+nor forges it. The controller writes it through the status subresource.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Iterator
+from typing import Any
+
+from holdfast.api import identity
+from holdfast.api.errors import invalid
+from holdfast.api.objects import dependencies, dependency_states, owners
+from holdfast.api.objects.dependencies import DEPENDS_ON, STATUS, DependencyNode, DependencyStatus
+from holdfast.api.objects.field_errors import FieldErrors
+from holdfast.control.registry.dependencies import gates
+from holdfast.control.registry.dependencies.lookup import CachedNamespace
+from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.store import formats
+
+CONTROLLER = "dependency-controller"
+_WRITER = identity.for_controller(CONTROLLER).name
+_PREFIX = "holdfast.dev/"
+
+
+def admit(resource: str, new: Any, old: Any, context: RequestContext) -> tuple[str, ...]:
+    """Set the status annotation of a defaulted object, and return warnings. Raises ApiError.
+
+    `old` is None for a create.
+    """
+    if resource == dependencies.SERVICES:
+        if old is None or new.spec.selector != old.spec.selector or new.spec.type != old.spec.type:
+            _reject_cycle(resource, new, old, "spec.selector", context)
+        return ()
+    if resource == dependencies.PODS and not new.metadata.annotations and old is None:
+        return ()
+    if resource not in dependencies.WORKLOADS.values() or dependencies.is_delegated(new):
+        return ()
+    if resource == dependencies.PODS and old is not None:
+        gates.keep_gate(new, old)
+    status = dependencies.status_of(old) if old is not None else _inherit(new, context)
+    is_supported = formats.in_view(context.view) >= formats.APPLICATIONS
+    path = _validate(new, old, is_supported=is_supported)
+    items = dependencies.of(new) if is_supported else ()
+    if items:
+        new.metadata.annotations[STATUS] = (status or _first_status(old)).encode()
+    elif STATUS in new.metadata.annotations:
+        del new.metadata.annotations[STATUS]
+    labels_changed = items and old and dependencies.pod_labels(new) != dependencies.pod_labels(old)
+    if path or labels_changed:
+        _reject_cycle(resource, new, old, path or _annotation_path("metadata"), context)
+    return tuple(_misspellings(new, old))
+
+
+def copy_status(new: Any, status_update: Any, context: RequestContext) -> bool:
+    """Take the annotation from the controller's status update, and return whether it changed."""
+    if context.caller.name != _WRITER:
+        return False
+    text = status_update.metadata.annotations.get(STATUS)
+    if text is None or text == new.metadata.annotations.get(STATUS):
+        return False
+    new.metadata.annotations[STATUS] = text
+    return True
+
+
+def _annotation_path(metadata_path: str) -> str:
+    return f"{metadata_path}.annotations[{DEPENDS_ON}]"
+
+
+def _validate(new: Any, old: Any, *, is_supported: bool) -> str:
+    """Validate the annotations that the write changes, and return the path of one, or ""."""
+    before = {} if old is None else dependencies.metadata_by_path(old)
+    errors, changed_path = FieldErrors(), ""
+    for path, metadata in dependencies.metadata_by_path(new).items():
+        text = metadata.annotations.get(DEPENDS_ON, "")
+        if text == (before[path].annotations.get(DEPENDS_ON, "") if before else ""):
+            continue
+        changed_path = _annotation_path(path)
+        try:
+            if dependencies.parse(text) and not is_supported:
+                errors.forbidden(
+                    changed_path,
+                    "dependencies are unavailable until the cluster writes data format "
+                    f"{formats.APPLICATIONS}, ten minutes after the last control node is upgraded "
+                    "to this release",
+                )
+        except ValueError as error:
+            errors.invalid(changed_path, text, str(error))
+    if errors:
+        raise invalid(new.DESCRIPTOR.name, new.metadata.name, errors)
+    return changed_path
+
+
+def _inherit(new: Any, context: RequestContext) -> DependencyStatus | None:
+    """Give a CronJob's new Job the CronJob's dependencies, and return the Job's first status."""
+    owner = owners.controller_of(new.metadata)
+    if owner is None or (owner.kind, new.DESCRIPTOR.name) != ("CronJob", "Job"):
+        return None
+    entry = context.view.get(dependencies.CRON_JOBS, new.metadata.namespace, owner.name)
+    status = None if entry is None else dependencies.status_of(entry.message)
+    if entry is None or status is None:
+        return None
+    items = dict.fromkeys((*dependencies.of(entry.message), *dependencies.of(new)))
+    new.metadata.annotations[DEPENDS_ON] = ", ".join(map(str, items))
+    return DependencyStatus(completed=status.completed)
+
+
+def _first_status(old: Any) -> DependencyStatus:
+    """Return the status of an object that gets its first dependency: what runs has started."""
+    counts = ("replicas", "currentNumberScheduled", "startTime")
+    if old is not None and any(
+        field.name in counts and value for field, value in old.status.ListFields()
+    ):
+        return DependencyStatus((revision,) if (revision := dependencies.revision(old)) else ())
+    return DependencyStatus()
+
+
+def _reject_cycle(resource: str, new: Any, old: Any, path: str, context: RequestContext) -> None:
+    """Raise ApiError if the write closes a cycle. If not, show it to the later writes."""
+    namespace, node = new.metadata.namespace, DependencyNode(resource, new.metadata.name)
+    if old is None and context.view.get(resource, namespace, node.name) is not None:
+        return  # the store rejects this create
+    drafted = context.drafted.setdefault(namespace, {})
+    drafted[node] = new
+    lookup = CachedNamespace(context.view, namespace, drafted)
+    if cycle := dependency_states.find_cycle(node, lookup):
+        del drafted[node]
+        errors = FieldErrors()
+        errors.forbidden(path, f"the dependencies would form a cycle: {cycle}")
+        raise invalid(new.DESCRIPTOR.name, node.name, errors)
+
+
+def _misspellings(new: Any, old: Any) -> Iterator[str]:
+    before = {} if old is None else dependencies.metadata_by_path(old)
+    for path, metadata in dependencies.metadata_by_path(new).items():
+        for key in metadata.annotations:
+            if not key.startswith(_PREFIX) or key in (DEPENDS_ON, STATUS):
+                continue
+            is_new = not before or key not in before[path].annotations
+            name, correct = key.removeprefix(_PREFIX).lower(), DEPENDS_ON.removeprefix(_PREFIX)
+            if is_new and difflib.get_close_matches(name, [correct, "dependencies"], cutoff=0.8):
+                yield f'{path}.annotations: "{key}" has no effect; did you mean "{DEPENDS_ON}"?'
