@@ -81,13 +81,18 @@ def _pod_rules() -> KindRules:
 
 
 def _pod_indexes() -> CacheIndexes:
+    from holdfast.api.objects import dependencies
     from holdfast.api.objects.storage.claims import used_by
 
     def mounted_claims(pod: Any) -> Sequence[str]:
         claims = used_by(pod) if pod.spec.volumes else ()
         return tuple([f"{pod.metadata.namespace}/{name}" for name in claims])
 
-    return CacheIndexes({NODE: node_name}, multi={CLAIM: mounted_claims})
+    def dependency_values(pod: Any) -> Sequence[str]:
+        return dependencies.index_values(pod) if pod.spec.schedulingGates else ()
+
+    multi = {CLAIM: mounted_claims, dependencies.INDEX: dependency_values}
+    return CacheIndexes({NODE: node_name}, multi=multi)
 
 
 _POD_SUPPORT = FieldSupport(

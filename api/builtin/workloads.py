@@ -47,7 +47,13 @@ def _workload_indexes() -> CacheIndexes:
     def has_csi_sidecars(workload: Any) -> str:
         return "yes" if sidecars.has_helpers(workload.spec.template.spec) else ""
 
-    return CacheIndexes({CSI_SIDECARS: has_csi_sidecars})
+    return CacheIndexes({CSI_SIDECARS: has_csi_sidecars}, _dependency_indexes().multi)
+
+
+def _dependency_indexes() -> CacheIndexes:
+    from holdfast.api.objects import dependencies
+
+    return CacheIndexes(multi={dependencies.INDEX: dependencies.index_values})
 
 
 def _replica_set_rules() -> KindRules:
@@ -158,6 +164,7 @@ KINDS = (
         columns=workloads.REPLICA_SETS,
         selectable={"status.replicas": lambda replica_set: str(replica_set.status.replicas)},
         rules=_replica_set_rules,
+        indexes=_dependency_indexes,
         read_role="view", write_role="edit",
         pod_template=lambda workload: workload.spec.template,
         built=True,
@@ -198,6 +205,7 @@ KINDS = (
         columns=workloads.JOBS,
         selectable={"status.successful": lambda job: str(job.status.succeeded)},
         rules=_job_rules,
+        indexes=_dependency_indexes,
         read_role="view", write_role="edit",
         pod_template=lambda workload: workload.spec.template,
         built=True,
@@ -208,6 +216,7 @@ KINDS = (
         subresources=("status",),
         columns=workloads.CRON_JOBS,
         rules=_cron_job_rules,
+        indexes=_dependency_indexes,
         read_role="view", write_role="edit",
         pod_template=lambda cron_job: cron_job.spec.jobTemplate.spec.template,
         built=True,

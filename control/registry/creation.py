@@ -24,6 +24,8 @@ from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.metadata import validate as validate_metadata
 from holdfast.api.objects.pods import security
 from holdfast.api.protowire import first_field_end
+from holdfast.control.registry.dependencies import admission as dependency_admission
+from holdfast.control.registry.dependencies.gates import PodGates
 from holdfast.control.registry.drafts import Draft, RequestContext
 from holdfast.control.registry.intents import Intent
 from holdfast.control.registry.sizes import serialize
@@ -47,6 +49,7 @@ class CreatePreparer:
 
     __slots__ = (
         "_context",
+        "_gates",
         "_in_place",
         "_is_pod",
         "_is_volume_due",
@@ -63,6 +66,7 @@ class CreatePreparer:
         self._context = context
         self._message: type[Message] = kind.message  # the kind's protobuf class
         self._strategy = strategies.for_kind(kind)
+        self._gates = PodGates(context.view)
         self._is_pod = kind.resource == "pods"
         # Whether new pods get the service account token volume in their spec.
         self._is_volume_due = self._is_pod and service_accounts.needs_token_volume(context)
@@ -88,6 +92,7 @@ class CreatePreparer:
         ranges: Sequence[core.LimitRange] = ()
         if self._is_pod:
             sent = _with_apparmor_fields(sent)
+            sent = self._gates.apply(sent, key[1])
             sent = service_accounts.apply_account(sent, key[1], context.view)
             sent = service_accounts.with_token_volume(sent, is_due=self._is_volume_due)
             ranges = limit_ranges.in_namespace(key[1], context.view)
@@ -114,6 +119,7 @@ class CreatePreparer:
         allocation_writes = (
             self._check_metadata(meta) if cached_body else self._default_and_validate(new)
         )
+        warnings = dependency_admission.admit(kind.resource, new, None, context)
         meta.uid = meta.uid or context.ids.uid()  # a Job already has one
         meta.MergeFromString(self._stamp)
         if intent.applied is not None:
@@ -135,7 +141,9 @@ class CreatePreparer:
             data,
             pinned=True,
             retry_if_exists=not name,
-            warnings=self._strategy.warnings + self._strategy.content_warnings(new, context),
+            warnings=self._strategy.warnings
+            + self._strategy.content_warnings(new, context)
+            + warnings,
         )
 
     def draft_for_mutation(self, intent: Intent, key: Key) -> Draft:

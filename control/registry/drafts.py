@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from holdfast.api.errors import ApiError, Reason, conflict
 from holdfast.api.identity import Identity
@@ -24,6 +24,7 @@ from holdfast.control.registry.intents import Intent, WriteResult
 from holdfast.control.store.commands import Key, StoreWrite
 
 if TYPE_CHECKING:
+    from holdfast.api.objects.dependencies import DependencyNode
     from holdfast.control.cache import CacheEntry
     from holdfast.control.registry.addresses.ranges import AddressRanges
     from holdfast.control.registry.ids import IdGenerator
@@ -74,6 +75,8 @@ class RequestContext:
     """
     converted: Mapping[Key, CacheEntry] = field(default_factory=dict)
     """Existing objects that are stored in an older version, converted to the storage version."""
+    drafted: dict[str, dict[DependencyNode, Any]] = field(default_factory=dict)
+    """By namespace, the objects whose dependencies or selectors this request has changed so far."""
 
     def for_intent(self, intent: Intent) -> RequestContext:
         """Return this context with the intent's own caller, if it has one."""
@@ -93,6 +96,7 @@ class RequestContext:
             self.draft_reserved,
             self.for_mutation,
             self.converted,
+            self.drafted,
         )
 
     def current(self, resource: str, namespace: str, name: str) -> CacheEntry | None:

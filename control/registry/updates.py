@@ -20,6 +20,7 @@ from holdfast.api import codec
 from holdfast.api.crd.kind import CustomKind
 from holdfast.api.errors import ApiError, Reason, conflict, invalid, not_found
 from holdfast.api.kinds import Kind
+from holdfast.control.registry.dependencies import admission as dependency_admission
 from holdfast.control.registry.drafts import Draft, RequestContext, unchanged
 from holdfast.control.registry.intents import Intent
 from holdfast.control.registry.ownership import managed_fields
@@ -122,6 +123,7 @@ def update(intent: Intent, kind: Kind, context: RequestContext) -> Draft:
     if context.for_mutation:  # Mutating admission gets the object before it is validated.
         return target.draft(new, kind, [])
     allocation_writes = strategy.allocate(new, target.old, context)
+    warnings = dependency_admission.admit(kind.resource, new, target.old, context)
     is_same = new.SerializeToString(deterministic=True) == target.entry.data
     if is_same and not managed_fields.changes_owners(intent, target.old, kind):
         return unchanged(target.entry)
@@ -142,5 +144,5 @@ def update(intent: Intent, kind: Kind, context: RequestContext) -> Draft:
     if new.metadata.HasField("deletionTimestamp") and deletion.can_remove(new, strategy):
         return deletion.remove(target, kind, context)
     draft = target.draft(new, kind, allocation_writes)
-    draft.warnings = strategy.content_warnings(new, context)
+    draft.warnings = strategy.content_warnings(new, context) + warnings
     return draft

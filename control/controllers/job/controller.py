@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api import kinds, selectors
 from holdfast.api.batch.v1 import batch_pb2 as batch
 from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.objects import events, owners, readiness
+from holdfast.api.objects import dependencies, events, owners, readiness
 from holdfast.control.controllers.job import completion, parallelism, pods, tracking
 from holdfast.control.controllers.job.tracking import JobSnapshot
 from holdfast.control.controllers.ownership import PodOwner, pod_event_handler
@@ -36,6 +36,7 @@ from holdfast.control.controllers.reconcile import (
     set_count,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
+from holdfast.control.registry.dependencies.lookup import is_awaited
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -117,7 +118,7 @@ class JobController:
             return (
                 Decision(removals[:WRITES_MAX], requeue_at)
                 if removals
-                else _apply_ttl(job, final_condition, now)
+                else _apply_ttl(view, job, final_condition, now)
             )
         owner = PodOwner(kinds.by_resource(RESOURCE), job, SOURCE)
         selector = selectors.from_message(job.spec.selector)
@@ -292,7 +293,8 @@ def _status_with_counts(snapshot: JobSnapshot) -> batch.JobStatus:
     status.ready = snapshot.ready
     status.terminating = snapshot.terminating_count
     status.uncountedTerminatedPods.SetInParent()
-    if not status.startTime.seconds and not snapshot.job.spec.suspend:
+    job = snapshot.job
+    if not status.startTime.seconds and not job.spec.suspend and not dependencies.is_waiting(job):
         status.startTime.seconds = int(snapshot.now)
     return status
 
@@ -323,13 +325,17 @@ def _final_condition(status: batch.JobStatus) -> batch.JobCondition | None:
     return None
 
 
-def _apply_ttl(job: batch.Job, final: batch.JobCondition | None, now: float) -> Decision:
+def _apply_ttl(
+    view: ClusterView, job: batch.Job, final: batch.JobCondition | None, now: float
+) -> Decision:
     """Delete a finished Job once its `ttlSecondsAfterFinished` has passed."""
     if final is None or not job.spec.HasField("ttlSecondsAfterFinished"):
         return NOTHING
     due = final.lastTransitionTime.seconds + job.spec.ttlSecondsAfterFinished
     if due > now:
         return Decision(requeue_at=float(due))
+    if final.type == "Complete" and is_awaited(view, job):
+        return Decision(requeue_at=now + 1)
     meta = job.metadata
     return Decision(
         [WriteAction(Intent(IntentVerb.DELETE, RESOURCE, meta.namespace, meta.name, uid=meta.uid))]

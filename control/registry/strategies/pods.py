@@ -16,7 +16,7 @@ from typing import Any
 from holdfast.api import names
 from holdfast.api.errors import Cause, CauseReason, invalid
 from holdfast.api.kinds.columns.pods import GATED
-from holdfast.api.objects import conditions, eviction, readiness
+from holdfast.api.objects import conditions, dependencies, eviction, readiness
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.pods import bandwidth, placement
 from holdfast.api.objects.pods.defaults import SCHEDULER
@@ -57,7 +57,9 @@ class PodStrategy(Strategy):
             cause = Cause(CauseReason.FORBIDDEN, "spec.ephemeralContainers", detail)
             raise invalid("Pod", new.metadata.name, [cause])
         scheduler = new.spec.schedulerName
-        if new.spec.schedulingGates:
+        if dependencies.is_gated(new):
+            reason, message = GATED, f"waiting for its dependencies ({dependencies.DEPENDS_ON})"
+        elif new.spec.schedulingGates:
             reason, message = GATED, "Scheduling is blocked due to non-empty scheduling gates"
         elif scheduler not in ("", SCHEDULER) and not new.spec.nodeName:
             reason = "WaitingForScheduler"

@@ -26,6 +26,7 @@ from holdfast.api.kinds import Kind
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.pods import ephemeral, features, mirrors, resize
 from holdfast.api.objects.rules.certificate_requests import RESOURCE
+from holdfast.control.registry.dependencies import admission as dependency_admission
 from holdfast.control.registry.drafts import Draft, RequestContext, unchanged
 from holdfast.control.registry.intents import Intent
 from holdfast.control.registry.ownership import managed_fields
@@ -62,6 +63,7 @@ def _update_status(intent: Intent, kind: Kind, context: RequestContext) -> Draft
     metadata_changed = not context.caller.is_system_component and status_metadata.copy_metadata(
         new, intent.message, kind
     )
+    metadata_changed |= dependency_admission.copy_status(new, intent.message, context)
     if (
         not metadata_changed
         and new.status == target.old.status

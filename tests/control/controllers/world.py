@@ -234,6 +234,8 @@ class World:
                 continue
             if pod.metadata.HasField("deletionTimestamp"):
                 intents.append(Intent(IntentVerb.DELETE, *entry.key, grace_period_s=0))
+            elif pod.spec.schedulingGates:
+                continue
             elif not pod.spec.nodeName:
                 bound = core.Pod(spec=core.PodSpec(nodeName=node))
                 intents.append(Intent(IntentVerb.UPDATE, *entry.key, bound, "binding"))
