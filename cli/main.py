@@ -64,6 +64,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
         "Create debugging containers for pods and nodes.",
     ),
     "delete": ("holdfast.cli.commands.delete", "Delete resources."),
+    "deps": ("holdfast.cli.commands.deps", "Show what workloads depend on and wait for."),
     "describe": (
         "holdfast.cli.commands.describe",
         "Show the details and events of resources.",

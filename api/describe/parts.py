@@ -11,7 +11,7 @@ from typing import Any
 
 from holdfast.api.describe.layout import NONE, DescribeTable, Fields, key_value_lines
 from holdfast.api.kinds import cells
-from holdfast.api.objects import owners
+from holdfast.api.objects import dependencies, owners
 from holdfast.api.objects.labels import LAST_APPLIED
 
 VALUE_SHOWN_MAX = 140
@@ -38,12 +38,20 @@ def labels_and_annotations(message: Any) -> Fields:
     annotations = [
         (key, value if len(value) <= VALUE_SHOWN_MAX else value[:VALUE_SHOWN_MAX] + "…")
         for key, value in message.metadata.annotations.items()
-        if key != LAST_APPLIED
+        if key not in (LAST_APPLIED, dependencies.STATUS)
     ]
     return [
         ("Labels", key_value_lines(message.metadata.labels.items())),
         ("Annotations", [f"{key}: {value}" for key, value in sorted(annotations)]),
+        *_dependency_fields(message),
     ]
+
+
+def _dependency_fields(message: Any) -> Fields:
+    if dependencies.status_of(message) is None or not (items := dependencies.of(message)):
+        return []
+    state = dependencies.waiting_message(message) or "not waiting"
+    return [("Depends On", ", ".join(map(str, items))), ("Dependency Status", state)]
 
 
 def controlled_by(message: Any) -> Fields:

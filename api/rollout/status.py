@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import owners, readiness
+from holdfast.api.objects import dependencies, owners, readiness
 
 if TYPE_CHECKING:
     from holdfast.api.apps.v1 import apps_pb2 as apps
@@ -40,6 +40,8 @@ def daemon_set_status(daemon_set: apps.DaemonSet) -> RolloutStatus:
         raise ApiError(Reason.BAD_REQUEST, message)
     if status.observedGeneration < daemon_set.metadata.generation:
         return RolloutStatus("Waiting for daemon set spec update to be observed...", False)
+    if waiting := dependencies.waiting_message(daemon_set):
+        return RolloutStatus(f'daemon set "{name}" is {waiting}...', False)
     waiting = f'Waiting for daemon set "{name}" rollout to finish: '
     updated, wanted = status.updatedNumberScheduled, status.desiredNumberScheduled
     if updated < wanted:
@@ -59,6 +61,8 @@ def stateful_set_status(stateful_set: apps.StatefulSet) -> RolloutStatus:
         raise ApiError(Reason.BAD_REQUEST, message)
     if status.observedGeneration < stateful_set.metadata.generation:
         return RolloutStatus("Waiting for statefulset spec update to be observed...", False)
+    if waiting := dependencies.waiting_message(stateful_set):
+        return RolloutStatus(f'statefulset "{name}" is {waiting}...', False)
     if status.readyReplicas < spec.replicas:
         missing = spec.replicas - status.readyReplicas
         return RolloutStatus(f"Waiting for {missing} pods to be ready...", False)
@@ -78,6 +82,8 @@ def deployment_status(deployment: apps.Deployment) -> RolloutStatus:
     name, spec, status = deployment.metadata.name, deployment.spec, deployment.status
     if status.observedGeneration < deployment.metadata.generation:
         return RolloutStatus("Waiting for deployment spec update to be observed...", False)
+    if waiting := dependencies.waiting_message(deployment):
+        return RolloutStatus(f'deployment "{name}" is {waiting}...', False)
     for condition in status.conditions:
         if condition.type == "Progressing" and condition.reason == "ProgressDeadlineExceeded":
             message = f'deployment "{name}" exceeded its progress deadline: {condition.message}'

@@ -21,11 +21,12 @@ import numpy as np
 
 from holdfast.api import kinds
 from holdfast.api.errors import not_found
-from holdfast.api.objects import readiness, requests, taints
+from holdfast.api.objects import dependencies, readiness, requests, taints
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.control.cache.indexes import NODE_AT
 from holdfast.control.controllers.tainteviction import DEFAULTS, DefaultTolerations
 from holdfast.control.planning import candidates, snippets, workloads
+from holdfast.control.planning.diagnosis import dependencies as dependency_diagnosis
 from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis import pods as pod_diagnosis
 from holdfast.control.planning.diagnosis import table as table_of_kinds
@@ -133,7 +134,8 @@ class WhyQuery:
                 raise not_found(resource, name)
             reply.troubles.add(sentences=[explanation])
             return reply
-        pods = [entry] if resource == "pods" else await self._examine(entry, reply)
+        is_plain_pod = resource == "pods" and not dependencies.is_gated(entry.message)
+        pods = [entry] if is_plain_pod else await self._examine(entry, reply)
         groups = await self._groups(pods)
         this_command = f"holdfast why node/{name}" if resource == "nodes" else None
         for group in groups[:GROUPS_MAX]:
@@ -152,7 +154,11 @@ class WhyQuery:
             examination = table_of_kinds.examination_for(entry.key.resource)
             own_pods = await collect(examination.pods(self._context, entry), self._slices)
             pods |= {pod.key: pod for pod in own_pods}
-            diagnosis = examination.diagnose(self._context, entry, own_pods)
+            if entry.key.resource == "pods":  # it waits for dependencies, or is one
+                pods[entry.key], diagnosis = entry, Diagnosis()
+            else:
+                diagnosis = examination.diagnose(self._context, entry, own_pods)
+            dependency_diagnosis.add_waits(self._context, entry, diagnosis)
             if deletion := generic.describe_deletion(self._context, entry):
                 rest = [each for each in diagnosis.problems if each != workloads.BEING_DELETED]
                 diagnosis.problems = [deletion, *rest]
@@ -180,6 +186,8 @@ class WhyQuery:
             pod: core.Pod = entry.message
             if entry.indexed[NODE_AT] or readiness.pod_finished(pod):
                 diagnosis = pod_diagnosis.on_node(self._context, entry)
+            elif dependencies.is_gated(pod):
+                diagnosis = Diagnosis(["it starts when its dependencies are met"])
             elif reason := intents.skip_reason(pod):
                 diagnosis = Diagnosis([reason])
             else:

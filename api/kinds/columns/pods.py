@@ -12,6 +12,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.kinds import cells
+from holdfast.api.kinds.columns import waiting
 from holdfast.api.kinds.kind import AGE, NAME, Column
 
 if TYPE_CHECKING:
@@ -103,7 +104,7 @@ def _summarize(pod: core.Pod) -> tuple[str, _Totals]:
     status, init_totals, totals = pod.status, _Totals(), _Totals()
     summary = status.reason or status.phase
     if any(c.type == "PodScheduled" and c.reason == GATED for c in status.conditions):
-        summary = GATED
+        summary = waiting.POD_STATUS if waiting.is_gated(pod) else GATED
     init_status = _init_status(pod, init_totals, totals)
     if init_status and not _is_condition_true(pod, "Initialized"):
         init_totals.ready = totals.ready

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.kinds import cells
+from holdfast.api.kinds.columns import waiting
 from holdfast.api.kinds.kind import AGE, NAME, Column
 
 if TYPE_CHECKING:
@@ -19,7 +20,8 @@ if TYPE_CHECKING:
 
 
 def _ready(workload: apps.Deployment | apps.StatefulSet, _now: float) -> str:
-    return f"{workload.status.readyReplicas}/{workload.spec.replicas}"
+    note = " (waiting)" if waiting.is_reported(workload) else ""
+    return f"{workload.status.readyReplicas}/{workload.spec.replicas}{note}"
 
 
 def _node_selector(daemon_set: apps.DaemonSet, _now: float) -> str:
@@ -50,7 +52,7 @@ def _job_status(job: batch.Job) -> str:
         return "Terminating"
     return next(
         (k for k in ("Suspended", "FailureTarget", "SuccessCriteriaMet") if k in true_types),
-        "Running",
+        "Waiting" if waiting.is_reported(job) else "Running",
     )
 
 

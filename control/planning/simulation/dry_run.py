@@ -33,8 +33,9 @@ from holdfast.control.planning.advice import SmallestChangeAdvisor
 from holdfast.control.planning.connections import losses
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, Permits, permit_all
 from holdfast.control.planning.gateway import changes
-from holdfast.control.planning.simulation import mistakes, outcome
+from holdfast.control.planning.simulation import mistakes, outcome, start_order
 from holdfast.control.planning.simulation.agents import SimulatedAgents
+from holdfast.control.planning.simulation.dependencies import SimulatedDependencyController
 from holdfast.control.planning.simulation.engine import OBJECTS_MAX, SimulationEngine, entries_of
 from holdfast.control.planning.simulation.outcome import PodSnapshot, WorkloadKey
 from holdfast.control.planning.simulation.provisioners import SimulatedProvisioner
@@ -110,7 +111,7 @@ class PlanSimulation:
             event_budget, self._registry, clock, dependencies.ids
         )
         self._warnings: dict[str, None] = {}
-        controllers = create_plan_controllers()
+        controllers = [*create_plan_controllers(), SimulatedDependencyController()]
         self._runner = ControllerRunner(
             cache, self._registry, [*controllers, SimulatedProvisioner()], clock, recorder
         )
@@ -170,6 +171,7 @@ class PlanSimulation:
         reply.warnings.extend(self._warnings)
         context = DiagnosisContext(self._cache, self._clock(), permits)
         reply.warnings.extend(await mistakes.find_mistakes(context, written))
+        start_order.report(context, written, reply)
         routes = await changes.served_routes(self._cache, resources)
         reply.route_changes.extend(changes.describe_changes(context, old_routes, routes, written))
         dns_address = self._registry.ranges.dns_ip

@@ -11,7 +11,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import kinds
-from holdfast.api.objects import readiness
+from holdfast.api.objects import dependencies, readiness
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.control.cache.indexes import NODE_AT
 from holdfast.control.planning import snippets, workloads
@@ -59,7 +59,7 @@ class PodSnapshot:
             if readiness.pod_active(pod):
                 uid = pod.metadata.uid
                 self.pods[uid] = entry
-                if not entry.indexed[NODE_AT]:
+                if not entry.indexed[NODE_AT] and not dependencies.is_gated(pod):
                     self.waiting.add(uid)
 
 
