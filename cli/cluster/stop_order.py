@@ -38,7 +38,7 @@ class StopWave(NamedTuple):
 
 
 class StopSequence:
-    """Decides which pods must keep running for now."""
+    """Decides when each wave may stop."""
 
     def __init__(self, waves: list[StopWave], limit_s: int | None, now: float) -> None:
         self._waves = waves
