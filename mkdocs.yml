@@ -37,6 +37,7 @@ nav:
       - guides/workloads.md
       - guides/rollouts.md
       - guides/configuration.md
+      - guides/dependencies.md
       - guides/scheduling.md
       - guides/resources.md
       - guides/autoscaling.md

@@ -14,6 +14,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from difflib import SequenceMatcher, get_close_matches
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from holdfast.api.objects import dependencies as depends_on
 from holdfast.api.objects import intorstring
 from holdfast.api.objects.pods import sources
 
@@ -51,6 +52,7 @@ _NAMESPACED = {
     CLAIMS: "PersistentVolumeClaim",
     SERVICES: "Service",
     ACCOUNTS: "ServiceAccount",
+    **{resource: kind for kind, resource in depends_on.WORKLOADS.items()},
 }
 _KINDS = _NAMESPACED | {
     STORAGE_CLASSES: "StorageClass",
@@ -129,6 +131,7 @@ def dependencies(resource: str, message: Any) -> list[ObjectDependency]:
     references: list[ObjectDependency] = []
     if resource in POD_SOURCES:
         references += _pod_dependencies(pod_of(resource, message).spec)
+        references += (ObjectDependency(*node) for node in depends_on.required_objects(message))
     if resource == "pods":
         references = [reference._replace(effect="it cannot start") for reference in references]
     elif resource == "statefulsets.apps":

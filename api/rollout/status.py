@@ -42,8 +42,8 @@ def _supervised_status(workload: Any, subject: str) -> RolloutStatus | None:
         return RolloutStatus(f"{waiting}{action} is requested...", False)
     if failure := rollouts.true_condition(workload, rollouts.ROLLED_BACK):
         raise ApiError(Reason.TIMEOUT, failure.message)
-    if dependencies.is_waiting(workload):
-        return RolloutStatus(f"{waiting}its dependencies are not met yet...", False)
+    if dependency_wait := dependencies.waiting_message(workload):
+        return RolloutStatus(f"{subject} is {dependency_wait}...", False)
     if analysis := rollouts.true_condition(workload, rollouts.ANALYSIS):
         return RolloutStatus(f"{waiting}{analysis.message}...", False)
     return None

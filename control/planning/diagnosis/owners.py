@@ -72,7 +72,6 @@ def diagnose_workload(
         f"{ready} of {format_count(wanted, 'pod')} {'is' if wanted == 1 else 'are'} ready"
     )
     rollouts.explain(entry, diagnosis)
-    ready_flags = (readiness.pod_ready(pod.message) for pod in pods)
     # If a pod is not ready, that pod's own diagnosis explains the shortfall.
     if ready < wanted and not diagnosis.problems and _are_ready(pods):
         diagnosis.add(f"only {diagnosis.summary} so far")

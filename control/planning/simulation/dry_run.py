@@ -37,7 +37,9 @@ from holdfast.control.planning.diagnosis.configuration import caused_rollouts
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, Permits, permit_all
 from holdfast.control.planning.gateway import changes
 from holdfast.control.planning.simulation import cost_change, mistakes, outcome
+from holdfast.control.planning.simulation import start_order
 from holdfast.control.planning.simulation.agents import SimulatedAgents
+from holdfast.control.planning.simulation.dependencies import SimulatedDependencyController
 from holdfast.control.planning.simulation.engine import OBJECTS_MAX, SimulationEngine, entries_of
 from holdfast.control.planning.simulation.outcome import PodSnapshot, WorkloadKey
 from holdfast.control.planning.simulation.provisioners import SimulatedProvisioner
@@ -113,7 +115,7 @@ class PlanSimulation:
             event_budget, self._registry, clock, dependencies.ids
         )
         self._warnings: dict[str, None] = {}
-        controllers = create_plan_controllers()
+        controllers = [*create_plan_controllers(), SimulatedDependencyController()]
         self._runner = ControllerRunner(
             cache, self._registry, [*controllers, SimulatedProvisioner()], clock, recorder
         )
@@ -179,6 +181,7 @@ class PlanSimulation:
             reply.cost_change = cost_change.describe(self._cache, comparison, readable)
         reply.remarks.extend(objectives.plan_remarks(context, written))
         reply.remarks.extend(caused_rollouts(context, written, start_revision))
+        start_order.report(context, written, reply)
         routes = await changes.served_routes(self._cache, resources)
         reply.route_changes.extend(changes.describe_changes(context, old_routes, routes, written))
         dns_address = self._registry.ranges.dns_ip
