@@ -176,6 +176,8 @@ class HollowNode:
         """Connect a ticket's stream to the simulated process or port that the ticket names."""
         if ticket.HasField("image_import"):
             raise ApiError(Reason.NOT_BUILT, "a hollow node has no containerd to import into")
+        if ticket.HasField("operation"):
+            raise ApiError(Reason.NOT_BUILT, "a hollow node only simulates its containers")
         if ticket.HasField("port_forward"):
             sandbox_id = dial.find_sandbox_id(self.pods.machines, ticket.port_forward)
             port = ticket.port_forward.port

@@ -262,6 +262,10 @@ class CriRuntime:
         request = cri.StopContainerRequest(container_id=container_id, timeout=grace_s)
         await self._stop(self._runtime.StopContainer, request, grace_s + CALL_TIMEOUT_S)
 
+    async def signal_container(self, container_id: str, name: str) -> None:
+        """Send a signal to a container's main process. CRI has no call for that."""
+        await self._processes.send_signal(container_id, name)
+
     async def _main_pid(self, container_id: str) -> int:
         """Return the PID of a container's main process, or 0 if it has none."""
         request = cri.ContainerStatusRequest(container_id=container_id, verbose=True)

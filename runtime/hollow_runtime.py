@@ -183,6 +183,13 @@ class HollowRuntime:
         if self._machine.exit(container_id, exit_code, now):
             self._emit(RuntimeEventKind.EXITED, container_id, exit_code)
 
+    async def signal_container(self, container_id: str, name: str) -> None:
+        """Send a signal. A simulated container ignores all but SIGTERM and SIGKILL."""
+        now = await self._simulate_call()
+        exit_code = {"SIGTERM": SIGTERMED, "SIGKILL": SIGKILLED}.get(name)
+        if exit_code is not None and self._machine.exit(container_id, exit_code, now):
+            self._emit(RuntimeEventKind.EXITED, container_id, exit_code)
+
     async def remove_container(self, container_id: str) -> None:
         """Remove a container, even a running one."""
         now = await self._simulate_call()

@@ -362,6 +362,9 @@ class Runtime(Protocol):
         `stop_signal` is a name such as "SIGINT". It defaults to the image's, or else to SIGTERM.
         """
 
+    async def signal_container(self, container_id: str, name: str) -> None:
+        """Send a signal, such as "SIGHUP", to a running container's main process."""
+
     async def remove_container(self, container_id: str) -> None:
         """Remove a container, even a running one, if it exists."""
 

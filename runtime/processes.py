@@ -108,6 +108,11 @@ class TaskService:
                     await file_descriptors.wait_readable(pidfd)
         return True
 
+    async def send_signal(self, container_id: str, name: str) -> None:
+        """Send a signal, such as "SIGHUP", to a container's main process."""
+        kill = wire.KillRequest(container_id=container_id, signal=signal_number(name))
+        await self._request(self._tasks.Kill, kill)
+
     async def discard(self, container_id: str) -> None:
         """Kill all of a container's processes and delete its task."""
         kill = wire.KillRequest(container_id=container_id, signal=signal.SIGKILL, all=True)

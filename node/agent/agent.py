@@ -47,6 +47,7 @@ from holdfast.node.machine.instructions import RecordPodEvent
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle
 from holdfast.node.nodestatus import NETWORK_UNAVAILABLE, PRESSURE_REASONS, NodeDescription
+from holdfast.node.operations.executor import OperationExecutor
 from holdfast.node.pod_manager import PodManager
 from holdfast.node.stats.collector import StatsCollector
 from holdfast.node.stats.subscriptions import SubscriptionReporter
@@ -172,6 +173,9 @@ class NodeAgent:
         )
         self._eviction_settings = settings.eviction
         self.eviction = self._eviction_manager(deps, timers)
+        self._operations = OperationExecutor(
+            deps, self._synced_pods, self.pods.deliver, self._leave_services
+        )
 
     def _fencing_manager(self, deps: NodeDependencies) -> FencingManager:
         return FencingManager(
@@ -233,6 +237,7 @@ class NodeAgent:
                 group.create_task(self._run_periodically(HEALTH_EVERY_S, self._report_images))
         finally:
             self._timers.stop()
+            await self._operations.stop()
             await self.executor.stop()
             await self.writer.stop()
 
@@ -250,7 +255,9 @@ class NodeAgent:
                 on_node(batch)
 
         self._deps.objects.connect(client, ca_pem)
-        dialer = StreamDialer(client, self._deps, self.pods.machines, self._images_imported)
+        dialer = StreamDialer(
+            client, self._deps, self.pods.machines, self._images_imported, self._operations.serve
+        )
         hooks = SessionHooks(
             host.is_shutting_down,
             self._subscriptions.subscribe,

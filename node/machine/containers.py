@@ -13,6 +13,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects.operations import RESTARTED
 from holdfast.node.machine.backoff import (
     CRASH_FIRST_S,
     CRASH_MAX_S,
@@ -169,6 +170,7 @@ class ContainerRecord:
         "pull_retry",
         "replace",
         "resize",
+        "restart_announced",
         "restarts",
         "sidecar",
         "spec",
@@ -228,6 +230,7 @@ class ContainerRecord:
         self.interrupted = False
         self.out_of_memory = False  # The kernel OOM-killed a process in this run.
         self.replace = False  # Its spec changed, so it restarts whatever the policy.
+        self.restart_announced = False  # An Operation restarts this run, which is unready.
         self.resize: ContainerResize | None = None  # Set while its limits differ from its spec.
 
     @property
@@ -241,7 +244,9 @@ class ContainerRecord:
 
         A container that is being stopped is ready only if its stop `keeps_serving`.
         """
-        if not self.started or (self.stopping is not None and not self.stopping.keeps_serving):
+        if not self.started or self.restart_announced:
+            return False
+        if self.stopping is not None and not self.stopping.keeps_serving:
             return False
         for probe_state in self.probes:
             if not probe_state.ok and probe_state.kind is ProbeKind.READINESS:
@@ -318,7 +323,9 @@ class ContainerRecord:
         """Record how this run ended, and keep the previous exit."""
         if self.out_of_memory:
             ended = ended._replace(reason=OUT_OF_MEMORY)
-        self.out_of_memory = self.interrupted = False
+        elif self.restart_announced and self.replace:
+            ended = ended._replace(reason=RESTARTED)
+        self.out_of_memory = self.interrupted = self.restart_announced = False
         self.ended_before, self.ended = self.ended, ended
         self.probes = ()
         self.started = self.in_hook = False

@@ -181,6 +181,20 @@ class ServicesLeft(NamedTuple):
     """LeaveServices finished: the pod gets no new connections, or the wait timed out."""
 
 
+class RestartAnnounced(NamedTuple):
+    """An Operation is about to restart the container, which must leave its Services first."""
+
+    container: str
+    id: str
+
+
+class RestartRequested(NamedTuple):
+    """The container of a RestartAnnounced has left its Services, and must restart now."""
+
+    container: str
+    id: str
+
+
 class StopFailed(NamedTuple):
     """StopContainer failed in the runtime."""
 
@@ -274,6 +288,8 @@ Event: TypeAlias = (
     | ResizeEvaluated
     | ContainerResized
     | ServicesLeft
+    | RestartAnnounced
+    | RestartRequested
     | StopFailed
     | ProbeFinished
     | HookFinished

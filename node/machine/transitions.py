@@ -318,6 +318,27 @@ def _services_left(state: PodState, _event: events.ServicesLeft, _now: float, _o
     state.drain = DrainState.OVER
 
 
+def _restart_announced(
+    state: PodState, event: events.RestartAnnounced, _now: float, _out: Out
+) -> None:
+    record = state.find(event.container)
+    if record is not None and record.stage is ContainerStage.RUNNING and record.id == event.id:
+        record.restart_announced = state.dirty = True
+
+
+def _restart_requested(
+    state: PodState, event: events.RestartRequested, now: float, out: Out
+) -> None:
+    """Stop the container gracefully. Its next run starts without a backoff."""
+    record = state.find(event.container)
+    if record is None or not record.restart_announced or record.id != event.id:
+        return
+    if state.lifecycle is PodLifecycle.LIVE and not restarts.runs_once(record, state.pod.spec):
+        record.replace = True
+        message = f"Container {record.name} will be restarted by an Operation"
+        termination.stop(state, record, message, state.spec_grace_s(), now, out)
+
+
 def _stop_failed(state: PodState, event: events.StopFailed, now: float, out: Out) -> None:
     record = state.find(event.container)
     if record is None or record.stage is not ContainerStage.RUNNING or record.id != event.id:
@@ -431,6 +452,8 @@ TRANSITIONS: dict[type, Callable[[PodState, Any, float, Out], None]] = {
     events.ResizeEvaluated: pod_resize.on_evaluated,
     events.ContainerResized: pod_resize.on_resized,
     events.ServicesLeft: _services_left,
+    events.RestartAnnounced: _restart_announced,
+    events.RestartRequested: _restart_requested,
     events.StopFailed: _stop_failed,
     events.ProbeFinished: _probe_finished,
     events.HookFinished: _hook_finished,

@@ -1,4 +1,4 @@
-"""Serve requests for logs, exec, attach, port forwarding, CSI calls and image imports.
+"""Serve requests for logs, exec, attach, port forwarding, CSI calls, image imports and Operations.
 
 The agent has no open port, so the control plane sends it a ticket: the request and an ID. The agent
 dials back with that ID and runs the request on the new gRPC stream.
@@ -180,9 +180,11 @@ class StreamDialer:
         deps: NodeDependencies,
         machines: Mapping[str, PodMachine],
         imported: Callable[[], None] = lambda: None,
+        operate: Callable[[wire.OperationRequest], Awaitable[wire.OperationReply]] | None = None,
     ) -> None:
-        """`imported` is called after each image import."""
+        """`imported` is called after each image import. `operate` carries out Operations."""
         self._imported = imported
+        self._operate = operate
         self._client = client
         self._deps = deps
         self._machines = machines
@@ -219,6 +221,9 @@ class StreamDialer:
                 await self._driver(ticket.driver, stream)
             elif ticket.HasField("image_import"):
                 await self._import_image(stream)
+            elif ticket.HasField("operation") and self._operate is not None:
+                reply = await self._operate(ticket.operation)
+                await stream.write(wire.Frame(data=reply.SerializeToString()))
             else:
                 raise ApiError(Reason.NOT_BUILT, "this node does not support this request")
         except ContainerRuntimeError as failure:
