@@ -59,7 +59,7 @@ class PodStreams:
         node = self.find(request, identity)
         admission = None if _is_from_control_node(request, identity) else self._admission
         if not isinstance(request, wire.LogsRequest) and admission is not None:
-            await admission.connect(self._admission_request(request, identity))
+            await admission.connect(connect_request(self._cache, request, identity))
         return await self._dial(node, _ticket(request), identity)
 
     async def open_image_import(
@@ -92,32 +92,6 @@ class PodStreams:
         recording.record_started()
         return node_stream
 
-    def _admission_request(
-        self,
-        request: wire.ExecRequest | wire.AttachRequest | wire.PortForwardRequest,
-        identity: Identity,
-    ) -> AdmissionAttributes:
-        """Return the CONNECT request that admission policies and webhooks see."""
-        subresource, options = _connection(request)
-        namespace, name = request.namespace, request.pod
-        namespace_entry = self._cache.get("namespaces", "", namespace)
-        kind = kinds.by_resource("namespaces")
-        namespace_json = (
-            None if namespace_entry is None else codec.to_json(namespace_entry.message, kind)
-        )
-        type_meta = {"apiVersion": "v1", "kind": SUBRESOURCE_KINDS[subresource][2]}
-        return AdmissionAttributes(
-            "CONNECT",
-            kinds.by_resource("pods"),
-            subresource,
-            namespace,
-            name,
-            {**type_meta, **options},
-            None,
-            identity,
-            namespace_object=namespace_json,
-        )
-
     def find(self, request: targets.PodStreamRequest, identity: Identity) -> str:
         """Validate and authorize a request, and return its pod's node name. Raises ApiError."""
         verb, _, subresource = attributes = _attributes(request)
@@ -142,6 +116,33 @@ class PodStreams:
         if entry is None:
             raise not_found("pods", name)
         return targets.resolve_target(entry.message, request)
+
+
+def connect_request(
+    cache: Cache,
+    request: wire.ExecRequest | wire.AttachRequest | wire.PortForwardRequest,
+    identity: Identity,
+) -> AdmissionAttributes:
+    """Return the CONNECT request that admission policies and webhooks see."""
+    subresource, options = _connection(request)
+    namespace, name = request.namespace, request.pod
+    namespace_entry = cache.get("namespaces", "", namespace)
+    kind = kinds.by_resource("namespaces")
+    namespace_json = (
+        None if namespace_entry is None else codec.to_json(namespace_entry.message, kind)
+    )
+    type_meta = {"apiVersion": "v1", "kind": SUBRESOURCE_KINDS[subresource][2]}
+    return AdmissionAttributes(
+        "CONNECT",
+        kinds.by_resource("pods"),
+        subresource,
+        namespace,
+        name,
+        {**type_meta, **options},
+        None,
+        identity,
+        namespace_object=namespace_json,
+    )
 
 
 def _is_from_control_node(request: targets.PodStreamRequest, identity: Identity) -> bool:

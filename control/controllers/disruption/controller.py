@@ -2,7 +2,8 @@
 
 An eviction decrements `disruptionsAllowed` in the same commit that deletes the pod. A status
 computed before that commit is rejected as a conflict, and one computed after it sees the
-terminating pod, so a budget is never exceeded.
+terminating pod, so a budget is never exceeded. An Operation does the same in the commit that marks
+a pod as Running, and that pod counts as unhealthy until it has a result.
 
 The tally (`PodTally`) counts each owner's pods incrementally, in groups of pods with the same
 state, ready time and labels. A slot identifies one owner in it, and has an empty `kind` for pods
@@ -18,7 +19,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import kinds
 from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.objects import events, eviction, intorstring, readiness
+from holdfast.api.objects import events, eviction, intorstring, operations, readiness
 from holdfast.control.controllers.disruption import expected_scale
 from holdfast.control.controllers.disruption.expected_scale import UnknownScaleError
 from holdfast.control.controllers.pod_tally import PodTally, ReplicaState, TallySlot
@@ -74,6 +75,7 @@ class DisruptionController:
             **dict.fromkeys(
                 (expected_scale.DEPLOYMENTS, *expected_scale.REPLICATED.values()), _on_scale_change
             ),
+            operations.RESOURCE: _operation_changed,
             kinds.CUSTOM: _custom_changed,
         }
 
@@ -114,6 +116,9 @@ class DisruptionController:
             if pods > pods_before_slot and slot.kind:
                 owners.append(slot)
             has_unmanaged = has_unmanaged or (pods > pods_before_slot and not slot.kind)
+        for pod in operations.disrupted_pods(view, namespace):
+            is_covered = selector.matches(pod.metadata.labels)
+            healthy -= is_covered and _is_healthy(view, namespace, pod.metadata.name)
         return CoveredPods(pods, healthy, tuple(owners), has_unmanaged)
 
     def _pod_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
@@ -199,6 +204,12 @@ def _custom_changed(view: ClusterView, update: CacheUpdate) -> Iterable[Reconcil
     if old and new and old.message.metadata.generation == new.message.metadata.generation:
         return ()
     return _budgets_in_namespace(view, new or old)
+
+
+def _operation_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+    """Return the budgets of a namespace in which an Operation may have released a pod."""
+    old = update.old
+    return _budgets_in_namespace(view, old) if old and operations.disrupts(old.message.spec) else ()
 
 
 def _budgets_in_namespace(view: ClusterView, entry: CacheEntry | None) -> Iterable[ReconcileKey]:
