@@ -35,6 +35,7 @@ nav:
       - guides/kubectl.md
       - guides/plan.md
       - guides/workloads.md
+      - guides/operations.md
       - guides/scheduling.md
       - guides/resources.md
       - guides/autoscaling.md

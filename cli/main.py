@@ -90,6 +90,10 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "label": ("holdfast.cli.commands.label:label", "Set or remove labels."),
     "logs": ("holdfast.cli.commands.logs", "Print the logs of containers."),
     "member": ("holdfast.cli.commands.member", "Manage the control nodes."),
+    "operation": (
+        "holdfast.cli.commands.operation",
+        "Run a command, restart or signal once in each of some pods.",
+    ),
     "patch": ("holdfast.cli.commands.patch", "Update fields of a resource."),
     "plan": (
         "holdfast.cli.commands.plan",

@@ -60,6 +60,7 @@ from holdfast.control.gateway.metrics.monitor import TrafficMonitor
 from holdfast.control.loop_lag import LoopLag
 from holdfast.control.manager import Component, ComponentManager, Hook
 from holdfast.control.networkpolicy.distributor import PolicyDistributor
+from holdfast.control.operations.agents import OperationAgents
 from holdfast.control.planning.planner import Planner
 from holdfast.control.planning.simulation.dry_run import SimulationDependencies
 from holdfast.control.readiness import ReadinessGate
@@ -375,6 +376,7 @@ class ControlNode:
             traffic=core.traffic,
             member_list=core.member_list,
             drivers=SessionCsiCaller(core.streams),
+            operation_agents=OperationAgents(core.streams, self._auditor),
             planner=core.planner,
             ca=self._ca,
             account_tokens=self._accounts,

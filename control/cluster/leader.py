@@ -26,6 +26,7 @@ from holdfast.control.controllers.hpa import HpaController
 from holdfast.control.controllers.registration import ControllerCredentials
 from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.manager import Component
+from holdfast.control.operations.dispatcher import OperationDispatcher
 from holdfast.control.planning.advice import SmallestChangeAdvisor
 from holdfast.control.planning.rebalancer import Rebalancer
 from holdfast.control.registry import bootstrap
@@ -47,6 +48,7 @@ if TYPE_CHECKING:
     from holdfast.control.gateway.distributor import RoutingDistributor
     from holdfast.control.gateway.metrics.monitor import TrafficMonitor
     from holdfast.control.networkpolicy.distributor import PolicyDistributor
+    from holdfast.control.operations.agents import OperationAgents
     from holdfast.control.planning.planner import Planner
     from holdfast.control.recorder import EventRecorder
     from holdfast.control.registry import Registry
@@ -78,6 +80,8 @@ class LeaderDependencies:
     member_list: MemberList
     drivers: CsiCaller
     """Calls CSI drivers for the storage controllers."""
+    operation_agents: OperationAgents
+    """Carries out Operations on the nodes."""
     planner: Planner
     """Receives the scheduler's node table in each term."""
     ca: CertificateAuthority
@@ -138,6 +142,7 @@ class LeaderComponents:
             component("certificates", run=self._run_certificates),
             component("traffic", run=lambda _: deps.traffic.lead(self._wake_workloads)),
             component("scheduler", run=self._run_scheduler),
+            component("operations", run=self._run_operations),
             component("api-service-status", run=self._run_api_service_status),
         ]
         if self._config.moves_per_minute:
@@ -213,6 +218,12 @@ class LeaderComponents:
         self._node_table = scheduler.table
         deps.planner.lead(scheduler.table)
         return scheduler.run(term)
+
+    def _run_operations(self, term: int) -> Coroutine[Any, Any, None]:
+        deps = self._deps
+        return OperationDispatcher(
+            deps.cache, deps.registry, deps.operation_agents, deps.clock, self._recorder
+        ).run(term)
 
     def _run_api_service_status(self, term: int) -> Coroutine[Any, Any, None]:
         deps = self._deps

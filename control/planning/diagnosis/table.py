@@ -18,6 +18,7 @@ from holdfast.control.planning.diagnosis import (
     generic,
     network_policies,
     nodes,
+    operations,
     owners,
     policies,
     services,
@@ -74,6 +75,7 @@ _BY_RESOURCE: Mapping[str, Examination] = {
     ),
     "nodes": Examination(nodes.node, nodes.stranded_pods),
     eviction.RESOURCE: Examination(policies.disruption_budget, policies.covered_pods),
+    "operations.holdfast.dev": Examination(operations.diagnose),
     "resourcequotas": Examination(policies.diagnose_quota),
     "certificatesigningrequests.certificates.k8s.io": Examination(policies.certificate_request),
 }

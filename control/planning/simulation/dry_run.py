@@ -31,6 +31,7 @@ from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.event_budget import EventBudget
 from holdfast.control.planning.advice import SmallestChangeAdvisor
 from holdfast.control.planning.connections import losses
+from holdfast.control.planning.diagnosis import operations
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, Permits, permit_all
 from holdfast.control.planning.gateway import changes
 from holdfast.control.planning.simulation import mistakes, outcome
@@ -170,6 +171,7 @@ class PlanSimulation:
         reply.warnings.extend(self._warnings)
         context = DiagnosisContext(self._cache, self._clock(), permits)
         reply.warnings.extend(await mistakes.find_mistakes(context, written))
+        reply.remarks.extend(operations.plan_remarks(context, written))
         routes = await changes.served_routes(self._cache, resources)
         reply.route_changes.extend(changes.describe_changes(context, old_routes, routes, written))
         dns_address = self._registry.ranges.dns_ip

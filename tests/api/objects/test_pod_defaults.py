@@ -188,6 +188,7 @@ STABLE: dict[str, dict[str, Any]] = {
     "resourcequotas": {"spec": {"hard": {"pods": "10"}, "scopes": ["BestEffort"]}},
     "horizontalpodautoscalers.autoscaling": {"spec": {"maxReplicas": 3, "behavior": {}}},
     "poddisruptionbudgets.policy": {"spec": {"minAvailable": 1}},
+    "operations.holdfast.dev": {"spec": {"restart": True}},
     "cronjobs.batch": {"spec": {"jobTemplate": {"spec": {"template": {"spec": {}}}}}},
     "jobs.batch": {"spec": {"template": {"spec": {"containers": []}}}},
     "statefulsets.apps": {"spec": {"template": {"spec": {"containers": []}}}},

@@ -86,6 +86,7 @@ BASES: dict[str, Tree] = {
         }
     },
     "poddisruptionbudgets.policy": {"spec": {"minAvailable": "50%", "selector": {}}},
+    "operations.holdfast.dev": {"spec": {"podNames": ["web"], "command": ["true"]}},
     "cronjobs.batch": {
         "spec": {
             "schedule": "@daily",
