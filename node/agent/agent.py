@@ -14,6 +14,7 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
+from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple
 
@@ -173,8 +174,11 @@ class NodeAgent:
         )
         self._eviction_settings = settings.eviction
         self.eviction = self._eviction_manager(deps, timers)
-        self._operations = OperationExecutor(
-            deps, self._synced_pods, self.pods.deliver, self._leave_services
+
+    @cached_property
+    def _operations(self) -> OperationExecutor:
+        return OperationExecutor(
+            self._deps, self._synced_pods, self.pods.deliver, self._leave_services
         )
 
     def _fencing_manager(self, deps: NodeDependencies) -> FencingManager:
