@@ -38,6 +38,7 @@ nav:
       - guides/rollouts.md
       - guides/configuration.md
       - guides/dependencies.md
+      - guides/operations.md
       - guides/scheduling.md
       - guides/resources.md
       - guides/autoscaling.md

@@ -19,6 +19,7 @@ from holdfast.control.planning.diagnosis import (
     network_policies,
     nodes,
     objectives,
+    operations,
     owners,
     policies,
     services,
@@ -76,6 +77,7 @@ _BY_RESOURCE: Mapping[str, Examination] = {
     slo.RESOURCE: Examination(objectives.diagnose, configuration=objectives.diagnose_configuration),
     "nodes": Examination(nodes.node, nodes.stranded_pods),
     eviction.RESOURCE: Examination(policies.disruption_budget, policies.covered_pods),
+    "operations.holdfast.dev": Examination(operations.diagnose),
     "resourcequotas": Examination(policies.diagnose_quota),
     "certificatesigningrequests.certificates.k8s.io": Examination(policies.certificate_request),
 }
