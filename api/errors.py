@@ -52,6 +52,7 @@ class Reason(StrEnum):
     TOO_LARGE = "RequestEntityTooLarge"  # 413
     UNSUPPORTED_MEDIA_TYPE = "UnsupportedMediaType"  # 415
     INVALID = "Invalid"  # 422
+    NOT_READY = "NotReady"  # 424: the write was made, but its `wait` did not succeed
     TOO_MANY_REQUESTS = "TooManyRequests"  # 429
     INTERNAL = "InternalError"  # 500
     NOT_BUILT = "NotImplemented"  # 501: the kind or field is in the schema but unsupported
@@ -74,6 +75,7 @@ CODES: dict[Reason, int] = {
     Reason.TOO_LARGE: 413,
     Reason.UNSUPPORTED_MEDIA_TYPE: 415,
     Reason.INVALID: 422,
+    Reason.NOT_READY: 424,
     Reason.TOO_MANY_REQUESTS: 429,
     Reason.INTERNAL: 500,
     Reason.NOT_BUILT: 501,
@@ -106,6 +108,9 @@ class CauseReason(StrEnum):
     NAMESPACE_ENDS = "NamespaceTerminating"
     """The namespace is being deleted, so it accepts no new objects."""
     ELSEWHERE = "ServedElsewhere"  # not a field error: the message is an address to use instead
+    WAIT_FAILED = "WaitFailed"  # not a field error: the object will not become ready
+    WAIT_TIMEOUT = "WaitTimeout"  # not a field error: the object is still in progress
+    WAIT_INTERRUPTED = "WaitInterrupted"  # not a field error: the object's state is unknown
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,6 +34,7 @@ STATUS_CODES: dict[Reason, StatusCode] = {
     Reason.NOT_ACCEPTABLE: StatusCode.INVALID_ARGUMENT,
     Reason.UNSUPPORTED_MEDIA_TYPE: StatusCode.INVALID_ARGUMENT,
     Reason.INVALID: StatusCode.INVALID_ARGUMENT,
+    Reason.NOT_READY: StatusCode.FAILED_PRECONDITION,
     Reason.TOO_MANY_REQUESTS: StatusCode.RESOURCE_EXHAUSTED,
     Reason.INTERNAL: StatusCode.INTERNAL,
     Reason.NOT_BUILT: StatusCode.UNIMPLEMENTED,

@@ -81,6 +81,11 @@ class Caller:
         return client
 
     @property
+    def manager(self) -> str:
+        """The field manager of this client's writes, or "" for the caller's user name."""
+        return self._manager
+
+    @property
     def channel(self) -> Any:
         """The current channel, for stubs of other services.
 

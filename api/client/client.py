@@ -17,7 +17,7 @@ from google.protobuf.message import Message
 
 from holdfast.api import grpc_status, kinds
 from holdfast.api.authentication.v1 import authentication_pb2
-from holdfast.api.client import decoding
+from holdfast.api.client import decoding, waits
 from holdfast.api.client.caller import Caller
 from holdfast.api.client.events import Event, EventType, Listed, Outcome, Write
 from holdfast.api.client.retry import RetryPolicy
@@ -46,6 +46,10 @@ class Client(Caller):
     `resource` is the plural name followed by the API group, such as "pods" or "deployments.apps".
     `namespace` is "" for a cluster-scoped object. With `dry_run`, the server validates a write and
     returns its result without storing it.
+
+    With `wait`, in seconds, a write returns the object once it is ready, and a delete returns once
+    the object is gone. If that does not happen, the write stays in effect, and ApiError (NotReady)
+    says why. Waiting needs permission to get the object.
     """
 
     async def create(
@@ -57,6 +61,7 @@ class Client(Caller):
         dry_run: bool = False,
         subresource: str = "",
         name: str = "",
+        wait: float | None = None,
     ) -> Any:
         """Create an object and return it as stored.
 
@@ -70,7 +75,7 @@ class Client(Caller):
             name=name,
             options=self._options(dry_run),
         )
-        return self._object(resource, await self._call("Create", request))
+        return await self._write("Create", request, wait, subresource, dry_run)
 
     async def account_token(
         self, account: str, namespace: str, spec: authentication_pb2.TokenRequestSpec
@@ -149,6 +154,7 @@ class Client(Caller):
         name: str = "",
         subresource: str = "",
         dry_run: bool = False,
+        wait: float | None = None,
     ) -> Any:
         """Replace an existing object and return it as stored.
 
@@ -163,7 +169,7 @@ class Client(Caller):
             subresource=subresource,
             options=self._options(dry_run),
         )
-        return self._object(resource, await self._call("Update", request), subresource)
+        return await self._write("Update", request, wait, subresource, dry_run)
 
     async def patch(
         self,
@@ -175,6 +181,7 @@ class Client(Caller):
         *,
         subresource: str = "",
         dry_run: bool = False,
+        wait: float | None = None,
     ) -> Any:
         """Patch an object and return it as stored.
 
@@ -189,7 +196,7 @@ class Client(Caller):
             subresource=subresource,
             options=self._options(dry_run),
         )
-        return self._object(resource, await self._call("Patch", request), subresource)
+        return await self._write("Patch", request, wait, subresource, dry_run)
 
     async def apply(
         self,
@@ -200,6 +207,7 @@ class Client(Caller):
         *,
         force: bool = False,
         dry_run: bool = False,
+        wait: float | None = None,
     ) -> Any:
         """Create or update an object with server-side apply, and return it as stored.
 
@@ -215,7 +223,7 @@ class Client(Caller):
             options=self._options(dry_run),
             force=force,
         )
-        return self._object(resource, await self._call("Patch", request))
+        return await self._write("Patch", request, wait, "", dry_run)
 
     async def delete(
         self,
@@ -227,17 +235,20 @@ class Client(Caller):
         grace_period_s: int | None = None,
         propagation: str = "Background",
         dry_run: bool = False,
+        resource_version: str = "",
+        wait: float | None = None,
     ) -> Any:
         """Delete an object, and return its last state, or its current state if it is terminating.
 
-        `uid`, if set, is a precondition. `grace_period_s` overrides the object's own grace period.
-        `propagation` is "Background", "Foreground" or "Orphan".
+        `uid` and `resource_version`, if set, are preconditions. `grace_period_s` overrides the
+        object's own grace period. `propagation` is "Background", "Foreground" or "Orphan".
         """
         options = self._delete_options(uid, grace_period_s, propagation, dry_run)
+        options.resource_version = resource_version
         request = resources_pb2.DeleteRequest(
             resource=resource, namespace=namespace, name=name, options=options
         )
-        return self._object(resource, await self._call("Delete", request))
+        return await self._write("Delete", request, wait, "", dry_run)
 
     async def delete_collection(
         self,
@@ -353,6 +364,33 @@ class Client(Caller):
         """Return the kinds that the current control node serves."""
         reply = await self._call("Kinds", resources_pb2.KindsRequest())
         return list(reply.kinds)
+
+    async def wait(self, request: resources_pb2.WaitRequest) -> resources_pb2.WaitReply:
+        """Return the states of objects once all are ready, one has failed, or the time is up."""
+        try:
+            reply: resources_pb2.WaitReply = await self.unary(
+                _SERVICE + "Wait", request, resources_pb2.WaitReply.FromString
+            )
+        except ApiError as error:
+            if error.reason is not Reason.METHOD_NOT_ALLOWED:
+                raise
+            message = f"the control node at {self.address} runs a release that cannot wait"
+            raise ApiError(error.reason, message) from None
+        return reply
+
+    async def _write(
+        self, method: str, request: Any, wait_s: float | None, subresource: str, dry_run: bool
+    ) -> Any:
+        """Send a write, wait for its result if `wait_s` is set, and return the object."""
+        if wait_s is not None:
+            waits.validate(wait_s, subresource, dry_run=dry_run)
+        resource, returned = request.resource, "" if method == "Create" else subresource
+        message = self._object(resource, await self._call(method, request), returned)
+        if wait_s is None:
+            return message
+        target = waits.target_of(resource, message, subresource, deleted=method == "Delete")
+        data = await waits.after_write(self.wait, target, wait_s)
+        return type(message).FromString(data) if data else message
 
     def _options(self, dry_run: bool) -> resources_pb2.WriteOptions:
         return resources_pb2.WriteOptions(
