@@ -19,3 +19,13 @@ def resolved_template(workload: Any) -> PodTemplateSpec | None:
     """
     template: PodTemplateSpec = workload.spec.template
     return template
+
+
+def compared_objects(_workload: Any) -> list[tuple[str, str]]:
+    """Return the resource and name of each object that `is_current` may get."""
+    return []
+
+
+def is_current(_workload: Any, _get: Any) -> bool:
+    """Return whether the workload's recorded configuration is the present one."""
+    return True

@@ -13,3 +13,13 @@ DEPENDS_ON = "holdfast.dev/depends-on"
 def is_waiting(_workload: Any) -> bool:
     """Return whether the pods of the workload's present template must not start yet."""
     return False
+
+
+def waiting_message(_workload: Any) -> str:
+    """Return what the workload waits for, or ""."""
+    return ""
+
+
+def failure(_workload: Any, _get: Any) -> str | None:
+    """Return a sentence if the workload waits for a dependency that has failed for good."""
+    return None
