@@ -61,6 +61,7 @@ from holdfast.control.loop_lag import LoopLag
 from holdfast.control.manager import Component, ComponentManager, Hook
 from holdfast.control.networkpolicy.distributor import PolicyDistributor
 from holdfast.control.planning.planner import Planner
+from holdfast.control.planning.readiness.waiter import ReadinessWaiter
 from holdfast.control.planning.simulation.dry_run import SimulationDependencies
 from holdfast.control.readiness import ReadinessGate
 from holdfast.control.recorder import EventRecorder
@@ -279,6 +280,7 @@ class ControlNode:
             core.leadership.require,
             TokenIssuers(self._accounts, self._oidc),
         )
+        waiter = ReadinessWaiter(verbs, core.sessions.proxies_revision, core.routing)
 
         def watch_leadership() -> None:
             self._group.watch(isolation.on_leadership_change)
@@ -291,11 +293,12 @@ class ControlNode:
             Component("audit-log", stop=self._stop_audit_log),
             Component(
                 "grpc-server",
-                start=partial(self._serve_grpc, core, verbs, readiness),
+                start=partial(self._serve_grpc, core, verbs, readiness, waiter),
                 stop=self._stop_grpc,  # in case a later server fails to start
             ),
             Component(
-                "rest-server", start=partial(self._serve_rest, core, verbs, readiness, leader)
+                "rest-server",
+                start=partial(self._serve_rest, core, verbs, readiness, leader, waiter),
             ),
             Component("metrics-server", start=partial(self._serve_metrics, core, verbs, leader)),
             # The gRPC server stops early, so that no call reaches a component that has stopped.
@@ -411,7 +414,9 @@ class ControlNode:
     async def _authenticate_peer(self, context: Any) -> Any:
         return await self._authenticator.authenticate(credentials_from_context(context))
 
-    async def _serve_grpc(self, core: _Core, verbs: ApiVerbs, readiness: ReadinessGate) -> None:
+    async def _serve_grpc(
+        self, core: _Core, verbs: ApiVerbs, readiness: ReadinessGate, waiter: ReadinessWaiter
+    ) -> None:
         config, certificate, ca = self.config, self._certificate, self._ca
         dependencies = services.ServiceDependencies(
             engine=self.engine,
@@ -432,6 +437,7 @@ class ControlNode:
             require=core.leadership.require,
             encryption=self._encryption,
             peers=self._store.replicates,
+            waiter=waiter,
         )
         # Each listener has its own TLS context, which gets the newest certificate per handshake.
         listeners = [GrpcListener(a, certificate.mutual_tls()) for a in config.endpoints]
@@ -456,7 +462,12 @@ class ControlNode:
             await asyncio.to_thread(self._audit[1].stop)
 
     async def _serve_rest(
-        self, core: _Core, verbs: ApiVerbs, readiness: ReadinessGate, leader: LeaderComponents
+        self,
+        core: _Core,
+        verbs: ApiVerbs,
+        readiness: ReadinessGate,
+        leader: LeaderComponents,
+        waiter: ReadinessWaiter,
     ) -> Hook | None:
         """Start the REST server, and return the function that stops it.
 
@@ -476,6 +487,7 @@ class ControlNode:
             leader=self._leader_client,
             authenticate=readiness.authenticate,
             ready=readiness.check,
+            waiter=waiter,
             clock=time.time,
             aggregated=AggregatorProxy(cache, core.catalog, verbs.flow_control),
             alone=self._store.alone,

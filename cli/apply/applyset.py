@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import base64
 import hashlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -78,6 +78,19 @@ class ApplySetScope(NamedTuple):
         return ApplySetScope(
             self.group_kinds | other.group_kinds, self.namespaces | other.namespaces
         )
+
+
+def preview_flags(function: Callable[..., None]) -> Callable[..., None]:
+    """Add --applyset and --prune to a command that shows what `apply` would do."""
+    text = "Include the members of --applyset that are no longer in the files."
+    return flag(click.option("--prune", is_flag=True, help=text)(function))
+
+
+def for_preview(opts: dict[str, Any], namespace: str) -> ApplySet | None:
+    """Return the set that `preview_flags` name. Raises click.UsageError."""
+    if opts["prune"] and not opts["applyset"]:
+        raise click.UsageError("--prune needs --applyset NAME")
+    return parse(opts["applyset"], namespace)
 
 
 def parse(text: str, namespace: str) -> ApplySet | None:

@@ -15,6 +15,7 @@ from holdfast.api.bulk import batching, calls, lookups
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.cli import failures, session
+from holdfast.cli.apply import applyset
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import discovery, last_applied, manifests
 from holdfast.cli.input.manifests import ObjectManifest
@@ -41,10 +42,12 @@ Tree = dict[str, Any]
 @manifests.flags
 @session.flags
 @click.option("--show-secrets", is_flag=True, help="Show the values of Secrets.")
+@applyset.preview_flags
 def command(target: ClusterTarget, show_secrets: bool, **opts: Any) -> None:
     """Show what `apply -f FILE` would change. The exit code is 1 if there are differences."""
     errors = ErrorCollector()
     differs = False
+    members = applyset.for_preview(opts, target.namespace)
 
     async def work(client: Client) -> None:
         nonlocal differs
@@ -61,11 +64,18 @@ def command(target: ClusterTarget, show_secrets: bool, **opts: Any) -> None:
                     elif lines := unified_diff(manifest, *result, show_secrets=show_secrets):
                         differs = True
                         progress.echo("\n".join(lines))
+            if members is not None and opts["prune"] and not errors.count:
+                for kind, live in await applyset.departed(client, members, objects):
+                    differs = True
+                    pruned, before = ObjectManifest(kind, live, {}, ""), comparable_json(kind, live)
+                    lines = unified_diff(pruned, before, {}, show_secrets=show_secrets)
+                    progress.echo("\n".join(lines))
 
     try:
         objects = manifests.read(target, opts, errors)
         for manifest in objects:
             manifest.require_name("diff")
+        objects = applyset.as_members(members, objects) if members else objects
         session.run(target, work, "kubectl-diff")
     except ApiError as error:
         failures.print_error(error.message)

@@ -20,6 +20,7 @@ from holdfast.api import kinds
 from holdfast.api.bulk import lookups
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import session
+from holdfast.cli.apply import applyset
 from holdfast.cli.commands import diff
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import discovery, last_applied, manifests
@@ -46,6 +47,7 @@ _PLAN = "/holdfast.api.rpc.v1.Planning/Plan"
 @session.flags
 @click.option("--show-secrets", is_flag=True, help="Show the values of Secrets.")
 @click.option("--delete", is_flag=True, help="Plan `delete -f FILE` instead of `apply`.")
+@applyset.preview_flags
 def command(target: ClusterTarget, show_secrets: bool, delete: bool, **opts: Any) -> None:
     """Show what `apply -f FILE` would change, and which pods it would create and delete where.
 
@@ -54,9 +56,13 @@ def command(target: ClusterTarget, show_secrets: bool, delete: bool, **opts: Any
     is 3 if some pods would stay pending or be rejected, for example by a quota.
     """
     errors = ErrorCollector()
+    members = applyset.for_preview(opts, target.namespace)
+    if delete and members:
+        raise click.UsageError("--applyset cannot be used with --delete")
     objects = manifests.read(target, opts, errors)
     for manifest in objects:
         manifest.require_name("plan")
+    objects = applyset.as_members(members, objects) if members else objects
     has_pending = False
 
     async def work(client: Client) -> None:
@@ -69,6 +75,11 @@ def command(target: ClusterTarget, show_secrets: bool, delete: bool, **opts: Any
                 with errors.catching(manifest.source):
                     current = existing.get(object_key)
                     writes[object_key] = _delete(manifest) if delete else _write(manifest, current)
+            if members is not None and opts["prune"] and not errors.count:
+                for kind, live in await applyset.departed(client, members, objects):
+                    pruned = ObjectManifest(kind, live, {}, "")
+                    by_key[pruned.key], existing[pruned.key] = pruned, live
+                    writes[pruned.key] = _delete(pruned)
             reply = await _request_plan(client, writes.values())
             if len(reply.outcomes) != len(writes):
                 raise ApiError(Reason.UNAVAILABLE, f"the plan is incomplete: {reply.unfinished}")
@@ -78,6 +89,7 @@ def command(target: ClusterTarget, show_secrets: bool, delete: bool, **opts: Any
                 with errors.catching(manifest.source):
                     lines = _difference(manifest, before, outcome, show_secrets=show_secrets)
                     change = "created" if write.HasField("create") else "changed"
+                    change = "pruned" if write.HasField("delete") else change
                     counts["deleted" if delete else change if lines else "unchanged"] += 1
                     progress.echo("\n".join(lines)) if lines else None
             progress.echo("\n".join([*_summary(counts, reply), *_network_effects(reply)]))
@@ -162,6 +174,7 @@ def _difference(
 
 def _summary(counts: Counter[str], reply: wire.PlanReply) -> Iterator[str]:
     totals = [f"{counts[word]} {word}" for word in ("created", "changed", "unchanged")]
+    totals += [f"{counts['pruned']} pruned"] if counts["pruned"] else []
     if counts["deleted"]:
         totals = [f"{counts['deleted']} deleted"]
     yield f"Objects: {', '.join(totals)}"

@@ -23,6 +23,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
 from holdfast.control.access.request_credentials import RequestCredentials
 from holdfast.control.audit import recording
+from holdfast.control.planning.readiness.waiter import ReadinessWaiter
 from holdfast.control.rest import negotiation, options, paths, statuses
 from holdfast.control.rest.aggregated.proxy import AggregatorProxy
 from holdfast.control.rest.leader_client import LeaderClient
@@ -91,6 +92,8 @@ class HandlerDependencies:
     """Returns whether this control node is the only Raft voter."""
     metrics: Callable[[], bytes] = bytes
     """Returns this control node's metrics in Prometheus' text format. It runs in a thread."""
+    waiter: ReadinessWaiter | None = None
+    """Serves the `wait` option of writes."""
 
 
 class ResourceRoute(NamedTuple):
@@ -121,7 +124,7 @@ class ApiServerHandler:
         self._encoder = encoder = ResponseEncoder(deps.clock)
         self._deps = deps
         self.clock = deps.clock
-        self._objects = ObjectHandler(deps.verbs, deps.leader, encoder, deps.alone)
+        self._objects = ObjectHandler(deps.verbs, deps.leader, encoder, deps.alone, deps.waiter)
         self._dialer = PodStreamDialer(deps.pods, deps.leader)
         self._metrics = MetricsApiHandler(deps.usage, deps.leader, deps.clock)
         self._node_proxy_handler = NodeProxyHandler(deps.proxy_targets, self._metrics)
@@ -278,11 +281,13 @@ class ApiServerHandler:
         return page_not_found()
 
     def _stored_objects(
-        self, resource_request: ResourceRequest, _reservation: SeatReservation
+        self, resource_request: ResourceRequest, reservation: SeatReservation
     ) -> Awaitable[RestResponse]:
         request = resource_request.request
         if request.method == "GET" and not resource_request.target.name and request.flag("watch"):
             return self._watches.watch(resource_request)
+        if "wait" in request.query:
+            resource_request = resource_request._replace(release_seats=reservation.release)
         return self._objects.handle(resource_request)
 
     async def _usage(

@@ -19,6 +19,7 @@ from holdfast.api.kinds.table import declaration_of
 from holdfast.api.policy.v1 import policy_pb2
 from holdfast.api.rpc.v1 import resources_pb2 as wire
 from holdfast.control.offload import LARGE_BYTES, preload_schema, run_offloaded
+from holdfast.control.planning.readiness.waiter import ReadinessWaiter
 from holdfast.control.rest import bodies, negotiation, options, statuses
 from holdfast.control.rest.leader_client import LeaderClient
 from holdfast.control.rest.messages import RestRequest, RestResponse
@@ -53,6 +54,8 @@ class ResourceRequest(NamedTuple):
     request: RestRequest
     target: ResourceTarget
     identity: Identity
+    release_seats: Callable[[], None] | None = None
+    """Set if the request has the `wait` option. It releases the flow control seats."""
 
 
 class ObjectHandler:
@@ -67,7 +70,9 @@ class ObjectHandler:
         leader: LeaderClient,
         encoder: ResponseEncoder,
         is_only_control_node: Callable[[], bool] = lambda: False,
+        waiter: ReadinessWaiter | None = None,
     ) -> None:
+        self._waiter = waiter or ReadinessWaiter(verbs)
         self._is_alone = is_only_control_node
         self._verbs = verbs
         self._leader = leader
@@ -260,8 +265,10 @@ class ObjectHandler:
         reply = await self._on_leader("Delete", self._verbs.delete, message, resource_request)
         meta: Any = target.kind.message.FromString(reply.object)
         meta = meta.metadata
-        still_exists = meta.HasField("deletionTimestamp") and (
-            message.options.write.dry_run or meta.resourceVersion == str(reply.revision)
+        still_exists = (
+            not reply.ready
+            and meta.HasField("deletionTimestamp")
+            and (message.options.write.dry_run or meta.resourceVersion == str(reply.revision))
         )
         declaration = declaration_of(target.kind.resource)
         if still_exists or (declaration is not None and declaration.returns_deleted_object):
@@ -300,7 +307,37 @@ class ObjectHandler:
                 await encode_json(kind, (reply.object,))
         return self._encoder.object_response(request, target, reply, status, warnings)
 
-    async def _on_leader(
+    def _on_leader(
+        self,
+        name: str,
+        verb: Callable[[Any, Identity], Awaitable[Any]],
+        message: Any,
+        resource_request: ResourceRequest,
+    ) -> Awaitable[Any]:
+        """Perform a write, and then wait for its object if the request asks for that."""
+        request, _, identity, release_seats = resource_request
+        if release_seats is None:
+            return self._write(name, verb, message, resource_request)
+        if name == "DeleteCollection":
+            detail = "wait cannot be used with deletecollection: it needs a single object"
+            raise ApiError(Reason.BAD_REQUEST, detail)
+
+        async def write() -> Any:
+            reply = await self._write(name, verb, message, resource_request)
+            release_seats()
+            return reply
+
+        async def call(wait_request: wire.WaitRequest) -> wire.WaitReply:
+            try:
+                return await self._waiter.wait_as_leader(wait_request, identity)
+            except ApiError as error:
+                if error.reason is not Reason.NOT_LEADER:
+                    raise
+            return await self._leader.as_caller(request.credentials).wait(wait_request)
+
+        return self._waiter.write_and_wait(message, identity, options.wait_s(request), write, call)
+
+    async def _write(
         self,
         name: str,
         verb: Callable[[Any, Identity], Awaitable[Any]],

@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from functools import lru_cache
 from typing import Any, NamedTuple
 
+from holdfast.api.codec import times
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, invalid
 from holdfast.api.meta.v1 import meta_pb2
 from holdfast.api.rpc.v1 import resources_pb2 as wire
@@ -71,6 +72,16 @@ def write_options(request: RestRequest) -> wire.WriteOptions:
         dry_run="dryRun" in request.query and _is_dry_run(request.query["dryRun"], _kind(request)),
         field_manager=manager,
     )
+
+
+def wait_s(request: RestRequest) -> float:
+    """Return the `wait` option of a write, in seconds. Raises ApiError BadRequest."""
+    text = request.parameter("wait")
+    try:
+        return times.parse_duration(text) / 1e9
+    except ValueError:
+        message = f'wait must be a duration such as 60s or 5m, not "{text[:40]}"'
+        raise ApiError(Reason.BAD_REQUEST, message) from None
 
 
 @lru_cache(maxsize=32)

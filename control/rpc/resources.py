@@ -6,6 +6,7 @@ seats, the unit of concurrency of API Priority and Fairness.
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
 
@@ -15,6 +16,7 @@ from holdfast.api import kinds
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import resources_pb2
 from holdfast.control.access.attributes import AccessAttributes
+from holdfast.control.planning.readiness.waiter import ReadinessWaiter
 from holdfast.control.rpc.interceptors import (
     Authenticate,
     flow_controlled,
@@ -28,13 +30,20 @@ from holdfast.control.verbs.verbs import ApiVerbs
 NAME = "holdfast.api.rpc.v1.Resources"
 _WRITE_VERB_NAMES = {number: name for name, number in resources_pb2.WriteVerb.items()}
 """The name of each batch write verb, by enum number."""
+_Method = Callable[[Any, Identity], Awaitable[Any]]
 
 
 class ResourcesService:
     """Implements holdfast.api.rpc.v1.Resources."""
 
-    def __init__(self, verbs: ApiVerbs, authenticate: Authenticate) -> None:
-        """`authenticate` identifies the caller, or raises ApiError Unauthorized."""
+    def __init__(
+        self, verbs: ApiVerbs, authenticate: Authenticate, waiter: ReadinessWaiter | None = None
+    ) -> None:
+        """`authenticate` identifies the caller, or raises ApiError Unauthorized.
+
+        The default `waiter` knows of no proxies or gateways.
+        """
+        self._waiter = waiter or ReadinessWaiter(verbs)
         self._verbs = verbs
         self._authenticate = authenticate
 
@@ -47,7 +56,10 @@ class ResourcesService:
                 f"Resources/{name}",
                 authenticate,
                 request,
-                flow_controlled(verbs.flow_control, method, seats, partial(_attributes, name)),
+                self._with_wait(
+                    name,
+                    flow_controlled(verbs.flow_control, method, seats, partial(_attributes, name)),
+                ),
             )
             for name, request, method, seats in (
                 ("Get", resources_pb2.GetRequest, verbs.get, one_seat),
@@ -69,7 +81,24 @@ class ResourcesService:
         handlers["Watch"] = streaming_handler(
             "Resources/Watch", authenticate, resources_pb2.WatchRequest, verbs.watch
         )
+        handlers["Wait"] = unary(
+            "Resources/Wait", authenticate, resources_pb2.WaitRequest, self._waiter.serve
+        )
         return grpc.method_handlers_generic_handler(NAME, handlers)
+
+    def _with_wait(self, name: str, method: _Method) -> _Method:
+        """Add the `wait_ms` option to a write, outside of flow control so that it holds no seat."""
+        if name not in ("Create", "Update", "Patch", "Delete"):
+            return method
+
+        def handle(request: Any, identity: Identity) -> Awaitable[Any]:
+            wait_ms = (request.options.write if name == "Delete" else request.options).wait_ms
+            if not wait_ms:
+                return method(request, identity)
+            write = partial(method, request, identity)
+            return self._waiter.write_and_wait(request, identity, wait_ms / 1000, write)
+
+        return handle
 
 
 def _attributes(method: str, request: Any) -> AccessAttributes:

@@ -18,6 +18,7 @@ from holdfast.control.gateway.distributor import RoutingDistributor
 from holdfast.control.gateway.metrics.monitor import TrafficMonitor
 from holdfast.control.networkpolicy.distributor import PolicyDistributor
 from holdfast.control.planning.planner import Planner
+from holdfast.control.planning.readiness.waiter import ReadinessWaiter
 from holdfast.control.registry import Registry
 from holdfast.control.rpc import access, backups, cluster, members, resources
 from holdfast.control.rpc.control_join import ControlJoinHandler
@@ -90,6 +91,8 @@ class ServiceDependencies:
     """Whether control nodes replicate the state to each other, rather than using etcd."""
     encryption: DataKeyManager | None = None
     """Manages encryption at rest, or None if there is none."""
+    waiter: ReadinessWaiter | None = None
+    """Waits until objects are ready."""
 
 
 def build_handlers(
@@ -125,7 +128,7 @@ def build_handlers(
     backup_engine = parts.encryption.stored if parts.encryption else engine
     streams = PodStreams(cache, parts.streams, require, flow_control, parts.registry.admission)
     return [
-        resources.ResourcesService(verbs, authenticate).handler(),
+        resources.ResourcesService(verbs, authenticate, parts.waiter).handler(),
         cluster.ClusterService(
             engine, cache, authenticate, parts.group, clock, require, flow_control
         ).handler(),

@@ -65,6 +65,7 @@ class EndpointDrainTracker(Generic[DrainWaiter]):
     )  # states by pod uid and slice
     _waits: dict[str, _Wait[DrainWaiter]] = field(default_factory=dict)  # by pod uid
     _applied: dict[str, int] = field(default_factory=dict)  # revisions by node
+    _reported: dict[str, int] = field(default_factory=dict)  # the same, with the nodes that lag
     _lowest_awaited: int = 0  # the lowest revision that is waited for
     _nodes_behind: int = 0  # how many nodes have not applied `_lowest_awaited`
     _highest_awaited: int = 0  # the highest revision that was ever waited for
@@ -95,6 +96,10 @@ class EndpointDrainTracker(Generic[DrainWaiter]):
                 wait.revision = self._revision(uid)
         return self._release()
 
+    def lowest_reported(self) -> float:
+        """Return the revision that all reporting proxies have applied, or infinity without any."""
+        return 0 if self._term_is_new else min(self._reported.values(), default=math.inf)
+
     def serves(self, uid: str) -> bool:
         """Return whether a pod receives traffic, or did until it began to terminate."""
         return self._revision(uid) != _UNREADY
@@ -115,6 +120,10 @@ class EndpointDrainTracker(Generic[DrainWaiter]):
 
         Return the waiters that can be answered now.
         """
+        if revision:
+            self._reported[node] = revision
+        else:
+            self._reported.pop(node, None)
         before = self._applied.get(node, 0)
         if revision == before:
             return []

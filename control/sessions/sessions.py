@@ -191,6 +191,10 @@ class NodeSessions:
         """
         _send_acks(self._draining.applied(f"gateway/{node}", revision))
 
+    def proxies_revision(self) -> float:
+        """Return the EndpointSlice revision that all proxies have applied, or 0 if unknown."""
+        return self._draining.lowest_reported() if self._begun.is_set() else 0
+
     def revoked(self, name: str) -> None:
         """End the session of an identity whose certificates were revoked."""
         session = self._open.get(name.removeprefix(NODE_PREFIX))

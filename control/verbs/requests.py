@@ -107,6 +107,8 @@ def batch_intent(write: resources_pb2.BatchWrite, view: CrdSource) -> Intent:
     """Return the intent for one write of a batch."""
     if write.verb == resources_pb2.DELETE:
         name, options = write.name, write.delete_options
+        if options.write.wait_ms:
+            raise ApiError(Reason.BAD_REQUEST, "wait cannot be used with a batch")
         intent = delete_intent(write.resource, write.namespace, name, options, view)
         return intent if not write.uid else _with_uid(intent, write.uid)
     verb, resource, subresource = _BATCH_VERBS.get(write.verb), write.resource, write.subresource

@@ -92,6 +92,15 @@ class ApiVerbs:
         """The latest revision that this control node has applied."""
         return self._cache.revision
 
+    @property
+    def cache(self) -> Cache:
+        """The watch cache. Reading it directly bypasses authorization."""
+        return self._cache
+
+    async def require_leader(self) -> None:
+        """Raise ApiError NotLeader unless this control node is the leader."""
+        await self._require()
+
     def seats(self, resource: str, namespace: str, fields: str, limit: int = 0) -> int:
         """Return the flow control cost of a list, in seats.
 

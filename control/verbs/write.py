@@ -53,6 +53,12 @@ Resending the request to the next leader resolves them.
 """
 
 
+def _reject_wait(options: resources_pb2.WriteOptions, subject: str) -> None:
+    if options.wait_ms:
+        message = f"wait cannot be used with {subject}: it needs a single object"
+        raise ApiError(Reason.BAD_REQUEST, message)
+
+
 class WriteHandler:
     """Handles the requests that write objects."""
 
@@ -101,6 +107,7 @@ class WriteHandler:
         self, request: resources_pb2.DeleteCollectionRequest, identity: Identity
     ) -> resources_pb2.DeleteCollectionReply:
         """Delete all selected objects, each with its UID as a precondition."""
+        _reject_wait(request.options.write, "deletecollection")
         selection = RequestSelection(request, self._cache, request.version)
         self._reader.allow(identity, "deletecollection", selection)  # raises unless authorized
         template = requests.delete_intent(request.resource, "", "", request.options, self._cache)
@@ -134,6 +141,7 @@ class WriteHandler:
         if len(request.writes) > BATCH_WRITES_MAX:
             message = f"a batch has at most {BATCH_WRITES_MAX} writes, not {len(request.writes)}"
             raise ApiError(Reason.BAD_REQUEST, message)
+        _reject_wait(request.options, "a batch")
         request_id = request.options.request_id
         is_admin = ADMINS in identity.groups
         items = [self._authorized_item(write, identity, admin=is_admin) for write in request.writes]

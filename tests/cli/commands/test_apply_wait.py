@@ -1,0 +1,187 @@
+"""Test `apply --wait`, `--atomic` and `--applyset` on hollow nodes, where `false` crashes."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import signal
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.cli import objects
+from tests.cli.harness import Cluster, Result
+
+pytestmark = pytest.mark.timeout(180)
+_numbers = itertools.count()
+
+WORKLOAD = """apiVersion: apps/v1
+kind: {kind}
+metadata: {{name: web}}
+spec:
+  selector: {{matchLabels: {{app: web}}}}
+  template:
+    metadata: {{labels: {{app: web}}}}
+    spec:
+      containers:
+      - name: main
+        image: demo
+        command: [{command!r}]
+        ports: [{{name: http, containerPort: 8080}}]
+"""
+FAILING_JOB = """apiVersion: batch/v1
+kind: Job
+metadata: {name: migrate}
+spec:
+  backoffLimit: 0
+  template: {spec: {restartPolicy: Never, containers: [{name: c, image: demo, command: ["false"]}]}}
+"""
+CLAIM = """apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+"""
+NAMESPACE = "{{apiVersion: v1, kind: Namespace, metadata: {{name: {}}}}}\n"
+
+
+@pytest.fixture
+def lab(shared_cluster: Cluster) -> Cluster:
+    return shared_cluster.inside(f"apply-wait-{next(_numbers)}")
+
+
+def web(command: str = "serve", kind: str = "Deployment") -> str:
+    return WORKLOAD.format(kind=kind, command=command)
+
+
+def apply(lab: Cluster, flags: str, *manifests: str) -> Result:
+    return lab.attempt("apply", "-f", "-", *flags.split(), stdin="---\n".join(manifests))
+
+
+def get(lab: Cluster, name: str) -> Any:
+    return json.loads(lab.run("get", name, "-o", "json"))
+
+
+def exists(lab: Cluster, *words: str) -> bool:
+    return lab.attempt("get", *words).code == 0
+
+
+@pytest.mark.parametrize("kind", ["Deployment", "StatefulSet", "DaemonSet"])
+def test_wait_prints_the_ready_objects(lab: Cluster, kind: str) -> None:
+    result = apply(lab, "--wait -o json", web(kind=kind), objects.SERVICE, CLAIM)
+    assert result.code == 0, result.err
+    status = json.loads(result.out)["items"][0]["status"]
+    assert status.get("readyReplicas") or status.get("numberReady")
+    assert result.err.endswith("3 objects are ready\n")
+
+
+def test_a_crash_fails_early_and_its_fix_ignores_the_old_pods(lab: Cluster) -> None:
+    result = apply(lab, "--wait", web("false"))
+    assert result.code == 1
+    assert "error: deployment.apps/web failed: pod web-" in result.err
+    assert "container main ended with exit code 1" in result.err
+    assert apply(lab, "--wait --server-side", web()).code == 0
+
+
+def test_a_service_needs_an_endpoint_unless_no_pod_is_wanted(lab: Cluster) -> None:
+    result = apply(lab, "--wait --timeout=300ms", objects.SERVICE)
+    assert result.code == 1
+    assert "service/web is not ready after 0.3 s: it has no endpoints" in result.err
+    assert apply(lab, "--wait", objects.SERVICE, web() + "  replicas: 0\n").code == 0
+
+
+@pytest.mark.parametrize("mode", ["", "--server-side"])
+def test_atomic_takes_everything_back_and_prunes_nothing(lab: Cluster, mode: str) -> None:
+    flags = f"--atomic --prune --applyset=app {mode}"
+    assert apply(lab, flags, objects.config("a"), objects.config("old"), web()).code == 0
+    before = get(lab, "deployment/web")["spec"]
+    new = (objects.config("a", "blue"), objects.config("new"), web("other"))
+    result = apply(lab, flags, *new, FAILING_JOB)
+    assert result.code == 1
+    assert "job.batch/migrate failed: Job has reached the specified backoff limit" in result.err
+    assert "error: the change was taken back\n" in result.err
+    assert get(lab, "cm/a")["data"] == {"color": "red"}
+    assert get(lab, "deployment/web")["spec"] == before
+    assert exists(lab, "cm/old") and not exists(lab, "cm/new") and not exists(lab, "job/migrate")
+    result = apply(lab, flags, *new)
+    assert result.code == 0, result.err
+    assert result.lines[-1] == "configmap/old pruned"
+
+
+def test_atomic_writes_nothing_if_the_dry_run_fails(lab: Cluster) -> None:
+    result = apply(lab, "--atomic", objects.config("a"), objects.config("Bad_Name"))
+    assert (result.code, result.out) == (1, "")
+    assert "nothing was changed" in result.err
+    assert not exists(lab, "cm/a")
+
+
+def test_atomic_deletes_a_namespace_that_it_created(lab: Cluster) -> None:
+    name = f"{lab.namespace}-new"
+    result = apply(lab, f"--atomic --applyset=app -n {name}", NAMESPACE.format(name), FAILING_JOB)
+    assert "error: the change was taken back\n" in result.err
+    assert not exists(lab, "namespace", name)
+
+
+def test_ctrl_c_keeps_data_and_the_changes_of_others(lab: Cluster, files: Path) -> None:
+    apply(lab, "", objects.config("same"), objects.config("other"))
+    user = (
+        objects.pod("user") + "  volumes: [{name: d, persistentVolumeClaim: {claimName: data}}]\n"
+    )
+    changed = (objects.config(name, "blue") for name in ("same", "other", "new"))
+    (files / "f.yaml").write_text("---\n".join((*changed, CLAIM, user, objects.SERVICE)))
+    with lab.process("apply", "--atomic", "-f", "f.yaml") as process:
+        try:
+            lab.eventually("Bound", "get", "pvc")
+            for name, key in (("same", "color"), ("other", "size"), ("new", "color")):
+                lab.run("patch", "cm", name, "-p", json.dumps({"data": {key: "theirs"}}))
+        finally:
+            process.send_signal(signal.SIGINT)
+        _, errors = process.communicate()
+    assert process.returncode == 130, errors
+    assert "configmap/same was not restored: someone else has changed data.color since" in errors
+    assert "configmap/new was not deleted: someone else has changed it since" in errors
+    assert "persistentvolumeclaim/data was not deleted: it has a volume" in errors
+    assert "taken back, except for 3 objects" in errors
+    assert get(lab, "cm/other")["data"] == {"color": "red", "size": "theirs"}
+    assert not exists(lab, "service/web") and not exists(lab, "pod/user")
+
+
+def test_an_applyset_prunes_other_kinds_scopes_and_namespaces(lab: Cluster) -> None:
+    other = f"{lab.namespace}-other"
+    far = objects.config("far").replace("\ndata:", f"\n  namespace: {other}\ndata:")
+    flags, kept = "--prune --applyset=app", objects.config("kept")
+    lab.run("create", "configmap", "stranger")
+    assert apply(lab, flags, NAMESPACE.format(other), far, objects.SERVICE, kept).code == 0
+    apply(lab, flags, "")
+    apply(lab, flags, kept, "{apiVersion: v1, kind: Servise, metadata: {name: web}}")
+    preview = ("-f", "-", *flags.split())
+    assert "--- live service/web" in lab.attempt("diff", *preview, stdin=kept).out
+    assert "1 unchanged, 3 pruned" in lab.run("plan", *preview, stdin=kept)
+    assert "service/web pruned (server" in apply(lab, f"{flags} --dry-run=server", kept).out
+    assert apply(lab, flags, kept).lines == [
+        "configmap/kept unchanged",
+        "configmap/far pruned",
+        f"namespace/{other} pruned",
+        "service/web pruned",
+    ]
+    annotations = get(lab, "secret/app")["metadata"]["annotations"]
+    assert annotations["applyset.kubernetes.io/contains-group-kinds"] == "ConfigMap"
+    assert exists(lab, "cm/stranger")
+    assert "belongs to another ApplySet" in apply(lab, "--applyset=second", kept).err
+    assert "is not the parent" in apply(lab, "--applyset=cm/stranger", objects.SERVICE).err
+
+
+@pytest.mark.parametrize(
+    ("flags", "message"),
+    [
+        ("--prune", "--applyset NAME"),
+        ("--prune --all --applyset=a", "exactly one"),
+        ("--timeout=1s", "--timeout needs --wait"),
+        ("--wait --timeout=soon", "is not a duration"),
+        ("--applyset=pod/a", "--applyset must be"),
+    ],
+)
+def test_usage_errors(local_cluster: Cluster, flags: str, message: str) -> None:
+    result = apply(local_cluster, flags, objects.config("a"))
+    assert result.code == 2
+    assert message in result.err
