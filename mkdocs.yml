@@ -34,6 +34,7 @@ nav:
       - guides/cli.md
       - guides/kubectl.md
       - guides/plan.md
+      - guides/apply.md
       - guides/workloads.md
       - guides/scheduling.md
       - guides/resources.md

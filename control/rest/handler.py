@@ -286,9 +286,16 @@ class ApiServerHandler:
         request = resource_request.request
         if request.method == "GET" and not resource_request.target.name and request.flag("watch"):
             return self._watches.watch(resource_request)
-        if "wait" in request.query:
-            resource_request = resource_request._replace(release_seats=reservation.release)
+        if "wait" in request.query and request.method != "GET":
+            return self._write_and_wait(
+                resource_request._replace(release_seats=reservation.release)
+            )
         return self._objects.handle(resource_request)
+
+    async def _write_and_wait(self, resource_request: ResourceRequest) -> RestResponse:
+        """Handle a write with `wait`. Older releases ignore the option, and lack the header."""
+        response = await self._objects.handle(resource_request)
+        return dataclasses.replace(response, headers={**response.headers, "Holdfast-Ready": "true"})
 
     async def _usage(
         self, resource_request: ResourceRequest, _reservation: SeatReservation

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims
 from holdfast.control.planning import pod_problems
@@ -139,7 +140,7 @@ def evaluate_claim(context: ReadinessContext, entry: CacheEntry) -> ObjectReadin
     problems = "; ".join(storage.diagnose_blockers(context.caller, entry).problems)
     if claim.status.phase == "Lost":
         return failed(problems)
-    class_name = storage.class_of(claim)
+    class_name = class_of(claim)
     if class_name and context.caller.cluster.get(claims.CLASSES, "", class_name) is None:
         return context.failed_after_grace(problems or "it is being bound")
     return in_progress(problems) if problems else READY

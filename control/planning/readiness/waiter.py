@@ -110,7 +110,7 @@ class ReadinessWaiter:
             raise ApiError(Reason.BAD_REQUEST, f"wait cannot be used with {kind.resource}")
         message_type: Any = kinds.subresource_message(kind, subresource)
         namespace = request.namespace
-        if not namespace and kind.namespaced and getattr(request, "object", b""):
+        if not namespace and kind.namespaced and hasattr(request, "object"):
             namespace = decode(message_type, request.object).metadata.namespace
         authorize(
             identity, "get", kind.resource, namespace=namespace, name=request.name, view=self._cache

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import http.client
 import json
@@ -23,6 +24,22 @@ from tests.cli.harness import Cluster
 
 pytestmark = pytest.mark.timeout(180)
 RESOURCES = "/holdfast.api.rpc.v1.Resources/"
+UNSCHEDULABLE = (
+    web().replace("web", "big")
+    + """      nodeSelector: {site: nowhere}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: r}
+rules: [{apiGroups: [apps], resources: [deployments], verbs: [get]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: r}
+roleRef: {kind: Role, name: r}
+subjects: [{kind: User, name: ann}]
+"""
+)
 
 
 @pytest.fixture
@@ -72,10 +89,7 @@ async def test_grpc_says_that_the_write_was_made(client: Client, local_cluster: 
 
 async def test_reasons_respect_permissions(client: Client, local_cluster: Cluster) -> None:
     namespace = local_cluster.namespace
-    local_cluster.run("create", "deployment", "big", "--image=demo")
-    local_cluster.run("patch", "deployment/big", "-p", UNSCHEDULABLE)
-    local_cluster.run("create", "role", "r", "--verb=get", "--resource=deployments")
-    local_cluster.run("create", "rolebinding", "r", "--role=r", "--user=ann")
+    await asyncio.to_thread(local_cluster.run, "apply", "-f", "-", stdin=UNSCHEDULABLE)
     target = wire.WaitTarget(resource="deployments.apps", namespace=namespace, name="big")
     request = wire.WaitRequest(targets=[target], timeout_ms=100, waited_ms=60_000)
     while "no node can take it" not in (await client.wait(request)).results[0].reason:
@@ -89,9 +103,6 @@ async def test_reasons_respect_permissions(client: Client, local_cluster: Cluste
         with pytest.raises(ApiError) as raised:
             await ann.wait(request)
         assert raised.value.reason is Reason.FORBIDDEN
-
-
-UNSCHEDULABLE = '{"spec":{"template":{"spec":{"nodeSelector":{"no":"where"}}}}}'
 
 
 def test_rest(local_cluster: Cluster, files: Path) -> None:
@@ -110,6 +121,8 @@ def test_rest(local_cluster: Cluster, files: Path) -> None:
         try:
             connection.request(method, url, text, {"Content-Type": "application/yaml"})
             response = connection.getresponse()
+            has_waited = "wait=" in path and response.status < 300
+            assert response.getheader("Holdfast-Ready") == ("true" if has_waited else None)
             return response.status, json.load(response)
         finally:
             connection.close()

@@ -1,0 +1,32 @@
+"""Test which fields an atomic apply takes back."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from holdfast.cli.apply.reversal import IrreversibleError, reverse_fields
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "live", "patch"),
+    [
+        ({"a": 1}, {"a": 2}, {"a": 2, "b": 3}, {"a": 1}),
+        ({"a": 1}, {"a": 2}, {"a": 1}, {}),
+        ({"a": 1}, {}, {}, {"a": 1}),
+        ({"a": 1, "b": 1}, {"a": 2, "b": 1}, {"a": 2, "b": 5}, {"a": 1}),
+        ({}, {"m": {"a": 1}}, {"m": {"a": 1}}, {"m": None}),
+        ({}, {"m": {"a": 1}}, {"m": {"a": 1, "b": 2}}, {"m": {"a": None}}),
+        ({"m": {"a": 1}}, {"m": {"b": 1}}, {"m": {"b": 1}}, {"m": {"a": 1, "b": None}}),
+        ({"m": {"a": 1}}, {}, {"m": {"b": 2}}, {"m": {"a": 1}}),
+    ],
+)
+def test_only_the_changed_fields_return(before: Any, after: Any, live: Any, patch: Any) -> None:
+    assert reverse_fields(before, after, live) == patch
+
+
+@pytest.mark.parametrize("live", [{"m": {"a": [2, 3]}}, {"m": {}}, {}])
+def test_a_later_change_is_never_overwritten(live: Any) -> None:
+    with pytest.raises(IrreversibleError, match="someone else has changed m"):
+        reverse_fields({"m": {"a": [1]}}, {"m": {"a": [2]}}, live)
