@@ -11,11 +11,11 @@ from holdfast.api.crd.objects import content_of
 from holdfast.api.objects import gateway, intorstring, readiness
 from holdfast.api.objects.ingress.problems import IngressReason
 from holdfast.control.cache.indexes import SERVICE
-from holdfast.control.controllers.gateway.ingress import queries
+from holdfast.control.controllers.gateway.ingress import frontends, queries
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis.context import Diagnosis
 from holdfast.control.planning.diagnosis.services import SLICES
-from holdfast.control.planning.gateway import ingresses
+from holdfast.control.planning.gateway import entrances, ingresses
 from holdfast.control.planning.readiness import generic
 from holdfast.control.planning.readiness.context import (
     READY,
@@ -109,9 +109,13 @@ def evaluate_ingress(context: ReadinessContext, entry: CacheEntry) -> ObjectRead
     # A certificate may be on its way from an issuer.
     reasons = (IngressReason.INVALID_CERTIFICATE,)
     ingresses.add_problems(context.caller, entry, diagnosis, reasons=reasons)
+    entrance = entrances.GatewayEntrance()
+    entrances.check_entrance(
+        context.caller, entrance, frontends.PORTS, diagnosis, needs_address=False
+    )
     if diagnosis.problems:
         return in_progress("; ".join(diagnosis.problems))
-    return _programmed(context, entry)
+    return _unreachable(context, entrance) or _programmed(context, entry)
 
 
 def evaluate_gateway(context: ReadinessContext, entry: CacheEntry) -> ObjectReadiness:
@@ -122,8 +126,10 @@ def evaluate_gateway(context: ReadinessContext, entry: CacheEntry) -> ObjectRead
     class_name = content.get("spec", {}).get("gatewayClassName", "")
     gateway_class = context.caller.cluster.get(gateway.GATEWAY_CLASSES, "", class_name)
     spec = {} if gateway_class is None else content_of(gateway_class.message).get("spec", {})
-    is_ours = spec.get("controllerName") == gateway.CONTROLLER_NAME
-    return _programmed(context, entry) if is_ours else READY
+    if spec.get("controllerName") != gateway.CONTROLLER_NAME:
+        return READY
+    entrance = entrances.GatewayEntrance(entry.key)
+    return _unreachable(context, entrance) or _programmed(context, entry)
 
 
 def evaluate_route(context: ReadinessContext, entry: CacheEntry) -> ObjectReadiness:
@@ -154,6 +160,16 @@ def _unmet(
         may_heal = name == "Programmed" or condition.get("status") != "False"
         return in_progress(reason) if may_heal else context.failed_after_grace(reason)
     return None
+
+
+def _unreachable(
+    context: ReadinessContext, entrance: entrances.GatewayEntrance
+) -> ObjectReadiness | None:
+    """Return a state while the proxies do not forward to the gateways yet, or else None."""
+    slices = context.caller.cluster.by_index(SLICES, SERVICE, "/".join(entrance.service))
+    if all(item.revision <= context.proxies_revision for item in slices):
+        return None
+    return in_progress("the nodes' proxies do not forward to the gateway yet")
 
 
 def _programmed(context: ReadinessContext, entry: CacheEntry) -> ObjectReadiness:

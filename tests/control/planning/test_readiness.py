@@ -11,7 +11,7 @@ from holdfast.control.controllers import create_controllers
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.readiness import generic, table
 from holdfast.control.planning.readiness.context import ReadinessContext
-from tests.control.controllers.world import World, deployment, pod
+from tests.control.controllers.world import World, deployment, pod, replica_set
 
 DEPLOYMENTS = "deployments.apps"
 
@@ -83,15 +83,17 @@ async def test_the_pods_of_an_old_revision_do_not_fail_a_rollout(world: World) -
     assert state(world, DEPLOYMENTS, waited_s=60).startswith("in progress")
 
 
-async def test_a_quota_fails_a_rollout_that_does_not_advance(world: World) -> None:
-    world.engine.term = 0  # type: ignore[attr-defined]
-    quota = {"metadata": {"name": "q", "namespace": "default"}, "spec": {"hard": {"pods": "1"}}}
-    await world.create("resourcequotas", quota)
-    await world.settle()
-    await world.create(DEPLOYMENTS, deployment(2))
-    await world.settle()
-    assert state(world, DEPLOYMENTS).startswith("in progress: its pods cannot be created")
-    assert state(world, DEPLOYMENTS, waited_s=20).startswith("failed: its pods cannot be created")
+async def test_a_quota_fails_a_workload_that_does_not_advance(world: World) -> None:
+    resource = "replicasets.apps"
+    await world.create(resource, replica_set())
+
+    def reject(message: Any) -> None:
+        message.status.observedGeneration = 1
+        message.status.conditions.add(type="ReplicaFailure", status="True", message="over quota")
+
+    await world.change(resource, "web", reject, "status")
+    assert state(world, resource) == "in progress: its pods cannot be created: over quota"
+    assert state(world, resource, waited_s=20) == "failed: its pods cannot be created: over quota"
 
 
 async def test_an_unschedulable_pod_fails_unless_a_node_is_joining(world: World) -> None:

@@ -44,7 +44,8 @@ metadata: {name: web}
 spec:
   rules:
     - host: web.example
-      http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}
+      http:
+        paths: [{path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]
 """
 REST_PORTS = {"control-2": 6453, "control-3": 6463}
 
@@ -72,6 +73,8 @@ def test_ready_means_reachable_and_a_crash_is_taken_back() -> None:
         lab.holdfast("apply", "--wait", "-f", "-", stdin=WEB)
         address = lab.holdfast("get", "service/web", "-o", "jsonpath={.spec.clusterIP}")
         assert "web-" in curl(lab, f"http://{address}/")
+        ports = "holdfast.dev/gateway-host-ports=80,443"
+        lab.holdfast("annotate", "namespace", "kube-system", ports)
         lab.holdfast("apply", "--wait", "-f", "-", stdin=INGRESS)
         assert "web-" in curl(lab, "-H", "Host: web.example", "http://198.51.100.2/")
 
