@@ -280,7 +280,6 @@ class ControlNode:
             core.leadership.require,
             TokenIssuers(self._accounts, self._oidc),
         )
-        waiter = ReadinessWaiter(verbs, core.sessions.proxies_revision, core.routing)
 
         def watch_leadership() -> None:
             self._group.watch(isolation.on_leadership_change)
@@ -293,12 +292,11 @@ class ControlNode:
             Component("audit-log", stop=self._stop_audit_log),
             Component(
                 "grpc-server",
-                start=partial(self._serve_grpc, core, verbs, readiness, waiter),
+                start=partial(self._serve_grpc, core, verbs, readiness),
                 stop=self._stop_grpc,  # in case a later server fails to start
             ),
             Component(
-                "rest-server",
-                start=partial(self._serve_rest, core, verbs, readiness, leader, waiter),
+                "rest-server", start=partial(self._serve_rest, core, verbs, readiness, leader)
             ),
             Component("metrics-server", start=partial(self._serve_metrics, core, verbs, leader)),
             # The gRPC server stops early, so that no call reaches a component that has stopped.
@@ -414,9 +412,7 @@ class ControlNode:
     async def _authenticate_peer(self, context: Any) -> Any:
         return await self._authenticator.authenticate(credentials_from_context(context))
 
-    async def _serve_grpc(
-        self, core: _Core, verbs: ApiVerbs, readiness: ReadinessGate, waiter: ReadinessWaiter
-    ) -> None:
+    async def _serve_grpc(self, core: _Core, verbs: ApiVerbs, readiness: ReadinessGate) -> None:
         config, certificate, ca = self.config, self._certificate, self._ca
         dependencies = services.ServiceDependencies(
             engine=self.engine,
@@ -437,7 +433,7 @@ class ControlNode:
             require=core.leadership.require,
             encryption=self._encryption,
             peers=self._store.replicates,
-            waiter=waiter,
+            waiter=ReadinessWaiter(verbs, time.time, core.sessions.proxies_revision, core.routing),
         )
         # Each listener has its own TLS context, which gets the newest certificate per handshake.
         listeners = [GrpcListener(a, certificate.mutual_tls()) for a in config.endpoints]
@@ -462,12 +458,7 @@ class ControlNode:
             await asyncio.to_thread(self._audit[1].stop)
 
     async def _serve_rest(
-        self,
-        core: _Core,
-        verbs: ApiVerbs,
-        readiness: ReadinessGate,
-        leader: LeaderComponents,
-        waiter: ReadinessWaiter,
+        self, core: _Core, verbs: ApiVerbs, readiness: ReadinessGate, leader: LeaderComponents
     ) -> Hook | None:
         """Start the REST server, and return the function that stops it.
 
@@ -487,7 +478,7 @@ class ControlNode:
             leader=self._leader_client,
             authenticate=readiness.authenticate,
             ready=readiness.check,
-            waiter=waiter,
+            waiter=ReadinessWaiter(verbs, time.time, core.sessions.proxies_revision, core.routing),
             clock=time.time,
             aggregated=AggregatorProxy(cache, core.catalog, verbs.flow_control),
             alone=self._store.alone,

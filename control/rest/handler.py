@@ -124,7 +124,8 @@ class ApiServerHandler:
         self._encoder = encoder = ResponseEncoder(deps.clock)
         self._deps = deps
         self.clock = deps.clock
-        self._objects = ObjectHandler(deps.verbs, deps.leader, encoder, deps.alone, deps.waiter)
+        waiter = deps.waiter or ReadinessWaiter(deps.verbs, deps.clock)
+        self._objects = ObjectHandler(deps.verbs, deps.leader, encoder, deps.alone, waiter)
         self._dialer = PodStreamDialer(deps.pods, deps.leader)
         self._metrics = MetricsApiHandler(deps.usage, deps.leader, deps.clock)
         self._node_proxy_handler = NodeProxyHandler(deps.proxy_targets, self._metrics)

@@ -72,7 +72,7 @@ class ObjectHandler:
         is_only_control_node: Callable[[], bool] = lambda: False,
         waiter: ReadinessWaiter | None = None,
     ) -> None:
-        self._waiter = waiter or ReadinessWaiter(verbs)
+        self._waiter = waiter
         self._is_alone = is_only_control_node
         self._verbs = verbs
         self._leader = leader
@@ -316,7 +316,8 @@ class ObjectHandler:
     ) -> Awaitable[Any]:
         """Perform a write, and then wait for its object if the request asks for that."""
         request, _, identity, release_seats = resource_request
-        if release_seats is None:
+        waiter = self._waiter
+        if release_seats is None or waiter is None:
             return self._write(name, verb, message, resource_request)
         if name == "DeleteCollection":
             detail = "wait cannot be used with deletecollection: it needs a single object"
@@ -329,13 +330,13 @@ class ObjectHandler:
 
         async def call(wait_request: wire.WaitRequest) -> wire.WaitReply:
             try:
-                return await self._waiter.wait_as_leader(wait_request, identity)
+                return await waiter.wait_as_leader(wait_request, identity)
             except ApiError as error:
                 if error.reason is not Reason.NOT_LEADER:
                     raise
             return await self._leader.as_caller(request.credentials).wait(wait_request)
 
-        return self._waiter.write_and_wait(message, identity, options.wait_s(request), write, call)
+        return waiter.write_and_wait(message, identity, options.wait_s(request), write, call)
 
     async def _write(
         self,

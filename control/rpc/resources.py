@@ -41,9 +41,9 @@ class ResourcesService:
     ) -> None:
         """`authenticate` identifies the caller, or raises ApiError Unauthorized.
 
-        The default `waiter` knows of no proxies or gateways.
+        Without a `waiter`, there is no Wait method, and writes never report `ready`.
         """
-        self._waiter = waiter or ReadinessWaiter(verbs)
+        self._waiter = waiter
         self._verbs = verbs
         self._authenticate = authenticate
 
@@ -81,14 +81,16 @@ class ResourcesService:
         handlers["Watch"] = streaming_handler(
             "Resources/Watch", authenticate, resources_pb2.WatchRequest, verbs.watch
         )
-        handlers["Wait"] = unary(
-            "Resources/Wait", authenticate, resources_pb2.WaitRequest, self._waiter.serve
-        )
+        if self._waiter is not None:
+            handlers["Wait"] = unary(
+                "Resources/Wait", authenticate, resources_pb2.WaitRequest, self._waiter.serve
+            )
         return grpc.method_handlers_generic_handler(NAME, handlers)
 
     def _with_wait(self, name: str, method: _Method) -> _Method:
         """Add the `wait_ms` option to a write, outside of flow control so that it holds no seat."""
-        if name not in ("Create", "Update", "Patch", "Delete"):
+        waiter = self._waiter
+        if waiter is None or name not in ("Create", "Update", "Patch", "Delete"):
             return method
 
         def handle(request: Any, identity: Identity) -> Awaitable[Any]:
@@ -96,7 +98,7 @@ class ResourcesService:
             if not wait_ms:
                 return method(request, identity)
             write = partial(method, request, identity)
-            return self._waiter.write_and_wait(request, identity, wait_ms / 1000, write)
+            return waiter.write_and_wait(request, identity, wait_ms / 1000, write)
 
         return handle
 

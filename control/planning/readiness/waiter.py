@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
@@ -38,7 +37,7 @@ if TYPE_CHECKING:
     from holdfast.control.verbs.verbs import ApiVerbs
 
 WAITERS_MAX = 2000
-"""The most waits at once on one control node. A forwarded write counts on both nodes."""
+"""The most waits at once over one protocol. A forwarded write counts on both control nodes."""
 POLL_S = 0.1
 POLL_S_PER_WAITER = 0.005
 IDLE_FACTOR = 5
@@ -62,11 +61,13 @@ class ReadinessWaiter:
     def __init__(
         self,
         verbs: ApiVerbs,
+        clock: Callable[[], float],
         proxies_revision: Callable[[], float] = lambda: math.inf,
         routing: RoutingDistributor | None = None,
     ) -> None:
         """`proxies_revision` returns the EndpointSlice revision that all proxies have applied."""
         self._verbs = verbs
+        self._clock = clock
         self._cache = verbs.cache
         self._proxies_revision = proxies_revision
         self._routing = routing
@@ -175,7 +176,7 @@ class ReadinessWaiter:
 
         confirmed = min(self._proxies_revision(), self._cache.revision)
         proxies_revision = max(int(confirmed), self._revision_before(SILENT_PROXY_S))
-        caller = DiagnosisContext(self._cache, time.time(), permits)
+        caller = DiagnosisContext(self._cache, self._clock(), permits)
         return ReadinessContext(caller, waited_s, proxies_revision, gateways_revision)
 
     def _evaluate(
