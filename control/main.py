@@ -62,6 +62,7 @@ from holdfast.control.manager import Component, ComponentManager, Hook
 from holdfast.control.networkpolicy.distributor import PolicyDistributor
 from holdfast.control.operations.agents import OperationAgents
 from holdfast.control.planning.planner import Planner
+from holdfast.control.planning.readiness.waiter import ReadinessWaiter
 from holdfast.control.planning.simulation.dry_run import SimulationDependencies
 from holdfast.control.readiness import ReadinessGate
 from holdfast.control.recorder import EventRecorder
@@ -434,6 +435,7 @@ class ControlNode:
             require=core.leadership.require,
             encryption=self._encryption,
             peers=self._store.replicates,
+            waiter=ReadinessWaiter(verbs, time.time, core.sessions.proxies_revision, core.routing),
         )
         # Each listener has its own TLS context, which gets the newest certificate per handshake.
         listeners = [GrpcListener(a, certificate.mutual_tls()) for a in config.endpoints]
@@ -478,6 +480,7 @@ class ControlNode:
             leader=self._leader_client,
             authenticate=readiness.authenticate,
             ready=readiness.check,
+            waiter=ReadinessWaiter(verbs, time.time, core.sessions.proxies_revision, core.routing),
             clock=time.time,
             aggregated=AggregatorProxy(cache, core.catalog, verbs.flow_control),
             alone=self._store.alone,
