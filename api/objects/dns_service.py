@@ -1,6 +1,6 @@
-"""The Service "kube-dns", which names the cluster DNS, and its annotation for forwarded domains.
+"""The Service "kube-dns", which names the cluster DNS, and the annotations that configure DNS.
 
-Every netproxy watches Services, so the annotation configures all of them at run time. The API
+Every netproxy watches Services, so an annotation configures all of them at run time. The API
 server validates it, and netproxy parses it.
 
 Pure module: no I/O, clock or randomness.
@@ -20,6 +20,10 @@ NAMESPACE = "kube-system"
 NAME = "kube-dns"
 KEY = (NAMESPACE, NAME)
 PORT = 53
+
+ALIASES_ANNOTATION = "holdfast.dev/dns-aliases"
+"""On any Service: more names for it in its namespace, which may contain underscores and dots."""
+ALIASES_MAX = 32
 
 FORWARD_ANNOTATION = "holdfast.dev/dns-forward"
 DOMAINS_MAX = 32
@@ -71,7 +75,16 @@ def parse_forwarding(text: str) -> dict[str, tuple[NameServer, ...]]:
 
 
 def validate(service: core.Service, errors: FieldErrors) -> None:
-    """Validate the forwarding annotation of any Service."""
+    """Validate the DNS annotations of any Service."""
+    text = service.metadata.annotations.get(ALIASES_ANNOTATION, "")
+    entries = _alias_entries(text)
+    if len(entries) > ALIASES_MAX or not all(map(is_alias, entries)):
+        reason = f"must be at most {ALIASES_MAX} lower-case DNS names, separated by commas"
+        errors.invalid(f"metadata.annotations[{ALIASES_ANNOTATION}]", text, reason)
+    _validate_forwarding(service, errors)
+
+
+def _validate_forwarding(service: core.Service, errors: FieldErrors) -> None:
     text = service.metadata.annotations.get(FORWARD_ANNOTATION)
     if text is None:
         return
@@ -113,3 +126,18 @@ def _server(text: str) -> NameServer:
             f'"{text}" is not a server like 192.0.2.1, 192.0.2.1:5353 or [2001:db8::1]:5353'
         )
     return NameServer(str(address), port)
+
+
+def is_alias(name: str) -> bool:
+    """Return whether a name is valid in `ALIASES_ANNOTATION`."""
+    return len(name) <= _DOMAIN_LENGTH_MAX and all(map(_LABEL.fullmatch, name.split(".")))
+
+
+def aliases(service: core.Service) -> tuple[str, ...]:
+    """Return the valid names in a Service's `ALIASES_ANNOTATION`."""
+    text = service.metadata.annotations.get(ALIASES_ANNOTATION, "")
+    return tuple(filter(is_alias, _alias_entries(text)[:ALIASES_MAX])) if text else ()
+
+
+def _alias_entries(text: str) -> list[str]:
+    return sorted(set(text.replace(",", " ").split()))

@@ -70,6 +70,8 @@ class DnsZone:
         self._builtin = _builtin_records(self.origin, dns_address)
         self._services: dict[Key, ServiceNames] = {}
         self._services_per_namespace: Counter[str] = Counter()
+        self._aliases: dict[Key, tuple[str, ...]] = {}  # Only of the Services that have any.
+        self._by_alias: dict[Key, set[str]] = {}  # The Services of each namespace and alias.
         # The Services that have an address in each block of up to 256 addresses (see `_block`). An
         # index by address would be ten times as large.
         self._by_block: dict[str, list[Key]] = {}
@@ -84,6 +86,7 @@ class DnsZone:
             if forwarding != self.forwarding:
                 self.forwarding = forwarding
                 self.version += 1
+        self._set_aliases(key, dns_service.aliases(service) if service else ())
         old = self._services.get(key)
         new = names_of(service, slices, self.origin) if service else None
         if old == new:
@@ -123,7 +126,11 @@ class DnsZone:
             case [namespace, "svc"]:
                 return ZoneLookup(namespace in self._services_per_namespace)
             case [*labels, service, namespace, "svc"]:
-                return self._find_below((namespace, service), labels)
+                lookup = self._find_below((namespace, service), labels)
+                if lookup.exists or not self._by_alias:
+                    return lookup
+                owners = self._by_alias.get((namespace, ".".join([*labels, service])))
+                return self._find_below((namespace, min(owners)), []) if owners else lookup
             case [namespace, "pod"]:
                 return ZoneLookup(bool(_NAMESPACE.fullmatch(namespace)))
             # Like CoreDNS's "pods insecure", this does not check that there is such a pod.
@@ -146,6 +153,20 @@ class DnsZone:
         records = service.records(labels)
         cacheable = not (service.cluster_ips and len(labels) == 1)
         return ZoneLookup(records is not None, tuple(records or ()), cacheable)
+
+    def _set_aliases(self, key: Key, aliases: tuple[str, ...]) -> None:
+        if aliases == self._aliases.get(key, ()):
+            return
+        namespace, name = key
+        for alias in self._aliases.pop(key, ()):
+            self._by_alias[namespace, alias].remove(name)
+            if not self._by_alias[namespace, alias]:
+                del self._by_alias[namespace, alias]
+        for alias in aliases:
+            self._by_alias.setdefault((namespace, alias), set()).add(name)
+        if aliases:
+            self._aliases[key] = aliases
+        self.version += 1
 
     def _hosts(self, address: str) -> list[str]:
         """Return the name of the Service with this cluster IP, or else of the endpoints with it."""
