@@ -112,7 +112,7 @@ def import_archives(
             raise ApiError(Reason.NOT_FOUND, "the cluster has no nodes")
         for archive in archives:
             with _rereadable(archive) as path:
-                errors.count += await _import_everywhere(client, archive, path, names)
+                errors.count += await import_everywhere(client, archive, path, names)
 
     session.run(target, work)
     errors.exit_if_failed()
@@ -130,7 +130,7 @@ def _rereadable(archive: str) -> Iterator[Path]:
         yield Path(copy.name)
 
 
-async def _import_everywhere(
+async def import_everywhere(
     client: Client, display_name: str, path: Path, nodes: Sequence[str]
 ) -> int:
     """Import one archive into these nodes, and return the number of nodes on which it failed."""
