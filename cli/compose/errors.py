@@ -1,0 +1,27 @@
+"""The error for invalid Compose input, which names the file and the key.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+
+from holdfast.api.errors import ApiError, Reason
+
+
+def invalid(location: str, reason: str) -> ApiError:
+    """Return the error for a location, such as a file, a line or a key. It may be empty."""
+    return ApiError(Reason.BAD_REQUEST, f"{location}: {reason}" if location else reason)
+
+
+@contextlib.contextmanager
+def located(location: str) -> Iterator[None]:
+    """Put `location` before the message of an ApiError or ValueError, and raise an ApiError."""
+    try:
+        yield
+    except ApiError as error:
+        raise invalid(location, error.message) from None
+    except ValueError as error:
+        raise invalid(location, str(error)) from None

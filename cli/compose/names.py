@@ -1,0 +1,43 @@
+"""The names and labels of a project's objects.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+
+PROJECT_LABEL = "compose.holdfast.dev/project"
+SERVICE_LABEL = "compose.holdfast.dev/service"
+NETWORK_LABEL_PREFIX = "network.compose.holdfast.dev/"
+ALIAS_LABEL_PREFIX = "alias.compose.holdfast.dev/"
+DIGEST_ANNOTATION = "compose.holdfast.dev/digest"
+"""On a Job, the digest of its spec. On a pod template, that of the services it restarts with."""
+BUILT_IMAGE_PREFIX = "localhost/compose/"
+NAME_MAX = 52
+"""The longest object name, which leaves room for the suffixes of pods and ReplicaSets."""
+
+
+def digest(text: str) -> str:
+    """Return ten hexadecimal digits that identify a text."""
+    return hashlib.sha256(text.encode()).hexdigest()[:10]
+
+
+def object_name(*parts: str) -> str:
+    """Return the DNS label that is closest to the parts joined by hyphens."""
+    text = "-".join(parts)
+    name = re.sub(r"[^a-z0-9-]", "-", text.lower()).strip("-")
+    name = name if name[:1].isalpha() else f"x{name}"
+    return name if len(name) <= NAME_MAX else f"{name[: NAME_MAX - 11]}-{digest(text)}"
+
+
+def label_value(name: str) -> str:
+    """Return a Compose name unchanged if it is a valid label value, and else its object name."""
+    is_valid = re.fullmatch(r"[A-Za-z0-9]([\w.-]{0,61}[A-Za-z0-9])?", name, re.ASCII)
+    return name if is_valid else object_name(name)
+
+
+def project_selector(project: str) -> str:
+    """Return the label selector of a project's objects and pods."""
+    return f"{PROJECT_LABEL}={label_value(project)}"

@@ -1,0 +1,106 @@
+"""Test `holdfast compose` against a cluster of hollow nodes."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.cli.compose import corpus
+from tests.cli.harness import Cluster
+
+PROJECT = """
+name: shop
+services:
+  web: {image: web, depends_on: [db], container_name: front, configs: [motd]}
+  db: {image: db, volumes: ["data:/data:nocopy"]}
+volumes: {data: }
+configs: {motd: {content: hello}}
+"""
+EDITOR = """
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: dev}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: edit}
+subjects: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: dev}]
+"""
+KINDS = "deployments,services,configmaps,networkpolicies,pvc"
+
+
+def _names(cluster: Cluster) -> set[str]:
+    return set(cluster.run("get", KINDS, "-o", "name").split())
+
+
+@pytest.mark.parametrize("name", corpus.PROJECTS)
+def test_the_converted_objects_are_accepted(local_cluster: Cluster, name: str) -> None:
+    directory = f"--project-directory={corpus.ROOT / name}"
+    text = local_cluster.run("compose", directory, "convert", "-n", local_cluster.namespace)
+    lines = local_cluster.run("apply", "--dry-run=server", "-f", "-", stdin=text).splitlines()
+    assert len(lines) == len(re.findall("^kind: ", text, re.MULTILINE)) > 0
+
+
+def test_convert_adds_the_namespace_and_says_that_it_prints_secrets(local_cluster: Cluster) -> None:
+    file = corpus.ROOT / "awesome-compose/spring-postgres/compose.yaml"
+    result = local_cluster.attempt("compose", "-f", str(file), "convert")
+    assert result.out.startswith("apiVersion: v1\nkind: Namespace\n")
+    assert "contains secrets, which are only encoded: spring-postgres-db-password" in result.err
+
+
+@pytest.mark.timeout(180)
+def test_an_editor_runs_a_project_beside_other_objects(local_cluster: Cluster, files: Path) -> None:
+    cluster = local_cluster.inside("compose-editor")
+    cluster.run("apply", "-f", "-", stdin=EDITOR)
+    cluster.run("create", "configmap", "other")
+    compose = ("compose", "--as=dev", "-n", cluster.namespace)
+    (files / "compose.yaml").write_text(PROJECT)
+    cluster.run(*compose, "up", "--wait")
+    rows = map(json.loads, cluster.run(*compose, "ps", "--format=json").splitlines())
+    assert [(row["Service"], row["State"]) for row in rows] == [("db", "running"), ("web", "running")]
+    assert cluster.run(*compose, "ps").split()[:4] == ["NAME", "IMAGE", "COMMAND", "SERVICE"]
+    cluster.run(*compose, "logs", "--tail=1")
+
+    before = _names(cluster)
+    assert "configured" not in cluster.run(*compose, "up", "-d", "db")
+    assert _names(cluster) == before
+
+    (files / "compose.yaml").write_text(re.sub(r"  web: .*\n", "", PROJECT))
+    assert "no longer have web" in cluster.attempt(*compose, "up", "-d").err
+    assert _names(cluster) == before
+    cluster.run(*compose, "up", "-d", "--remove-orphans")
+    assert before - _names(cluster) == {
+        "deployment.apps/web",
+        "service/web",
+        "service/front",
+        "configmap/shop-motd",
+    }
+
+    (files / "compose.yaml").write_text(PROJECT)
+    cluster.run(*compose, "up", "-d")
+    lines = cluster.run(*compose, "down").splitlines()
+    assert lines[:2] == ["deployment/web deleted", "deployment/db deleted"]
+    left = _names(cluster) - {"configmap/kube-root-ca.crt"}
+    assert left == {"configmap/other", "persistentvolumeclaim/shop-data"}
+    (files / "compose.yaml").unlink()
+    deleted = cluster.run(*compose, "-p", "shop", "down", "-v")
+    assert deleted == "persistentvolumeclaim/shop-data deleted\n"
+
+
+def test_up_does_not_take_over_an_object(local_cluster: Cluster, files: Path) -> None:
+    cluster = local_cluster.inside("compose-taken")
+    cluster.run("create", "configmap", "shop-motd")
+    (files / "compose.yaml").write_text(PROJECT)
+    error = cluster.refused("compose", "up", "-d", "-n", cluster.namespace)
+    assert error.startswith('configmaps "shop-motd" exists')
+    assert not cluster.run("get", "deployments,services", "-o", "name")
+
+
+def test_without_a_builder_nothing_is_changed(
+    local_cluster: Cluster, files: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PATH", str(files))
+    (files / "compose.yaml").write_text("services: {web: {build: .}}")
+    error = local_cluster.refused("compose", "-p", "unbuilt", "up", "-d")
+    assert error == "building web needs buildah, podman or docker: install it, or pass --no-build"
+    assert "not found" in local_cluster.refused("get", "namespace", "unbuilt")

@@ -1,0 +1,5 @@
+services:
+  sparkjava:
+    build: sparkjava
+    ports:
+      - 8080:8080
