@@ -55,6 +55,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
         "holdfast.cli.commands.completion",
         "Print shell completion for bash, zsh or fish.",
     ),
+    "compose": ("holdfast.cli.commands.compose", "Run a Docker Compose project on the cluster."),
     "config": ("holdfast.cli.commands.config", "View and modify kubeconfig files."),
     "cordon": ("holdfast.cli.commands.cordon:cordon", "Mark a node as unschedulable."),
     "cp": ("holdfast.cli.commands.cp", "Copy files to and from containers."),
