@@ -185,7 +185,8 @@ def up(
     """Create or update the services, and follow their logs until Ctrl-C stops them."""
     from holdfast.cli.compose.startup import ProjectStartup, UpOptions
 
-    options = UpOptions(**flags | {"timeout_s": flags["timeout_s"] or None})
+    flags["timeout_s"] = flags["timeout_s"] or None
+    options = UpOptions(**flags)
     if options.build and options.no_build:
         raise click.UsageError("--build and --no-build cannot be used together")
     project, failures = _load(), ErrorCollector()

@@ -47,6 +47,8 @@ def parse(data: bytes) -> list[ComposeDocument]:
         reason = " ".join(filter(None, (error.problem, error.context)))
         if source_line.lstrip(" ").startswith("\t"):
             reason = "YAML does not allow tabs in the indentation: use spaces"
+        elif "\u00a0" in "".join(text.split("\n")[max(0, line - 1) : line + 1]):
+            reason = "this line or the one before has a no-break space: use ordinary spaces"
         raise invalid(f"line {line + 1}", reason) from None
     except yaml.reader.ReaderError as error:
         raise invalid("", str(error.reason)) from None

@@ -8,11 +8,9 @@ import sys
 from pathlib import Path
 
 from holdfast.cli.compose.errors import invalid
-from holdfast.cli.compose.loader import STDIN, BoundFile
+from holdfast.cli.compose.loader import COPY_BYTES_MAX, STDIN, BoundFile
 
 FILE_BYTES_MAX = 1 << 20
-SNAPSHOT_BYTES_MAX = 160 << 10
-"""The limit on a copied bind mount. In base64, it fits into kubectl's last-applied annotation."""
 SNAPSHOT_ENTRIES_MAX = 200
 
 
@@ -51,7 +49,7 @@ class LocalFiles:
                 status = entry.lstat()
                 entries, is_directory = entries + 1, stat.S_ISDIR(status.st_mode)
                 size_bytes += 0 if is_directory else status.st_size
-                if entries > SNAPSHOT_ENTRIES_MAX or size_bytes > SNAPSHOT_BYTES_MAX:
+                if entries > SNAPSHOT_ENTRIES_MAX or size_bytes > COPY_BYTES_MAX:
                     return None
                 if is_directory:
                     pending += [child for child in entry.iterdir() if child.name != ".git"]

@@ -108,7 +108,8 @@ def replaced(live: Sequence[ProjectObject], objects: Sequence[Tree]) -> list[Pro
     """Return the workloads that must go before `objects` are applied.
 
     A Job is immutable, and a finished one runs again, as Compose starts an exited container again.
-    A service can also change between a Job and a Deployment.
+    A service can also change between a Job and a Deployment. Finally, a patch identifies ports by
+    their number alone, so it cannot change a list in which a number occurs twice.
     """
     wanted = {
         tree["metadata"]["name"]: tree for tree in objects if tree["kind"] in ("Job", "Deployment")
@@ -116,7 +117,7 @@ def replaced(live: Sequence[ProjectObject], objects: Sequence[Tree]) -> list[Pro
 
     def is_outdated(item: ProjectObject, tree: Tree) -> bool:
         if "Job" not in (item.kind, tree["kind"]):
-            return False
+            return _has_unpatchable_ports(item.message, tree)
         digest = tree["metadata"].get("annotations", {}).get(names.DIGEST_ANNOTATION)
         return digest != item.message.metadata.annotations.get(names.DIGEST_ANNOTATION) or any(
             condition.type in ("Complete", "Failed") and condition.status == "True"
@@ -159,6 +160,18 @@ def has_started(workload: ProjectObject, replica_sets: Sequence[Any], pods: Sequ
     for pod in filter(status.start_failure, own_pods):
         raise invalid(key, f"it cannot start: {status.start_failure(pod)}")
     return not wanted or any(map(status.has_started, own_pods))
+
+
+def _has_unpatchable_ports(deployment: Any, tree: Tree) -> bool:
+    old = [
+        (port.containerPort, port.protocol, port.hostIP, port.hostPort)
+        for port in deployment.spec.template.spec.containers[0].ports
+    ]
+    new = [
+        (port["containerPort"], port["protocol"], port.get("hostIP", ""), port["hostPort"])
+        for port in tree["spec"]["template"]["spec"]["containers"][0].get("ports", ())
+    ]
+    return old != new and any(len({port[0] for port in ports}) < len(ports) for ports in (old, new))
 
 
 def _is_owned(message: Any, owner_uids: Collection[str]) -> bool:

@@ -33,6 +33,8 @@ DEPTH_MAX = 16
 FILES_MAX = 256
 """The limit on the Compose files that one project reads."""
 SERVICES_MAX = 500
+COPY_BYTES_MAX = 160 << 10
+"""The limit on the files in one ConfigMap or Secret, which must fit its last-applied annotation."""
 _REMOTE = re.compile(r"\w+://|git@|github\.com/")
 
 
@@ -328,6 +330,7 @@ class _Loader:
         data = self._files.read(path)
         with located(path):
             text = codec.decode_text(data)
+            text = text if "\n" in text else text.replace("\r", "\n")
             if is_raw:
                 return variables.parse_raw_env(text, visible)
             return variables.parse_dotenv(text, visible, self._warn)

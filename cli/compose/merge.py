@@ -50,7 +50,7 @@ def merge(base: Any, override: Any, path: KeyPath = ()) -> Any:
             merged[key] = merge(merged.get(key), value, (*path, key))
         return merged
     if isinstance(override, list):
-        identity = _IDENTITIES.get(in_service, lambda entry: json.dumps(entry, sort_keys=True))
+        identity = _IDENTITIES.get(in_service, _as_text)
         entries = [*base, *override] if isinstance(base, list) else override
         return copy.deepcopy(list({identity(entry): entry for entry in entries}.values()))
     return base if override is None else override
@@ -66,6 +66,10 @@ def without(tree: dict[str, Any], paths: Iterable[KeyPath]) -> dict[str, Any]:
         if isinstance(parent, dict) and path:
             parent.pop(path[-1], None)
     return tree
+
+
+def _as_text(entry: Any) -> Any:
+    return json.dumps(entry, sort_keys=True)
 
 
 def _changes_driver(base: dict[str, Any], override: dict[str, Any]) -> bool:

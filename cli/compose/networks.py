@@ -74,7 +74,7 @@ def _add_names(pod: PodDraft) -> None:
     own = conversion.add(
         origin, "Service", own_name, headless(conversion.labels(pod.name)), pod.name
     )
-    irregular = []
+    irregular: list[str] = []
     for host in sorted(_host_names(pod) - {own_name}):
         if host in others:
             conversion.warn(origin, f'the name "{host}" resolves only to the service of that name')

@@ -127,7 +127,7 @@ def escape_dollars(value: Any) -> Any:
 
 def normalize(merged: dict[str, Any], name: str) -> dict[str, Any]:
     """Return a merged model with defaults and without empty values. Raises ApiError."""
-    model = copy.deepcopy(merged) | {"name": name}
+    model: dict[str, Any] = copy.deepcopy(merged) | {"name": name}
     model.pop("version", None)
     # Services that extend the same one share values with it, so each is copied on its own.
     services = {key: copy.deepcopy(service) for key, service in model["services"].items()}

@@ -13,7 +13,7 @@ import re
 from holdfast.cli.compose import names, short_forms, support
 from holdfast.cli.compose.context import ComposeConversion, PodDraft, Tree, compact
 from holdfast.cli.compose.errors import invalid, located
-from holdfast.cli.compose.loader import BoundFile
+from holdfast.cli.compose.loader import COPY_BYTES_MAX, BoundFile
 
 CLAIM_SIZE = "1Gi"
 """Compose volumes have no size. The built-in storage class does not enforce this one."""
@@ -264,7 +264,9 @@ def _data_fields(data: dict[str, bytes], *, is_secret: bool) -> Tree:
     fields: Tree = {"data": {}, "binaryData": {}}
     for key, content in data.items():
         text = content.decode(errors="replace")
-        if not is_secret and text.encode() == content and "\0" not in text:
+        # Text with many escapes would outgrow its base64 form in the last-applied annotation.
+        is_compact = len(json.dumps(text)) <= len(content) * 4 // 3 + 64
+        if not is_secret and is_compact and text.encode() == content and "\0" not in text:
             fields["data"][key] = text
         else:
             fields["data" if is_secret else "binaryData"][key] = base64.b64encode(content).decode()
@@ -285,7 +287,11 @@ def _mount_file(pod: PodDraft, section: str, mount: Tree) -> None:
     data_key = _data_key(declared["name"] if declared.get("external") else key)
     if not declared.get("external"):
         with located(f"{conversion.project.source}: {section}.{key}"):
-            body = _data_fields({data_key: _content(conversion, declared)}, is_secret=is_secret)
+            content = _content(conversion, declared)
+            if len(content) > COPY_BYTES_MAX:
+                reason = "create it with `holdfast create`, and declare it as external"
+                raise ValueError(f"it is larger than {COPY_BYTES_MAX >> 10} KiB; {reason}")
+        body = _data_fields({data_key: content}, is_secret=is_secret)
         conversion.add(f"{section}.{key}", "Secret" if is_secret else "ConfigMap", name, body)
     mode = int(mount.get("mode", "0444"), 8) & 0o777
     if {mount.get("uid", "0"), mount.get("gid", "0")} != {"0"}:
@@ -294,7 +300,7 @@ def _mount_file(pod: PodDraft, section: str, mount: Tree) -> None:
     volume = _file_volume(
         name, [{"key": data_key, "path": data_key, "mode": mode}], is_secret=is_secret
     )
-    target = posixpath.join("/run/secrets" if is_secret else "/", mount.get("target", key))
+    target = posixpath.join("/run/secrets" if is_secret else "/", str(mount.get("target", key)))
     _mount(pod, volume, target, readOnly=True, subPath=data_key)
 
 

@@ -30,7 +30,9 @@ KINDS = "deployments,services,configmaps,networkpolicies,pvc"
 
 
 def _names(cluster: Cluster) -> set[str]:
-    return set(cluster.run("get", KINDS, "-o", "name").split())
+    """Return the objects, without the copies of configuration that workloads own."""
+    names = cluster.run("get", KINDS, "-o", "name").split()
+    return {name for name in names if not name.startswith("configmap/shop-motd-")}
 
 
 @pytest.mark.parametrize("name", corpus.PROJECTS)
@@ -57,7 +59,10 @@ def test_an_editor_runs_a_project_beside_other_objects(local_cluster: Cluster, f
     (files / "compose.yaml").write_text(PROJECT)
     cluster.run(*compose, "up", "--wait")
     rows = map(json.loads, cluster.run(*compose, "ps", "--format=json").splitlines())
-    assert [(row["Service"], row["State"]) for row in rows] == [("db", "running"), ("web", "running")]
+    assert [(row["Service"], row["State"]) for row in rows] == [
+        ("db", "running"),
+        ("web", "running"),
+    ]
     assert cluster.run(*compose, "ps").split()[:4] == ["NAME", "IMAGE", "COMMAND", "SERVICE"]
     cluster.run(*compose, "logs", "--tail=1")
 
@@ -85,6 +90,28 @@ def test_an_editor_runs_a_project_beside_other_objects(local_cluster: Cluster, f
     (files / "compose.yaml").unlink()
     deleted = cluster.run(*compose, "-p", "shop", "down", "-v")
     assert deleted == "persistentvolumeclaim/shop-data deleted\n"
+
+
+@pytest.mark.timeout(180)
+def test_published_ports_follow_the_file(local_cluster: Cluster, files: Path) -> None:
+    cluster = local_cluster.inside("compose-ports")
+    path = "jsonpath={.spec.template.spec.containers[0].ports[*].hostPort}"
+    for ports in ([], ["7001:53", "7002:53/udp"], ["7001:53", "7003:53/udp"], ["7003:53/udp"]):
+        project = {"services": {"dns": {"image": "dns", "ports": ports}}}
+        (files / "compose.yaml").write_text(json.dumps(project))
+        cluster.run("compose", "up", "-d", "-n", cluster.namespace)
+        published = cluster.run("get", "deployment/dns", "-o", path).split()
+        assert published == [port.partition(":")[0] for port in ports]
+        again = cluster.run("compose", "up", "-d", "-n", cluster.namespace)
+        assert "deployment.apps/dns unchanged" in again
+
+
+def test_an_invalid_dns_alias_is_rejected(local_cluster: Cluster) -> None:
+    metadata = {"name": "db", "annotations": {"holdfast.dev/dns-aliases": "my_db,a..b"}}
+    service = {"apiVersion": "v1", "kind": "Service", "metadata": metadata}
+    text = json.dumps(service | {"spec": {"clusterIP": "None"}})
+    error = local_cluster.refused("apply", "-f", "-", stdin=text)
+    assert "metadata.annotations[holdfast.dev/dns-aliases]" in error
 
 
 def test_up_does_not_take_over_an_object(local_cluster: Cluster, files: Path) -> None:

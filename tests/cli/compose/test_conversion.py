@@ -98,7 +98,10 @@ def test_limits_reserve_nothing_and_a_volume_needs_recreate(runtime: ComposeConv
     ("service", "expected"),
     [
         ({"ulimits": {"nofile": 1}}, "ulimits: ignored"),
-        ({"deploy": {"resources": {"limits": {"pids": 5}}}}, "deploy.resources.limits.pids: ignored"),
+        (
+            {"deploy": {"resources": {"limits": {"pids": 5}}}},
+            "deploy.resources.limits.pids: ignored",
+        ),
         ({"networks": {"default": {"ipv4_address": "192.0.2.1"}}}, "networks.default.ipv4_address"),
         ({"sysctls": {"net.core.somaxconn": 1}}, "sysctls: net.core.somaxconn is ignored"),
         ({"user": "www"}, "user: ignored"),
@@ -152,6 +155,14 @@ def test_a_symbolic_link_is_not_copied_into_the_cluster(tmp_path: Path) -> None:
 def test_two_services_cannot_share_an_object_name(tmp_path: Path) -> None:
     (tmp_path / "compose.yaml").write_text("services: {a_b: {image: x}, a-b: {image: x}}")
     with pytest.raises(ApiError, match='both become the Service "a-b"'):
+        _convert(tmp_path)
+
+
+def test_a_config_that_is_too_large_to_apply_is_rejected(tmp_path: Path) -> None:
+    (tmp_path / "large").write_text("x" * 200_000)
+    text = "services: {a: {image: a, configs: [c]}}\nconfigs: {c: {file: large}}"
+    (tmp_path / "compose.yaml").write_text(text)
+    with pytest.raises(ApiError, match=r"configs\.c: it is larger than 160 KiB"):
         _convert(tmp_path)
 
 

@@ -29,8 +29,8 @@ def test_the_reading_equals_that_of_docker_compose(name: str) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-@pytest.mark.parametrize("newline", ["\n", "\r\n"])
-def test_files_saved_on_windows_read_the_same(tmp_path: Path, encoding: str, newline: str) -> None:
+@pytest.mark.parametrize("newline", ["\n", "\r\n", "\r"])
+def test_encodings_and_line_ends_read_the_same(tmp_path: Path, encoding: str, newline: str) -> None:
     (tmp_path / "compose.yaml").write_text(SIMPLE, encoding, newline=newline)
     (tmp_path / ".env").write_text("TAG=1\nOTHER\n", encoding, newline=newline)
     assert corpus.load(tmp_path).services["web"]["image"] == "café:1"
@@ -67,6 +67,7 @@ def test_flags_choose_the_files_the_name_and_the_profiles(tmp_path: Path) -> Non
             "services: {a: {imag: x}}",
             'services.a.imag: Compose has no such key; did you mean "image"',
         ),
+        ("services:\n  a:\n    image:\u00a0x\n    tty: true", "no-break space"),
         ("services: {a: }", "services.a: must be a mapping"),
         ("services: {a: {}}", "services.a: needs an image or a build"),
         ("services: {a b: {image: x}}", 'services: the name "a b"'),

@@ -62,7 +62,7 @@ IMAGES = {
 }
 PYTHON = Recipe(packages=("python3-flask", "python3-redis", "python3-psycopg2"))
 BACKEND = """
-import os, flask, psycopg2
+import os, signal, flask, psycopg2
 app = flask.Flask(__name__)
 @app.route("/")
 def count():
@@ -71,13 +71,15 @@ def count():
         sql.execute("create table if not exists visits (n serial)")
         sql.execute("insert into visits default values; select count(*) from visits")
         return f"visit {sql.fetchone()[0]}"
+signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
 app.run(host="0.0.0.0", port=8000)
 """
 FRONTEND = """
-import flask, socket, urllib.request
+import os, signal, flask, socket, urllib.request
 app = flask.Flask(__name__)
 app.add_url_rule("/", "all", lambda: urllib.request.urlopen("http://backend:8000").read())
 app.add_url_rule("/db", "db", lambda: f"errno {socket.socket().connect_ex(('db', 5432))}")
+signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
 app.run(host="0.0.0.0", port=3000)
 """
 OWN_PROJECT = """
@@ -120,6 +122,11 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     archives = [public_images.build_archive(f"docker.io/{n}", r) for n, r in IMAGES.items()]
     with pytest.MonkeyPatch.context() as patch, cluster() as running, node_address(running):
         patch.setenv("CONTAINERS_STORAGE_CONF", str(storage / "storage.conf"))
+        # The archive has no history, which buildah's layer cache needs. Squashing writes one.
+        python = public_images.build_archive("localhost/compose-python:1", PYTHON)
+        running.run("buildah", "from", "--name=base", f"oci-archive:{python}", timeout_s=COMMAND_S)
+        squash = ("buildah", "commit", "--squash", "--rm", "base", "localhost/python")
+        running.run(*squash, timeout_s=COMMAND_S)
         running.holdfast("up", "--detach")
         running.run(HOLDFAST, "image", "import", *map(str, archives), timeout_s=COMMAND_S)
         yield running
@@ -144,13 +151,12 @@ class Stack:
         return {row["Service"]: row for row in rows}
 
     def write_build(self, context: str, target: str, program: str | None = None) -> None:
-        base = public_images.build_archive("localhost/compose-python:1", PYTHON)
         (self.directory / context).mkdir(exist_ok=True)
         if program:
             (self.directory / context / "app.py").write_text(program)
         (self.directory / context / "Dockerfile").write_text(
-            f"FROM oci-archive:{base} AS {target}\nCOPY app.py /code/\n"
-            'STOPSIGNAL SIGINT\nCMD ["python3", "/code/app.py"]\nFROM scratch\n'
+            f"FROM localhost/python AS {target}\nCOPY app.py /code/\n"
+            'CMD ["python3", "/code/app.py"]\nFROM scratch\n'
         )
 
     def get(self, port_and_path: str) -> str:
@@ -208,7 +214,7 @@ def test_only_a_changed_build_replaces_the_container(lab: Cluster, tmp_path: Pat
 
 def test_networks_isolate_services(lab: Cluster, tmp_path: Path) -> None:
     stack = _stack(lab, tmp_path, "react-rust-postgres")
-    # A published port is open to everybody, so the database's is taken out for this test.
+    # A published port is open to everybody, so isolation shows once the database has none.
     override = stack.directory / "private.yaml"
     override.write_text("services: {db: {ports: !reset []}}")
     stack.write_build("frontend", "development", FRONTEND)
@@ -218,7 +224,7 @@ def test_networks_isolate_services(lab: Cluster, tmp_path: Path) -> None:
     assert stack.get("3000/db") == "errno 0"
     stack.compose("-f", str(override), "up", "--wait")
     assert stack.get("3000").startswith("visit ")
-    assert stack.get("3000/db") == "errno 111"
+    until(lambda: stack.get("3000/db") == "errno 111", "a refused connection", 120)
     stack.compose("down", "-v")
 
 
