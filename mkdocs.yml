@@ -40,6 +40,7 @@ nav:
       - guides/resources.md
       - guides/autoscaling.md
       - guides/images.md
+      - guides/compose.md
       - guides/networking.md
       - guides/services.md
       - guides/dns.md
