@@ -46,6 +46,7 @@ nav:
       - guides/cost.md
       - guides/slo.md
       - guides/images.md
+      - guides/compose.md
       - guides/networking.md
       - guides/services.md
       - guides/dns.md
