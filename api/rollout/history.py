@@ -8,9 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import codec
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import conditions, rollouts
+from holdfast.api.objects import conditions, configuration, rollouts
 from holdfast.api.objects.rollouts import RevisionPhase, RolloutAction
-from holdfast.api.objects import configuration
 from holdfast.api.rollout import status
 
 if TYPE_CHECKING:

@@ -27,6 +27,7 @@ from holdfast.cli.apply.waiting import AwaitedObject
 from holdfast.cli.apply.writes import AppliedChange
 from holdfast.cli.commands import apply_prune
 from holdfast.cli.failures import ErrorCollector, print_error
+from holdfast.cli.input import pending_references
 from holdfast.cli.output import printer, write_results
 from holdfast.cli.progress import StatusLine
 
@@ -49,6 +50,7 @@ async def run_apply(
     Raises ApiError if the apply cannot go on, and click.Abort after an atomic apply was interrupted
     and taken back.
     """
+    pending_references.correct_warnings(client, objects)
     if options.applyset is not None:
         objects = applyset.as_members(options.applyset, objects)
     await _ApplyRun(client, objects, options, failures).run()

@@ -13,13 +13,13 @@ import re
 from collections.abc import Sequence
 
 from holdfast.api.objects import dns_service
+from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.cli.compose import containers, names, networks, support, volumes
 from holdfast.cli.compose.context import ComposeConversion, ConvertOptions, PodDraft, Tree, compact
 from holdfast.cli.compose.errors import invalid
 from holdfast.cli.compose.loader import ProjectFiles
 from holdfast.cli.compose.projects import ComposeProject
 
-DEPENDS_ON_ANNOTATION = "holdfast.dev/depends-on"
 RELOAD_ANNOTATION = "reloader.stakater.com/auto"
 """Rolls a workload when its configuration changes: built into Holdfast, an add-on to Kubernetes."""
 KINDS = (
@@ -108,7 +108,7 @@ def _add_workload(pod: PodDraft, selected: Sequence[str]) -> None:
         "spec": spec | {"containers": [pod.container]},
     }
     annotations = _annotations(pod, "deploy.labels", deploy.get("labels", {}))
-    annotations |= compact({DEPENDS_ON_ANNOTATION: ", ".join(_dependencies(pod, selected))})
+    annotations |= compact({DEPENDS_ON: ", ".join(_dependencies(pod, selected))})
     if is_job(conversion.project, pod.name):
         kind, workload_spec = "Job", _job_spec(pod, template)
         annotations[names.DIGEST_ANNOTATION] = names.digest(json.dumps(workload_spec))

@@ -10,7 +10,8 @@ import re
 from collections.abc import Collection, Sequence
 from typing import Any, NamedTuple
 
-from holdfast.cli.compose import conversion, names, status
+from holdfast.api.objects.dependencies import DEPENDS_ON
+from holdfast.cli.compose import names, status
 from holdfast.cli.compose.context import Tree
 from holdfast.cli.compose.errors import invalid
 
@@ -55,7 +56,7 @@ def stop_order(objects: Sequence[ProjectObject]) -> list[list[ProjectObject]]:
     sorter: graphlib.TopologicalSorter[str] = graphlib.TopologicalSorter()
     for key, workload in workloads.items():
         sorter.add(key)
-        text = workload.message.metadata.annotations.get(conversion.DEPENDS_ON_ANNOTATION, "")
+        text = workload.message.metadata.annotations.get(DEPENDS_ON, "")
         for dependency in workloads.keys() & re.findall(r"\w+/[\w.-]+", text):
             sorter.add(dependency, key)
     try:

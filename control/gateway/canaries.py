@@ -13,6 +13,7 @@ from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.objects import owners
+from holdfast.api.objects.rollouts import CANARY_TRAFFIC
 from holdfast.api.rpc.v1.gateways_pb2 import EndpointGroup
 from holdfast.control.controllers import history
 
@@ -21,7 +22,6 @@ if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate
     from holdfast.control.controllers.reconcile import ClusterView
 
-CANARY_TRAFFIC = "holdfast.dev/canary-traffic"
 _REPLICA_SETS = "replicasets.apps"
 _WHOLE = 10_000
 """The weight of one endpoint. Percentages have a resolution of 0.01."""

@@ -8,8 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.kinds import cells
-from holdfast.api.kinds.columns import rollouts
-from holdfast.api.kinds.columns import waiting
+from holdfast.api.kinds.columns import rollouts, waiting
 from holdfast.api.kinds.kind import AGE, NAME, Column
 
 if TYPE_CHECKING:

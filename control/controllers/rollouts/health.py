@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.objects import readiness, rollouts
+from holdfast.api.objects import operations, readiness, rollouts
 from holdfast.api.rollout.status import pod_problem, readiness_problem
 
 if TYPE_CHECKING:
@@ -100,6 +100,8 @@ def examine(
         name, uid = pod.metadata.name, pod.metadata.uid
         for status in _container_statuses(pod):
             ended = status.lastState.terminated
+            if operations.RESTARTED in (ended.reason, status.state.terminated.reason):
+                continue
             is_early = ended.finishedAt.seconds < pod.status.startTime.seconds + EARLY_S
             if status.restartCount > (EARLY_RESTARTS_MAX if is_early else RESTARTS_MAX):
                 cause = f"{ended.reason or 'Error'}, exit code {ended.exitCode}"

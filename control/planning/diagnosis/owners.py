@@ -15,9 +15,8 @@ from holdfast.api.kinds.cells import duration
 from holdfast.api.objects import readiness
 from holdfast.api.objects.rollouts import ROLLED_BACK
 from holdfast.control.cache.indexes import OWNER
-from holdfast.control.planning.diagnosis import objectives
 from holdfast.control.planning import event_history, rollouts, workloads
-from holdfast.control.planning.diagnosis import configuration
+from holdfast.control.planning.diagnosis import configuration, objectives
 from holdfast.control.planning.diagnosis.context import (
     Diagnosis,
     DiagnosisContext,

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api import codec, kinds
 from holdfast.api.bulk.batching import CRD_RESOURCE
 from holdfast.api.crd.objects import content_of
+from holdfast.api.objects import operations
 from holdfast.api.objects.rules.apiservices import RESOURCE as API_SERVICES
 from holdfast.control.planning.readiness.context import (
     READY,
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
 _REQUIRED = {
     CRD_RESOURCE: "Established",
     API_SERVICES: "Available",
-    "operations.holdfast.dev": "Complete",
+    operations.RESOURCE: "Complete",
 }
 """The condition that a kind must have, instead of an optional Ready."""
 

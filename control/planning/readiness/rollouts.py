@@ -57,6 +57,8 @@ def _evaluate(context: ReadinessContext, entry: CacheEntry) -> ObjectReadiness:
     is_paused = entry.key.resource == workloads.DEPLOYMENTS and workload.spec.paused
     get = partial(_message, cluster, entry.key.namespace)
     if is_rolling and not is_paused and not configuration.is_current(workload, get):
+        if (record := configuration.record_of(workload)) and record.error:
+            return failed(record.error)
         return in_progress("its new configuration is about to be rolled out")
     try:
         progress = _progress(entry)

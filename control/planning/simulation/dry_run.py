@@ -32,13 +32,11 @@ from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.event_budget import EventBudget
 from holdfast.control.planning.advice import SmallestChangeAdvisor
 from holdfast.control.planning.connections import losses
-from holdfast.control.planning.diagnosis import objectives
+from holdfast.control.planning.diagnosis import objectives, operations
 from holdfast.control.planning.diagnosis.configuration import caused_rollouts
-from holdfast.control.planning.diagnosis import operations
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, Permits, permit_all
 from holdfast.control.planning.gateway import changes
-from holdfast.control.planning.simulation import cost_change, mistakes, outcome
-from holdfast.control.planning.simulation import start_order
+from holdfast.control.planning.simulation import cost_change, mistakes, outcome, start_order
 from holdfast.control.planning.simulation.agents import SimulatedAgents
 from holdfast.control.planning.simulation.dependencies import SimulatedDependencyController
 from holdfast.control.planning.simulation.engine import OBJECTS_MAX, SimulationEngine, entries_of
