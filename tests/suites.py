@@ -176,6 +176,13 @@ SUITES = (
         packages=("/usr/sbin/haproxy:haproxy", "pebble:pebble"),
     ),
     LongSuite(
+        "applications",
+        20,
+        "rollbacks, canaries, configuration, dependencies, Operations and Compose on real pods",
+        tests=("tests/integration/applications",),
+        packages=("buildah:buildah",),
+    ),
+    LongSuite(
         "helm",
         10,
         "helm 4, built from source, moving a release to server-side apply and upgrading it",

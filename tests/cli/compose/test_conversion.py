@@ -49,7 +49,7 @@ def test_the_node_expands_an_escaped_value_to_itself(text: str) -> None:
 
 def test_each_condition_becomes_a_dependency(runtime: ComposeConversion) -> None:
     web, job = runtime.objects["Deployment", "my-web"], runtime.objects["Job", "migrate"]
-    key = conversion.DEPENDS_ON_ANNOTATION
+    key = conversion.DEPENDS_ON
     assert web["metadata"]["annotations"][key] == "deployment/db, job/migrate"
     assert job["metadata"]["annotations"][key] == "deployment/db:started"
     assert job["spec"]["backoffLimit"] == 3
