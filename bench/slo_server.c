@@ -1,7 +1,8 @@
 // The application of the `slo` benchmark: an HTTP server on port 8080 with a fixed capacity.
 //
 // Usage: slo-server WORKERS CPU_MICROSECONDS WAIT_MICROSECONDS
-// Each request takes one of WORKERS, computes and then waits. /ready answers at once.
+// Each request takes one of WORKERS, computes and then waits. /ready answers at once, and so does
+// a request that finds QUEUE_MAX others waiting, with 503.
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <pthread.h>
@@ -12,6 +13,8 @@
 #include <unistd.h>
 
 static const char REPLY[] = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
+static const char BUSY[] = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n";
+static const long QUEUE_MAX = 20;
 static long workers, cpu_us, wait_us, arrived, finished;
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t turn = PTHREAD_COND_INITIALIZER;
@@ -22,8 +25,13 @@ static long thread_cpu_us(void) {
     return now.tv_sec * 1000000 + now.tv_nsec / 1000;
 }
 
-static void work(void) {
+// Returns 0 if the queue is full.
+static int work(void) {
     pthread_mutex_lock(&lock);
+    if (arrived - finished >= workers + QUEUE_MAX) {
+        pthread_mutex_unlock(&lock);
+        return 0;
+    }
     long ticket = arrived++;
     while (ticket >= finished + workers) pthread_cond_wait(&turn, &lock);
     pthread_mutex_unlock(&lock);
@@ -33,6 +41,7 @@ static void work(void) {
     finished++;
     pthread_cond_broadcast(&turn);
     pthread_mutex_unlock(&lock);
+    return 1;
 }
 
 // The benchmark's requests have no body and fit into one segment.
@@ -40,8 +49,8 @@ static void *serve(void *argument) {
     int connection = (int)(long)argument;
     char request[4096];
     while (read(connection, request, sizeof request) > 0) {
-        if (strncmp(request, "GET /ready", 10)) work();
-        if (write(connection, REPLY, sizeof REPLY - 1) < 0) break;
+        const char *reply = !strncmp(request, "GET /ready", 10) || work() ? REPLY : BUSY;
+        if (write(connection, reply, strlen(reply)) < 0) break;
     }
     close(connection);
     return NULL;

@@ -5,13 +5,15 @@ The policy learns the *capacity*: the requests per second that one pod sustains 
 
 1. Follow the rate. Once the capacity is known, pods are added as soon as the rate exceeds it, which
    is before requests become slow. They are removed when the peak of the last while fits on fewer.
+   Requests that come near the latency under a new, higher load reveal the capacity at no cost.
 2. Treat slow requests as an experiment. Add pods, and watch. If that cures them, it was overload,
    and the capacity is below the load at which it began. If the load per pod has fallen a long way
    and nothing has improved, the cause is elsewhere, and the pods are given back. Errors start an
    experiment only after a scale-down, or at a higher load than was ever served well.
 3. Repay before saving. Bad requests of an overload are charged to an account that earns most of the
    error budget. While it is in debt, the pods for the peak stay. Spikes that recur therefore find
-   their pods waiting, as often as the objective needs.
+   their pods waiting, as often as the objective needs. The pods for a sudden rise also stay while
+   the objective's whole error budget could not pay for being surprised by it again.
 4. Probe. After a calm period, try fewer pods than the capacity suggests. Each failed probe triples
    the wait for the next, which is why a steady load does not oscillate.
 
@@ -46,6 +48,14 @@ FUTILE_S = 1800.0
 """How long more pods are not tried again for a problem that they did not cure."""
 CREDIT_S, DEBT_S = 300.0, 3600.0
 """The account holds at most the earnings of this long, as credit and as debt."""
+SURPRISE_S = 10.0
+"""A sudden overload costs about the requests of this long, until new pods have caught up."""
+SURGE = 1.4
+"""A rise of the rate by this factor within `RATE_S` is sudden."""
+HICCUP_S = 4
+"""At a load that has been served well, this many bad seconds are a hiccup, not an overload."""
+STRAINED = 2
+"""Pods are strained when this many times more requests are near the latency than may exceed it."""
 SEVERE = 0.3
 """The share of bad requests from which pods count as saturated."""
 
@@ -126,6 +136,13 @@ class _Futility(NamedTuple):
     bad_share: float
 
 
+class _Surge(NamedTuple):
+    """The highest rate that a sudden rise has reached."""
+
+    at: float
+    rate: float
+
+
 class ScalingPolicy:
     """The policy for one workload. `allowed` is the share of requests that may be bad."""
 
@@ -140,6 +157,9 @@ class ScalingPolicy:
         self.failed_probes = min(max(failed_probes, 0), PROBE_FAILURES_MAX)
         self._is_inherited = False  # the capacity is that of an earlier revision
         self._served_well = self.capacity  # the highest load without bad requests
+        self._served_easily = 0.0  # the highest load at which they were not near the latency either
+        self._strain: tuple[float, int] | None = None  # its time and ready pods, for `RATE_S`
+        self._surge = _Surge(0.0, 0.0)
         self._usual_errors = 0.0  # the share of errors at a load that is not higher than that
         self._rates: deque[float] = deque(maxlen=HOLD_MAX)  # newest first
         self._hold = HOLD_MIN
@@ -149,6 +169,7 @@ class ScalingPolicy:
         self._futility: _Futility | None = None
         self._has_probed = False  # since the last overload
         self._before_probe = 0.0  # the capacity before the last probe
+        self._recent_ready: deque[int] = deque(maxlen=RATE_S)
         self._counts = (0, 0)  # desired and ready replicas
         self._changed_at = self._scaled_down_at = self._evaluated_to = 0.0
 
@@ -167,6 +188,8 @@ class ScalingPolicy:
             return self._continue_experiment(self._experiment, state)
         if (symptom := self._overload_symptom(state)) is not None:
             return self._start_experiment(symptom, state)
+        if relief := self._relieve_strain(state):
+            return relief
         return self._scale_up(state) or self._scale_down(state) or self._explain_steady(state)
 
     def _notice_changes(self, state: PolicyInput) -> None:
@@ -189,8 +212,9 @@ class ScalingPolicy:
         self._evaluated_to = self.traffic.newest
         if elapsed_s <= 0:
             return
+        self._recent_ready.append(state.ready)
         recent = self.traffic.last(RATE_S)
-        self._rates.appendleft(recent.rate + recent.noise)
+        self._rates.appendleft(recent.rate)
         earnings_per_s = recent.rate * self.allowed * 0.75
         self._balance += earnings_per_s * elapsed_s
         if self._experiment is not None:
@@ -200,9 +224,15 @@ class ScalingPolicy:
             self._debt_peak = 0.0
         elif self._experiment is not None:
             self._debt_peak = max(self._debt_peak, recent.rate)
-        steady = self.traffic.last(LONG_S, self._changed_at)
+        steady = self.traffic.last(LONG_S, self._changed_at, SHORT_S)
         if steady.seconds >= RATE_S and steady.bad <= self.allowed * steady.total / 2:
             self._served_well = max(self._served_well, steady.rate / state.ready)
+            if self.traffic.last(LONG_S, self._changed_at).near <= self.allowed * steady.total:
+                self._served_easily = max(self._served_easily, steady.rate / state.ready)
+        if state.now > self._surge.at + DEBT_S:
+            self._surge = _Surge(0.0, 0.0)
+        if len(self._rates) > 2 * RATE_S and recent.rate > SURGE * self._rates[RATE_S]:
+            self._surge = _Surge(state.now, max(self._surge.rate, recent.rate))
 
     def _exceeds_budget(self, bad: float, traffic: TrafficSum) -> bool:
         """Return whether more requests are bad than chance explains."""
@@ -214,17 +244,29 @@ class ScalingPolicy:
         short, recent = self.traffic.last(SHORT_S), self.traffic.last(RATE_S)
         return short.rate if short.rate - 2.5 * short.noise > recent.rate else recent.rate
 
+    def _has_risen_above(self, rate: float) -> bool:
+        """Return whether the rate is clearly higher, and not just catching up after a hiccup."""
+        short, recent = self.traffic.last(HICCUP_S + 1), self.traffic.last(RATE_S)
+        return 0 < rate < min(short.rate / 1.25, recent.rate / 1.1)
+
+    def _fewest_ready(self, state: PolicyInput) -> int:
+        """Return the number of pods on which the present queues have built up."""
+        return min((*self._recent_ready, state.ready))
+
     # Rule 2.
 
     def _overload_symptom(self, state: PolicyInput) -> TrafficSum | None:
         """Return the traffic that suggests overload, if any does."""
-        is_load_new = 0 < self._served_well * 1.1 < self._rate() / state.ready
-        is_load_new |= state.now < self._scaled_down_at + 2 * REVERSAL_S
+        well_served_rate = self._served_well * self._fewest_ready(state)
+        has_risen = self._has_risen_above(min(well_served_rate, self.traffic.last(LONG_S).rate))
+        is_load_new = has_risen or state.now < self._scaled_down_at + 2 * REVERSAL_S
+        ignored_s = 0 if has_risen else HICCUP_S
         if not is_load_new:
             usual = self.traffic.last(LONG_S)
             self._usual_errors = usual.failed / max(usual.total, 1.0)
         for seconds in (SHORT_S, LONG_S, HISTORY_S):
-            traffic = self.traffic.last(seconds, 0.0 if seconds == SHORT_S else self._changed_at)
+            not_before = 0.0 if seconds == SHORT_S else self._changed_at
+            traffic = self.traffic.last(seconds, not_before, ignored_s)
             new_errors = max(0.0, traffic.failed - 3 * self._usual_errors * traffic.total)
             if self._exceeds_budget(traffic.slow + new_errors * is_load_new, traffic):
                 return None if self._is_known_futile(state) else traffic
@@ -247,7 +289,7 @@ class ScalingPolicy:
         self._futility = None
         self._experiment = experiment = _Experiment(
             replicas=state.replicas,
-            load=rate / state.ready,
+            load=rate / self._fewest_ready(state),
             bad_share=self.traffic.last(LONG_S).bad_share,
             is_severe=is_severe,
             is_conclusive=self._is_inherited or state.now < self._scaled_down_at + 2 * REVERSAL_S,
@@ -278,9 +320,10 @@ class ScalingPolicy:
             if short.bad_share <= 0.9:
                 experiment.watched_from = state.now
             return self._overloaded(state.replicas)
-        watched = self.traffic.last(HISTORY_S, experiment.watched_from)
+        watched = self.traffic.last(HISTORY_S, experiment.watched_from, HICCUP_S)
         budget, is_over = self.allowed * watched.total, watched.seconds >= HISTORY_S - 1
         if self._exceeds_budget(watched.bad, watched) or (is_over and watched.bad > budget + 1):
+            watched = self.traffic.last(HISTORY_S, experiment.watched_from)
             return self._step_or_give_up(experiment, watched, state)
         has_evidence = watched.seconds >= LONG_S or (budget >= 3 and watched.seconds >= RATE_S / 2)
         if is_over or (has_evidence and watched.bad <= budget / 2):
@@ -341,6 +384,9 @@ class ScalingPolicy:
         if self.capacity and not experiment.is_conclusive:
             # A hiccup that would have passed anyway must not erase what is known.
             capacity = max(capacity, 0.85 * self.capacity)
+        self._lower_capacity(capacity)
+
+    def _lower_capacity(self, capacity: float) -> None:
         if self._has_probed:
             self.failed_probes = min(self.failed_probes + 1, PROBE_FAILURES_MAX)
             capacity = min(capacity, self._before_probe or math.inf)
@@ -357,6 +403,34 @@ class ScalingPolicy:
         message = f"{rate:.1f} requests per second, of which one pod sustains {self.capacity:.1f}"
         return Recommendation(replicas, ScalingReason.RATE, message)
 
+    def _relieve_strain(self, state: PolicyInput) -> Recommendation | None:
+        """Lower the capacity if a higher load has brought requests near the latency."""
+        if self._strain is not None and state.now >= self._strain[0] + RATE_S:
+            # A load that was measured during a jump is imprecise. Now a whole period has passed.
+            settled = 0.95 * self.traffic.last(RATE_S).rate / self._strain[1]
+            self._lower_capacity(max(settled, 0.8 * self.capacity))
+            self._strain = None
+        load = self._rate() / state.ready
+        drained_at = self._changed_at + RATE_S
+        if self._has_risen_above(self.traffic.last(LONG_S).rate):
+            recent = self.traffic.last(HICCUP_S + 1, drained_at)
+        else:
+            recent = self.traffic.last(LONG_S, drained_at, HICCUP_S)
+        if (
+            state.ready < state.replicas
+            or state.is_rolling_out
+            or state.incomplete
+            or self._strain is not None
+            or self._futility is not None
+            or recent.seconds < HICCUP_S
+            or not 0 < 1.1 * self._served_easily < load
+            or recent.near <= STRAINED * self.allowed * recent.total + 10
+        ):
+            return None
+        self._lower_capacity(0.95 * load)
+        self._strain = state.now, state.ready
+        return self._for_rate(state.replicas + 1, load * state.ready)
+
     def _scale_up(self, state: PolicyInput) -> Recommendation | None:
         rate, short = self._rate(), self.traffic.last(SHORT_S)
         if self._needed(rate - self.traffic.last(RATE_S).noise) <= state.replicas:
@@ -370,12 +444,15 @@ class ScalingPolicy:
     def _scale_down(self, state: PolicyInput) -> Recommendation | None:
         if (
             state.is_rolling_out
+            or self._strain is not None
             or state.replicas <= state.minimum
             or len(self._rates) < self._hold
             or self.traffic.newest < state.now - SHORT_S - 1
         ):
             return None
         peak = max(*islice(self._rates, self._hold), self._debt_peak, self._rate())
+        if state.spare_budget < SURPRISE_S * self._surge.rate:
+            peak = max(peak, self._surge.rate)
         if 0 < self._needed(peak) < state.replicas and state.now >= self._changed_at + RATE_S / 2:
             return self._for_rate(max(self._needed(peak), state.replicas // 2), peak)
         return self._probe(peak, state)
@@ -386,18 +463,21 @@ class ScalingPolicy:
         if self._balance < 0 or state.ready < state.replicas or calm.bad > budget / 2:
             return None
         # By Little's law, busy_s / seconds is the mean number of requests in progress.
-        is_idle = calm.busy_s / calm.seconds < 0.05 * state.replicas
+        is_idle = calm.busy_s / calm.seconds < 0.01 * state.replicas
         is_known = self.capacity and not self._is_inherited
-        is_far = is_known and peak > 1.5 * self.capacity * (state.replicas - 1)
+        can_pay = state.spare_budget >= SURPRISE_S * peak
+        reach = 1.5 if can_pay else 1.0
+        is_far = is_known and peak > reach * self.capacity * (state.replicas - 1)
         looks_safe = is_idle or (calm.near <= budget and not is_far)
         replicas = state.replicas - (max(1, state.replicas // 4) if looks_safe else 1)
         replicas = max(replicas, state.minimum)
         load = peak / replicas
         is_small_step = load <= 1.15 * self.capacity if self.capacity else replicas >= 3
-        if not looks_safe and (state.spare_budget < 0 or (self.capacity and not is_small_step)):
+        is_affordable = can_pay and is_small_step if self.capacity else state.spare_budget >= 0
+        if not looks_safe and not is_affordable:
             return None
-        # Taking a third of the pods or more can cost a few seconds' worth of requests.
-        if 3 * replicas <= 2 * state.replicas and not is_idle and state.spare_budget < 3 * peak:
+        # Taking a third of the pods or more can overload the others.
+        if 3 * replicas <= 2 * state.replicas and not is_idle and not can_pay:
             return None
         is_exploring = not self.capacity or self._is_inherited or self._has_probed
         wait_s = PROBE_S if looks_safe or is_small_step else PROBE_BOLD_S

@@ -8,6 +8,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import heapq
 import math
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -85,9 +86,22 @@ class RecentTraffic:
         if len(self._seconds) > 2 * HISTORY_S:
             self._seconds = {t: c for t, c in self._seconds.items() if t > end - HISTORY_S}
 
-    def last(self, seconds: float, not_before: float = 0.0) -> TrafficSum:
-        """Return the requests of the last seconds, leaving out those before a time."""
+    def last(self, seconds: float, not_before: float = 0.0, ignored_s: int = 0) -> TrafficSum:
+        """Return the requests of the last seconds, leaving out those before a time.
+
+        In the `ignored_s` seconds with the most requests near the limit, none counts as near or
+        slow.
+        """
         first = max(round(self.newest - seconds), math.ceil(not_before))
         slots = (self._seconds.get(second) for second in range(first, math.ceil(self.newest)))
-        sums = map(sum, zip(*filter(None, slots), strict=True))
-        return TrafficSum(max(1.0, self.newest - max(first, self._first)), *sums)
+        counts = [*filter(None, slots)]
+        sums = map(sum, zip(*counts, strict=True))
+        traffic = TrafficSum(max(1.0, self.newest - max(first, self._first)), *sums)
+        if not (ignored_s and traffic.near):
+            return traffic
+        by_second = (TrafficSum(1.0, *slot) for slot in counts)
+        worst = heapq.nlargest(ignored_s, by_second, key=lambda second: second.near)
+        return traffic._replace(
+            slow=traffic.slow - sum(second.slow for second in worst),
+            near=traffic.near - sum(second.near for second in worst),
+        )

@@ -30,6 +30,8 @@ class Application:
     slow_share: float = 0.0
     """The share of requests that wait a second for something else."""
     error_share: float = 0.0
+    pauses_every_s: int = 0
+    """If set, all pods stand still for a second this often."""
     sheds_after_s: float = 30.0
     """A request that would queue for longer fails at once."""
 
@@ -70,6 +72,9 @@ class QueueingModel:
         del self._pods[self.replicas :]
         while len(self._pods) < self.replicas:
             self._pods.append((now + START_S, [0.0] * app.workers))
+        if app.pauses_every_s and now % app.pauses_every_s == app.pauses_every_s - 1:
+            for _, workers in self._pods:
+                workers[:] = [max(now, free_at) + 1 for free_at in workers]
         at, ready, rate = float(now), self.ready, self.rate(now)
         while rate and (at := at + rng.expovariate(rate)) < now + 1:
             workers = self._pods[self.total % ready][1]

@@ -30,6 +30,27 @@ def test_a_known_capacity_scales_ahead_of_a_ramp() -> None:
     assert 6 <= model.replicas <= 8
 
 
+def test_a_first_ramp_is_noticed_before_requests_are_slow() -> None:
+    model = PolicyRun(QueueingModel(lambda t: 20 + t / 5, replicas=2)).run(400)
+    assert model.attainment >= 0.995
+
+
+def test_a_pause_of_all_pods_adds_none() -> None:
+    run = PolicyRun(QueueingModel(lambda _: 30, Application(pauses_every_s=150), replicas=3))
+    assert set(run.run(500, minimum=3).history) == {3}
+
+
+def test_the_pods_for_a_sudden_rise_stay_while_the_budget_is_small() -> None:
+    def rate(second: int) -> float:
+        return 70 if 60 <= second < 120 else 30
+
+    short, ample = (PolicyRun(QueueingModel(rate, replicas=5), capacity=18) for _ in range(2))
+    for run in (short, ample):
+        run.run(120, minimum=5)
+    assert short.run(100).replicas >= 4
+    assert ample.run(100, spare_budget=1e6).replicas <= 3
+
+
 def test_recurring_spikes_meet_the_objective() -> None:
     run = PolicyRun(QueueingModel(lambda t: 70 if t % 120 >= 100 else 35, replicas=4))
     assert run.run(2400).attainment >= 0.99
@@ -71,4 +92,4 @@ def test_a_trickle_ends_on_one_pod() -> None:
 
 def test_a_faster_revision_is_relearned() -> None:
     run = PolicyRun(QueueingModel(lambda _: 100, Application(service_s=0.01), 6), capacity=18)
-    assert run.run(600, revision="2").replicas <= 2
+    assert run.run(600, revision="2", spare_budget=1e6).replicas <= 2
