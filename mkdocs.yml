@@ -34,17 +34,9 @@ nav:
       - guides/cli.md
       - guides/kubectl.md
       - guides/plan.md
-      - guides/apply.md
       - guides/workloads.md
-      - guides/rollouts.md
-      - guides/configuration.md
-      - guides/dependencies.md
-      - guides/operations.md
       - guides/scheduling.md
       - guides/resources.md
-      - guides/autoscaling.md
-      - guides/cost.md
-      - guides/slo.md
       - guides/images.md
       - guides/compose.md
       - guides/networking.md
@@ -54,6 +46,15 @@ nav:
       - guides/volumes.md
       - guides/storage.md
       - guides/extending.md
+  - Releasing and scaling:
+      - guides/apply.md
+      - guides/rollouts.md
+      - guides/configuration.md
+      - guides/dependencies.md
+      - guides/operations.md
+      - guides/slo.md
+      - guides/autoscaling.md
+      - guides/cost.md
   - Serving HTTP and TLS:
       - guides/gateway.md
       - guides/ingress.md
