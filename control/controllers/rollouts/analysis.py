@@ -61,7 +61,7 @@ class BadShare(NamedTuple):
 
 
 @dataclass(slots=True)
-class RequestCounts:
+class RevisionCounts:
     """Some requests of one revision."""
 
     total: int = 0
@@ -86,14 +86,14 @@ class RequestHistory:
     """A revision's latest requests: those of a minute, or more if there are few."""
 
     def __init__(self) -> None:
-        self._windows: deque[RequestCounts] = deque([RequestCounts()], HISTORY_WINDOWS)
+        self._windows: deque[RevisionCounts] = deque([RevisionCounts()], HISTORY_WINDOWS)
         self._opened_at = 0.0
 
     def add(self, succeeded: Mapping[int, int], failed: int, now: float) -> None:
         """Count requests that have just finished."""
         is_full = self._windows[-1].total >= REQUESTS_MIN
         if is_full and abs(now - self._opened_at) >= HISTORY_WINDOW_S:
-            self._windows.append(RequestCounts())
+            self._windows.append(RevisionCounts())
             self._opened_at = now
         self._windows[-1].add(succeeded, failed)
 
@@ -169,7 +169,7 @@ class RequestAnalysis:
     """The analysis of one rollout. Add requests to `new` and `old`, and call `close_slice`."""
 
     def __init__(self, now: float) -> None:
-        self.new, self.old = RequestCounts(), RequestCounts()
+        self.new, self.old = RevisionCounts(), RevisionCounts()
         """The requests of the open slice."""
         self.total = 0
         """The new revision's requests in all closed slices."""
@@ -215,7 +215,7 @@ class RequestAnalysis:
         """
         new, old = self.new, self.old
         is_warm = self._opened_at >= self._warm_at and not self._cold_requests
-        self.new, self.old, self._opened_at = RequestCounts(), RequestCounts(), now
+        self.new, self.old, self._opened_at = RevisionCounts(), RevisionCounts(), now
         if not new.total:
             return
         self.total += new.total
