@@ -30,6 +30,8 @@ spec:
         command: [{command!r}]
         ports: [{{name: http, containerPort: 8080}}]
 """
+PROBE = "        readinessProbe: {tcpSocket: {port: http}}\n"
+"""Ends a pod's last container. Without a probe, a wait gives the container seconds to crash."""
 FAILING_JOB = """apiVersion: batch/v1
 kind: Job
 metadata: {name: migrate}
@@ -43,6 +45,7 @@ metadata: {name: data}
 spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
 """
 NAMESPACE = "{{apiVersion: v1, kind: Namespace, metadata: {{name: {}}}}}\n"
+COLORS = "{.items[0].data.color}{.items[1].data.color}"
 
 
 @pytest.fixture
@@ -50,8 +53,8 @@ def lab(shared_cluster: Cluster) -> Cluster:
     return shared_cluster.inside(f"apply-wait-{next(_numbers)}")
 
 
-def web(command: str = "serve", kind: str = "Deployment") -> str:
-    return WORKLOAD.format(kind=kind, command=command)
+def web(command: str = "serve", kind: str = "Deployment", probe: str = PROBE) -> str:
+    return WORKLOAD.format(kind=kind, command=command) + probe
 
 
 def apply(lab: Cluster, flags: str, *manifests: str) -> Result:
@@ -76,7 +79,7 @@ def test_wait_prints_the_ready_objects(lab: Cluster, kind: str) -> None:
 
 
 def test_a_crash_fails_early_and_its_fix_ignores_the_old_pods(lab: Cluster) -> None:
-    result = apply(lab, "--wait", web("false"))
+    result = apply(lab, "--wait", web("false", probe=""))
     assert result.code == 1
     assert "error: deployment.apps/web failed: pod web-" in result.err
     assert "container main ended with exit code 1" in result.err
@@ -132,6 +135,7 @@ def test_ctrl_c_keeps_data_and_the_changes_of_others(lab: Cluster, files: Path) 
     with lab.process("apply", "--atomic", "-f", "f.yaml") as process:
         try:
             lab.eventually("Bound", "get", "pvc")
+            lab.eventually("blueblue", "get", "cm", "same", "other", "-o", f"jsonpath={COLORS}")
             for name, key in (("same", "color"), ("other", "size"), ("new", "color")):
                 lab.run("patch", "cm", name, "-p", json.dumps({"data": {key: "theirs"}}))
         finally:

@@ -13,8 +13,9 @@ from tests.cli.harness import Cluster
 
 PROJECT = """
 name: shop
+x-check: &check {test: [CMD, "true"]}
 services:
-  web: {image: web, depends_on: [db], container_name: front, configs: [motd]}
+  web: {image: web, depends_on: [db], container_name: front, configs: [motd], healthcheck: *check}
   db: {image: db, volumes: ["data:/data:nocopy"]}
 volumes: {data: }
 configs: {motd: {content: hello}}

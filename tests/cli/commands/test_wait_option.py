@@ -129,7 +129,8 @@ def test_rest(local_cluster: Cluster, files: Path) -> None:
 
     for query in ("wait=soon", "wait=0s", "wait=2h", "wait=1s&dryRun=All"):
         assert call("POST", f"pods?{query}", objects.pod("p"))[0] == 400
-    code, pod = call("POST", "pods?wait=90s", objects.pod("p"))
+    probe = "    readinessProbe: {tcpSocket: {port: 80}}\n"
+    code, pod = call("POST", "pods?wait=90s", objects.pod("p") + probe)
     assert (code, pod["status"]["phase"]) == (201, "Running")
     assert call("DELETE", "pods?wait=90s")[0] == 400
     assert call("DELETE", "pods/p?wait=90s")[0] == 200

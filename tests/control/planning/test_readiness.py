@@ -71,6 +71,32 @@ async def test_only_lasting_problems_fail(
     assert state(world, DEPLOYMENTS, waited_s=waited_s).startswith(f"{expected}: pod web-")
 
 
+@pytest.mark.parametrize(
+    ("has_probe", "restarts", "ran_s", "expected"),
+    [
+        (True, 0, 0, "ready"),
+        (False, 0, 2, "in progress"),
+        (False, 0, 3, "ready"),
+        (True, 1, 9, "in progress"),
+        (True, 1, 10, "ready"),
+    ],
+)
+async def test_a_container_without_a_probe_or_after_a_restart_must_run_for_a_while(
+    world: World, has_probe: bool, restarts: int, ran_s: int, expected: str
+) -> None:
+    probe = {"readinessProbe": {"tcpSocket": {"port": 80}}} if has_probe else {}
+    await world.create("pods", pod("web", containers=[{"name": "main", "image": "web", **probe}]))
+    await world.settle()
+
+    def start(message: Any) -> None:
+        message.status.ClearField("containerStatuses")
+        status = message.status.containerStatuses.add(name="main", restartCount=restarts)
+        status.ready, status.state.running.startedAt.seconds = True, int(world.now) - ran_s
+
+    await world.change("pods", "web", start, "status")
+    assert state(world, "pods").partition(":")[0] == expected
+
+
 async def test_the_pods_of_an_old_revision_do_not_fail_a_rollout(world: World) -> None:
     await world.create(DEPLOYMENTS, deployment(1))
     await world.settle()
