@@ -5,6 +5,7 @@ The gateway follows the canary annotation as the real one does. The image "broke
 
 from __future__ import annotations
 
+import random
 from collections import Counter
 from collections.abc import Mapping
 from typing import Any
@@ -50,6 +51,8 @@ class Release:
         self.error_rates: dict[str, float] = {}
         self.durations_ms: dict[str, int] = {}
         self.total = self.failed = 0
+        # The requests must not depend on how many random choices the controllers' steps take.
+        self._rng = random.Random(1)
 
     @classmethod
     async def create(
@@ -156,8 +159,8 @@ class Release:
         return seconds
 
     def _serve_one_second(self) -> None:
-        ready, shares, rng = [*filter(readiness.pod_ready, self.pods)], self.shares, self.world.rng
-        counts = Counter(map(image_of, ready))
+        ready, shares, rng = [*filter(readiness.pod_ready, self.pods)], self.shares, self._rng
+        counts = Counter(sorted(map(image_of, ready)))
         others = sum(count for image, count in counts.items() if image not in shares)
         rest = 100 - sum(shares.values())
         weights = [
