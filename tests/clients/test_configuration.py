@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.cli.commands.test_configuration import MANIFESTS
 from tests.clients.conftest import Kubectl
 
 
+@pytest.mark.timeout(180)
 def test_kubectl_warns_and_undoes_a_change_of_configuration(kubectl: Kubectl) -> None:
     kubectl("create", "namespace", "configured")
 

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.cli.harness import Cluster
+
+pytestmark = pytest.mark.timeout(180)
 
 MANIFESTS = """
 apiVersion: apps/v1

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from typing import Any
 
+import pytest
+
 from tests.cli.harness import Cluster
 from tests.control.controllers.dependencies.manifests import service, workload
 
@@ -15,6 +17,7 @@ def _apply(cluster: Cluster, kind: str, manifest: dict[str, Any]) -> None:
     cluster.run("apply", "-f", "-", stdin=json.dumps(manifest))
 
 
+@pytest.mark.timeout(180)
 def test_the_wait_is_shown_and_ends(local_cluster: Cluster) -> None:
     _apply(local_cluster, "Deployment", workload("web", "svc/api, deploy/db:started"))
     _apply(local_cluster, "Service", service("api"))

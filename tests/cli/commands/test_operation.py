@@ -16,6 +16,8 @@ from tests.cli.commands.test_namespace_users import BINDING
 from tests.cli.harness import Cluster, cluster
 from tests.machines.light.waiting import until
 
+pytestmark = pytest.mark.timeout(180)
+
 AUDIT_POLICY = """apiVersion: audit.k8s.io/v1
 kind: Policy
 rules: [{level: Metadata, resources: [{group: "", resources: [pods/exec]}]}]
