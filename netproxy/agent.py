@@ -189,6 +189,7 @@ class ProxyAgent:
             await self._router.plan(state.nodes, *self._node_ips())
             self._dead_networks = state.dead_networks
         services, drain_revision = state.unapplied(), self._informer.drain_revision
+        slices_revision = self._informer.slices_revision
         changes = state.port_changes(services)
         await self._apply_rules(changes, site_changed=site_changed)
         if ip_families.IPV4 in self._config.families:
@@ -196,7 +197,7 @@ class ProxyAgent:
         for cleaner in self._flow_cleaners:
             await cleaner.clean(changes, self._dead_networks)
         state.mark_applied(services)
-        self._reporter.applied(drain_revision)
+        self._reporter.applied(drain_revision, slices_revision)
         if self._track_outside_ports(changes) or nodes_changed:
             service_ips = addresses_outside(self._config.service_cidr, self._outside_ports)
             self._report("routes", await self._router.apply(service_ips))

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from holdfast.api.client import Client, Event, EventType, Reflector
+from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.tls.connection import keep_connected
 from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, RESOURCES, ProxyState
 
@@ -58,14 +59,15 @@ class ProxyInformer:
     `directory` holds the node's credentials. `synced` is set once every resource has been listed.
 
     `drain_revision` is the latest store revision (resourceVersion) at which the EndpointSlices were
-    listed or changed. The proxy reports it once its rules are applied, so that a pod is stopped
-    only after it gets no more new connections, and a wait for a Service ends only once it is
-    reachable. It is 0 while the state comes only from the snapshot on disk.
+    listed, or one was deleted or written with a terminating endpoint. The proxy reports it once its
+    rules are applied, so that a pod is stopped only after it gets no more new connections. It is 0
+    while the state comes only from the snapshot on disk. `slices_revision` also counts all other
+    changes of EndpointSlices, for callers that wait until a Service is reachable.
     """
 
     def __init__(self, state: ProxyState, directory: Path, changed: Callable[[], None]) -> None:
         self.synced = asyncio.Event()
-        self.drain_revision = 0
+        self.drain_revision = self.slices_revision = 0
         self._state = state
         self._directory = directory
         self._changed = changed
@@ -88,6 +90,7 @@ class ProxyInformer:
             for task in sync_tasks:
                 await task
             self.drain_revision = max(self.drain_revision, reflectors[ENDPOINT_SLICES].revision)
+            self.slices_revision = max(self.slices_revision, self.drain_revision)
             self.synced.set()
             self._changed()
 
@@ -101,7 +104,9 @@ class ProxyInformer:
                 for event in events
             ]
             if resource == ENDPOINT_SLICES and self.drain_revision:
-                self.drain_revision = max(self.drain_revision, events[-1].revision)
+                self.slices_revision = max(self.slices_revision, events[-1].revision)
+                if any(map(_removes_endpoint, events)):
+                    self.drain_revision = self.slices_revision
                 changes.append(True)
             if any(changes):
                 self._changed()
@@ -113,3 +118,11 @@ class ProxyInformer:
         await reflector.synced.wait()
         if self._state.retain(resource, reflector.objects.keys()):
             self._changed()
+
+
+def _removes_endpoint(event: Event) -> bool:
+    """Return whether an EndpointSlice was deleted or has a terminating endpoint."""
+    if event.type is EventType.DELETED:
+        return True
+    endpoints = discovery.EndpointSlice.FromString(event.object.data).endpoints
+    return any(endpoint.conditions.terminating for endpoint in endpoints)

@@ -4,6 +4,9 @@ Each revision is one line on a socket in the shared credentials directory. The a
 the control plane, so that no pod is stopped while a proxy still sends it traffic. Nothing is
 reported if no agent listens, as with older releases.
 
+A revision that begins with "+" removes no endpoint, so the agent need not hurry to pass it on. An
+older agent reads it like any other.
+
 A line that begins with "!" lists what this proxy could not set up, and the agent shows it on the
 Node. An older agent closes the connection at such a line, so the line is sent after the revision,
 and only to report a problem or to clear one.
@@ -26,15 +29,19 @@ class AgentReporter:
 
     def __init__(self, socket: Path) -> None:
         self._socket = socket
-        self._revision = 0
+        self._revision = self._drain_revision = 0
         self._problems = ""
         # Set by a change or a disconnect. The sender waits for it and clears it.
         self._changed = asyncio.Event()
 
-    def applied(self, revision: int) -> None:
-        """Record that the kernel's rules reflect at least this revision."""
-        if revision != self._revision:
-            self._revision = revision
+    def applied(self, revision: int, latest: int = 0) -> None:
+        """Record that the kernel's rules reflect at least this revision.
+
+        `latest` may be a later revision that they reflect too, and that removed no endpoint.
+        """
+        revisions = revision, max(revision, latest)
+        if revisions != (self._drain_revision, self._revision):
+            self._drain_revision, self._revision = revisions
             self._changed.set()
 
     def report_problems(self, problems: Sequence[str]) -> None:
@@ -60,12 +67,14 @@ class AgentReporter:
         # The agent sends nothing, so this ends on disconnect.
         end = asyncio.create_task(reader.read())
         end.add_done_callback(lambda _: self._changed.set())
-        reported = ""
+        reported, reported_drain = "", 0
         try:
             while not end.done():
                 self._changed.clear()
                 if self._revision:
-                    writer.write(b"%d\n" % self._revision)
+                    sign = b"+" if self._drain_revision == reported_drain else b""
+                    reported_drain = self._drain_revision
+                    writer.write(b"%s%d\n" % (sign, self._revision))
                 if self._problems != reported:
                     reported = self._problems
                     writer.write(f"!{reported}\n".encode())

@@ -14,7 +14,7 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -160,7 +160,10 @@ class NodeAgent:
             self._policy_gate,
         )
         self._proxies = ProxyListener(
-            proxies, self._on_proxies_applied, self._network_problems_changed
+            proxies,
+            self._on_proxies_applied,
+            self._network_problems_changed,
+            partial(self._on_proxies_applied, is_urgent=False),
         )
         self._network_problems: str | None = None  # None until a proxy has connected.
         self._proxy_revision = 0
@@ -326,11 +329,11 @@ class NodeAgent:
         for uid in list(self.pods.machines):
             self.pods.deliver(uid, events.ImagesImported())
 
-    def _on_proxies_applied(self, revision: int) -> None:
+    def _on_proxies_applied(self, revision: int, *, is_urgent: bool = True) -> None:
         """Pass on the EndpointSlice revision that this host's proxies have applied."""
         self._proxy_revision = revision
         if self.uplink is not None:
-            self.uplink.session.applied(revision)
+            self.uplink.session.applied(revision, is_urgent=is_urgent)
 
     def _network_problems_changed(self, problems: str) -> None:
         self._policy_gate.proxy_connected()

@@ -3,7 +3,8 @@
 The socket is in the node's credentials directory. Each line is either the EndpointSlice revision
 that the proxy has applied, or "!" followed by what it could not set up (empty once that is
 resolved). With several nodes on one host, the host's own proxy also reports to the first node's
-agent. If several proxies report, the agent uses the lowest revision.
+agent. If several proxies report, the agent uses the lowest revision. A revision that begins
+with "+" removes no endpoint.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ class ProxyListener:
 
     `applied` is called with the lowest revision that the proxies have reported, or 0 if none has.
     `on_problems` is called with their setup errors, or "", whenever a proxy connects, reports
-    errors or disconnects.
+    errors or disconnects. `on_added`, if set, replaces `applied` for reports that begin with "+".
     """
 
     def __init__(
@@ -31,7 +32,9 @@ class ProxyListener:
         socket: Path,
         applied: Callable[[int], None],
         on_problems: Callable[[str], None] | None = None,
+        on_added: Callable[[int], None] | None = None,
     ) -> None:
+        self._on_added = on_added or applied
         self._on_problems = on_problems
         self._problems: dict[asyncio.StreamWriter, str] = {}
         self._socket = socket
@@ -69,11 +72,12 @@ class ProxyListener:
                         self._set_problems(writer, line[1:].decode().strip())
                     else:
                         self._applied[writer] = int(line)
-                        self._report_applied()
+                        report = self._on_added if line.startswith(b"+") else self._on_applied
+                        report(self._lowest_applied())
         finally:
             self._set_problems(writer, "")
             del self._applied[writer]
-            self._report_applied()
+            self._on_applied(self._lowest_applied())
             writer.close()
 
     def _set_problems(self, proxy: asyncio.StreamWriter, problems: str) -> None:
@@ -83,5 +87,5 @@ class ProxyListener:
         if self._on_problems is not None:
             self._on_problems("; ".join(self._problems.values()))
 
-    def _report_applied(self) -> None:
-        self._on_applied(min(filter(None, self._applied.values()), default=0))
+    def _lowest_applied(self) -> int:
+        return min(filter(None, self._applied.values()), default=0)

@@ -124,6 +124,8 @@ class UplinkSession:
         self._sequence = 0  # The sequence number of the last heartbeat.
         self._interval_s = 0.0
         self._applied_revision = 0
+        self._reported_revision = 0  # The applied revision in the last heartbeat.
+        self._heartbeat_sent_at = 0.0
         self._applied_sent_at = 0.0
         # The task that reports the proxies' applied revision.
         self._applied_sender: asyncio.Task[None] | None = None
@@ -282,16 +284,17 @@ class UplinkSession:
         finally:
             del self._pending_acks[sequence]
 
-    def applied(self, revision: int) -> None:
+    def applied(self, revision: int, *, is_urgent: bool = True) -> None:
         """Set the EndpointSlice revision that this host's proxies have applied.
 
         A revision of 0 means that the proxies do not report one. Every heartbeat carries the
-        revision, and a change triggers an extra heartbeat.
+        revision, and an urgent change triggers an extra heartbeat. Any other waits for at most one
+        interval, so that it does not use up the extra heartbeats that endpoint draining needs.
         """
-        if revision != self._applied_revision:
-            self._applied_revision = revision
-            if self.connected and self._applied_sender is None:
-                self._applied_sender = asyncio.create_task(self._send_applied())
+        self._applied_revision = revision
+        is_due = is_urgent and revision != self._reported_revision
+        if is_due and self.connected and self._applied_sender is None:
+            self._applied_sender = asyncio.create_task(self._send_applied())
 
     async def _send_applied(self) -> None:
         clock = asyncio.get_running_loop().time
@@ -305,6 +308,8 @@ class UplinkSession:
     async def _send_heartbeat(
         self, sequence: int, draining_uid: str = "", *, lease: bool = False
     ) -> None:
+        self._reported_revision = self._applied_revision
+        self._heartbeat_sent_at = asyncio.get_running_loop().time()
         heartbeat = sessions_pb2.Beat(
             sequence=sequence, applied=self._applied_revision, leaving=draining_uid, lease=lease
         )
@@ -435,7 +440,9 @@ class UplinkSession:
         slack_s = interval_s / HEARTBEAT_SLACK_DIVISOR
         with contextlib.suppress(ApiError):
             while True:
-                due_at = math.ceil((self._sent_at + interval_s) / slack_s) * slack_s
+                is_reported = self._applied_revision == self._reported_revision
+                sent_at = self._sent_at if is_reported else self._heartbeat_sent_at
+                due_at = math.ceil((sent_at + interval_s) / slack_s) * slack_s
                 wait_s = due_at - loop.time()
                 if wait_s > 0:
                     await asyncio.sleep(wait_s)

@@ -58,3 +58,26 @@ async def test_problems_are_truncated_and_can_be_cleared(tmp_path: Path) -> None
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
+
+
+async def test_only_removed_endpoints_are_urgent(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(reporter, "RECONNECT_S", 0.01)
+    urgent: asyncio.Queue[int] = asyncio.Queue()
+    added: asyncio.Queue[int] = asyncio.Queue()
+    socket = tmp_path / "proxies.sock"
+    agent = ProxyListener(socket, urgent.put_nowait, on_added=added.put_nowait)
+    proxy = AgentReporter(socket)
+    tasks = [asyncio.create_task(proxy.run()), asyncio.create_task(agent.listen())]
+    proxy.applied(5, 6)
+    await _wait_for_revision(urgent, 6)
+    proxy.applied(5, 7)
+    await _wait_for_revision(added, 7)
+    assert urgent.empty()
+    proxy.applied(8, 9)
+    await _wait_for_revision(urgent, 9)
+    tasks[0].cancel()
+    await _wait_for_revision(urgent, 0)
+    tasks[1].cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)

@@ -252,3 +252,14 @@ async def test_session_follows_a_redirect_to_the_leader(tmp_path):
             await asyncio.gather(running, return_exceptions=True)
         await server.stop(0)
         assert (follower.streams, leader.service.streams) == (1, 2)
+
+
+async def test_added_endpoints_wait_for_a_regular_heartbeat_even_on_a_busy_node(tmp_path):
+    async with session(tmp_path) as harness:
+        tasks = asyncio.all_tasks()
+        harness.session.applied(7, is_urgent=False)
+        assert asyncio.all_tasks() == tasks, "no extra heartbeat is scheduled"
+        harness.service.answer = success_reply
+        async with asyncio.timeout(30):
+            while not any(message.beat.applied == 7 for message in harness.service.received):
+                await harness.session.batch([write()])
