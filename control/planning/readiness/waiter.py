@@ -20,6 +20,7 @@ from holdfast.api.client import waits
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import resources_pb2 as wire
 from holdfast.control.access import authorize, decide
+from holdfast.control.audit import recording
 from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.readiness import table
@@ -77,6 +78,12 @@ class ReadinessWaiter:
     async def serve(self, request: wire.WaitRequest, identity: Identity) -> wire.WaitReply:
         """Handle a Wait call. Raises ApiError, such as NotLeader."""
         _validate(request)
+        if request.return_objects:  # That reads an object, which may be a Secret.
+            target = request.targets[0]
+            read = wire.GetRequest(
+                resource=target.resource, namespace=target.namespace, name=target.name
+            )
+            recording.record_request("get", read, target.subresource)
         await self._verbs.require_leader()
         with self._slot(identity):
             # Passing through flow control keeps a caller from repeating short calls without limit.
