@@ -40,6 +40,8 @@ STALE_S = 30.0
 """How long a pod may go unreported before its histogram counts as incomplete."""
 STARTUP_S = 15.0
 """How long a new pod may be ready before its histogram must be there."""
+_BOUND_S_MAX = 1e9
+"""A higher bound of a bucket counts as infinity."""
 _NOT_SCRAPED = "it has not been scraped yet"
 
 
@@ -310,9 +312,9 @@ def _edges(bounds_s: Iterable[float]) -> Iterator[tuple[float, float]]:
     """Yield each bucket's lower and upper bound in milliseconds."""
     lower_ms = 0.0
     for bound_s in bounds_s:
-        upper_ms = round(bound_s * 1000, 6)
+        upper_ms = round(bound_s * 1000, 6) if bound_s <= _BOUND_S_MAX else math.inf
         yield lower_ms, upper_ms
-        lower_ms = upper_ms
+        lower_ms = lower_ms if upper_ms == math.inf else upper_ms
 
 
 def _by_duration(totals: HistogramTotals, latency_ms: int | None) -> Counter[int]:

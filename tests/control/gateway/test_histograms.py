@@ -97,6 +97,13 @@ async def test_increases_are_counted_once() -> None:
     assert cluster.succeeded[100] == 10
 
 
+async def test_a_huge_bound_counts_as_infinity() -> None:
+    cluster = await measured()
+    await cluster.add_pod("a")
+    cluster.scrape("a", text(1, 2, 3).replace('le="0.2"', 'le="1.7e308"'))
+    assert cluster.succeeded == {100: 1, 201: 5}
+
+
 @pytest.mark.parametrize("seed", range(10))
 async def test_no_order_of_failures_counts_a_request_twice(seed: int) -> None:
     cluster, rng = await measured(seed=seed), random.Random(seed)
