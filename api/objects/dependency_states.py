@@ -7,7 +7,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple, Protocol
 
 from holdfast.api.objects import dependencies, readiness
@@ -146,7 +146,9 @@ def _has_started(resource: str, target: Any, lookup: DependencyLookup) -> bool:
     )
 
 
-def find_cycle(start: DependencyNode, lookup: DependencyLookup) -> str:
+def find_cycle(
+    start: DependencyNode, lookup: DependencyLookup, name_of: Callable[[DependencyNode], str] = str
+) -> str:
     """Return the shortest cycle through an object, such as "job/a -> job/b -> job/a", or ""."""
     reached_from: dict[DependencyNode, DependencyNode] = {}
     queue = [start]
@@ -156,7 +158,7 @@ def find_cycle(start: DependencyNode, lookup: DependencyLookup) -> str:
                 path = [start, node]
                 while path[-1] != start:
                     path.append(reached_from[path[-1]])
-                return " -> ".join(map(str, reversed(path)))
+                return " -> ".join(map(name_of, reversed(path)))
             if needed not in reached_from and len(queue) < SEARCH_MAX:
                 reached_from[needed] = node
                 queue.append(needed)

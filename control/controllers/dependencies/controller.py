@@ -15,7 +15,7 @@ from dataclasses import replace
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import kinds
+from holdfast.api import identity, kinds
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.kinds.indexes import SERVICE_LABEL
 from holdfast.api.objects import dependencies, dependency_states, events
@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate
 
 SOURCE = events.EventSource(CONTROLLER)
+IDENTITY = identity.for_controller(CONTROLLER)
 SETTLE_S = 2
 """A revision waits at least this long, so that the rest of the same apply arrives first.
 
@@ -198,6 +199,7 @@ def _write_status(entry: CacheEntry, old: DependencyStatus, new: DependencyStatu
         copy.metadata.annotations[STATUS] = new.encode()
 
     (action,) = update_object(entry, annotate, "status").actions
+    action = replace(action, intent=action.intent._replace(caller=IDENTITY))
     severity = events.EventSeverity.NORMAL
     if new.started != old.started:
         reason, message = "DependenciesMet", "All dependencies are met"

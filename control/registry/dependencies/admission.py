@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import difflib
 from collections.abc import Iterator
+from itertools import islice
 from typing import Any
 
 from holdfast.api import identity
@@ -17,6 +18,7 @@ from holdfast.api.errors import invalid
 from holdfast.api.objects import dependencies, dependency_states, owners
 from holdfast.api.objects.dependencies import DEPENDS_ON, STATUS, DependencyNode, DependencyStatus
 from holdfast.api.objects.field_errors import FieldErrors
+from holdfast.control.access.authorization import decide
 from holdfast.control.registry.dependencies import gates
 from holdfast.control.registry.dependencies.lookup import CachedNamespace
 from holdfast.control.registry.drafts import RequestContext
@@ -25,6 +27,8 @@ from holdfast.control.store import formats
 CONTROLLER = "dependency-controller"
 _WRITER = identity.for_controller(CONTROLLER).name
 _PREFIX = "holdfast.dev/"
+_COMPARED_MAX = 20
+"""The most annotation keys in one place that are checked for a misspelling."""
 
 
 def admit(resource: str, new: Any, old: Any, context: RequestContext) -> tuple[str, ...]:
@@ -102,7 +106,7 @@ def _inherit(new: Any, context: RequestContext) -> DependencyStatus | None:
         return None
     entry = context.view.get(dependencies.CRON_JOBS, new.metadata.namespace, owner.name)
     status = None if entry is None else dependencies.status_of(entry.message)
-    if entry is None or status is None:
+    if entry is None or status is None or entry.message.metadata.uid != owner.uid:
         return None
     items = dict.fromkeys((*dependencies.of(entry.message), *dependencies.of(new)))
     new.metadata.annotations[DEPENDS_ON] = ", ".join(map(str, items))
@@ -127,18 +131,33 @@ def _reject_cycle(resource: str, new: Any, old: Any, path: str, context: Request
     drafted = context.drafted.setdefault(namespace, {})
     drafted[node] = new
     lookup = CachedNamespace(context.view, namespace, drafted)
-    if cycle := dependency_states.find_cycle(node, lookup):
+
+    def name_of(other: DependencyNode) -> str:
+        is_named = other == node or any(other == item.node for item in dependencies.of(new))
+        is_known = is_named or _may_read(context, namespace, other)
+        return str(other) if is_known else "(an object that you may not read)"
+
+    if cycle := dependency_states.find_cycle(node, lookup, name_of):
         del drafted[node]
         errors = FieldErrors()
         errors.forbidden(path, f"the dependencies would form a cycle: {cycle}")
         raise invalid(new.DESCRIPTOR.name, node.name, errors)
 
 
+def _may_read(context: RequestContext, namespace: str, node: DependencyNode) -> bool:
+    caller, view = context.caller, context.view
+    return any(
+        decide(caller, verb, node.resource, namespace=namespace, name=name, view=view).allowed
+        for verb, name in (("list", ""), ("get", node.name))
+    )
+
+
 def _misspellings(new: Any, old: Any) -> Iterator[str]:
     before = {} if old is None else dependencies.metadata_by_path(old)
     for path, metadata in dependencies.metadata_by_path(new).items():
-        for key in metadata.annotations:
-            if not key.startswith(_PREFIX) or key in (DEPENDS_ON, STATUS):
+        own_keys = (key for key in metadata.annotations if key.startswith(_PREFIX))
+        for key in islice(own_keys, _COMPARED_MAX):
+            if key in (DEPENDS_ON, STATUS):
                 continue
             is_new = not before or key not in before[path].annotations
             name, correct = key.removeprefix(_PREFIX).lower(), DEPENDS_ON.removeprefix(_PREFIX)

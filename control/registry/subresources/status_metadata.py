@@ -9,10 +9,13 @@ from typing import Any
 
 from holdfast.api.kinds import Kind
 from holdfast.api.kinds.table import declarations
+from holdfast.api.objects import configuration, dependencies
 
 _IGNORES_METADATA = frozenset(
     kind.resource for kind in declarations() if kind.status_ignores_metadata
 )
+_CONTROLLER_OWNED = (configuration.RECORD, dependencies.STATUS)
+"""The annotations that decide which Secrets a workload's pods read, and when they start."""
 
 
 def copy_metadata(new: Any, status_update: Any, kind: Kind) -> bool:
@@ -20,7 +23,7 @@ def copy_metadata(new: Any, status_update: Any, kind: Kind) -> bool:
 
     Returns whether they changed. Kubernetes also accepts them on a status update for most kinds. If
     `status_update` has no UID, it is taken to carry only the status, and its metadata is ignored. A
-    Deployment's labels are never copied.
+    Deployment's labels are never copied, and nor are the annotations that only a controller writes.
     """
     if not status_update.metadata.uid or kind.resource in _IGNORES_METADATA:
         return False
@@ -28,10 +31,14 @@ def copy_metadata(new: Any, status_update: Any, kind: Kind) -> bool:
     for field in ("labels", "annotations"):
         new_values, sent_values = (
             getattr(new.metadata, field),
-            getattr(status_update.metadata, field),
+            dict(getattr(status_update.metadata, field)),
         )
+        for key in _CONTROLLER_OWNED if field == "annotations" else ():
+            sent_values.pop(key, None)
+            if key in new_values:
+                sent_values[key] = new_values[key]
         is_protected = field == "labels" and kind.resource == "deployments.apps"
-        if not is_protected and dict(new_values) != dict(sent_values):
+        if not is_protected and dict(new_values) != sent_values:
             new.metadata.ClearField(field)
             getattr(new.metadata, field).update(sent_values)
             changed = True
