@@ -33,6 +33,8 @@ _UNITS_NS = {
     "h": 3600 * 10**9,
 }
 _DURATION = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)", re.ASCII)
+_DURATIONS = re.compile(f"(?>{_DURATION.pattern})+", re.ASCII)
+_NUMBER_CHARACTERS_MAX = 1000
 _INT64_MAX = 2**63 - 1
 
 
@@ -91,11 +93,14 @@ def parse_duration(text: str) -> int:
     Raises ValueError with a message for the user.
     """
     body = text[1:] if text[:1] in ("+", "-") else text
-    parts = _DURATION.findall(body)
-    if body != "0" and (not parts or "".join(map("".join, parts)) != body):
+    # Searching invalid text for parts would take quadratic time.
+    parts = _DURATION.findall(body) if _DURATIONS.fullmatch(body) else []
+    if body != "0" and not parts:
         raise ValueError(f'"{text}" is not a duration like 1h30m or 10s')
     total = 0
     for number, unit in parts:
+        if len(number) > _NUMBER_CHARACTERS_MAX:
+            raise ValueError(f'"{text[:40]}..." is too long a duration')
         whole, _, fraction = number.partition(".")
         scale = 10 ** len(fraction)
         total += int((whole or "0") + fraction) * _UNITS_NS[unit] // scale

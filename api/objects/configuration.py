@@ -15,10 +15,11 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from enum import StrEnum
 from functools import lru_cache
+from itertools import chain
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api import names
-from holdfast.api.objects import reloader
+from holdfast.api.objects import records, reloader
 from holdfast.api.objects.pods.sources import CONFIG_MAPS, SECRETS, source_uses
 
 if TYPE_CHECKING:
@@ -39,6 +40,7 @@ SOURCES_MAX = 100
 
 _ACCOUNT_TYPE = "kubernetes.io/service-account-token"
 _NAMED_MAX = 5
+_SELECTION_CHARACTERS_MAX = 300 * SOURCES_MAX
 _OWN_CAUSE = re.compile(r"(configmap|secret)/.* changed")
 
 SourceKey = tuple[str, str]
@@ -107,13 +109,18 @@ def record_of(workload: Any) -> ConfigurationRecord:
 def _decode(text: str) -> ConfigurationRecord:
     try:
         tree = json.loads(text)
-        return ConfigurationRecord(
+        record = ConfigurationRecord(
             tuple(SourceBinding(**binding) for binding in tree.get("bindings", ())),
             PendingChange(tree.get("pending", "")),
             tuple(tree.get("changed", ())),
             tree.get("error", ""),
         )
-    except (ValueError, TypeError, AttributeError):
+        texts = chain([record.error], record.changed, *record.bindings)
+        is_valid = all(isinstance(value, str) for value in texts) and all(
+            binding.resource in KINDS for binding in record.bindings
+        )
+        return records.checked(record) if is_valid else ConfigurationRecord()
+    except (ValueError, TypeError, AttributeError, RecursionError):
         return ConfigurationRecord()
 
 
@@ -191,6 +198,8 @@ def parse_selection(text: str) -> frozenset[SourceKey] | None:
     """
     if text in ("true", "false"):
         return None if text == "true" else frozenset()
+    if text.count(",") >= SOURCES_MAX or len(text) > _SELECTION_CHARACTERS_MAX:
+        raise ValueError(f'must be "true", "false" or a list of at most {SOURCES_MAX} objects')
     selected = set()
     for item in text.split(","):
         kind, _, name = item.strip().partition("/")

@@ -32,6 +32,7 @@ _HOURS = {
     **dict.fromkeys(("mo", "month"), HOURS_PER_MONTH),
 }
 _SYMBOLS = {"USD": "$", "EUR": "€", "GBP": "£", "INR": "₹"}
+_RATE_CHARACTERS_MAX = 100
 _CURRENCY = r"[$€£¥₹]|[A-Za-z]{3}"
 _RATE = re.compile(
     rf"(?P<before>{_CURRENCY})? ?(?P<amount>[0-9]{{1,12}}(?:\.[0-9]{{1,12}})?|\.[0-9]{{1,12}})"
@@ -54,7 +55,7 @@ def parse_rate(text: str) -> Rate:
     A label cannot contain "$" or "/", so "0.12USD-per-h" is also valid. Raises ValueError with a
     sentence that can follow the name of a field.
     """
-    match = _RATE.fullmatch(text.strip())
+    match = _RATE.fullmatch(text.strip()) if len(text) <= _RATE_CHARACTERS_MAX else None
     if match is None or bool(match["before"]) == bool(match["after"]):
         raise ValueError("must be an amount, a currency and a period, such as 3$/h or 40 EUR/month")
     if (hours := _HOURS.get(match["period"].lower())) is None:

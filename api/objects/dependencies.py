@@ -18,13 +18,15 @@ from typing import Any, NamedTuple
 from holdfast.api import kinds, names
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds.columns import waiting
-from holdfast.api.objects import conditions, configuration, owners, templates
+from holdfast.api.objects import conditions, configuration, owners, records, templates
 
 DEPENDS_ON = "holdfast.dev/depends-on"
 STATUS = waiting.STATUS
 GATE = waiting.GATE
 DEPENDENCIES_MAX = 32
 """The most dependencies in one annotation."""
+TEXT_CHARACTERS_MAX = 10_000
+"""The longest annotation. It has room for the most dependencies with the longest names."""
 STARTED_MAX = 10
 """How many started revisions a workload remembers."""
 INDEX = "dependencies"
@@ -134,6 +136,8 @@ def parse(text: str) -> tuple[Dependency, ...]:
     items = text.replace(",", " ").split()
     if len(items) > DEPENDENCIES_MAX:
         raise ValueError(f"must name at most {DEPENDENCIES_MAX} dependencies")
+    if len(text) > TEXT_CHARACTERS_MAX:
+        raise ValueError(f"must have at most {TEXT_CHARACTERS_MAX} characters")
     return tuple(dict.fromkeys(map(_parse_item, items)))
 
 
@@ -221,7 +225,7 @@ def of(workload: Any) -> tuple[Dependency, ...]:
     texts = [
         text
         for metadata in metadata_by_path(workload).values()
-        if (text := metadata.annotations.get(DEPENDS_ON))
+        if (text := metadata.annotations.get(DEPENDS_ON)) and len(text) <= TEXT_CHARACTERS_MAX
     ]
     if not texts or workload.DESCRIPTOR.name not in WORKLOADS or is_delegated(workload):
         return ()
@@ -238,7 +242,7 @@ def status_of(workload: Any) -> DependencyStatus | None:
 def _decode_status(text: str) -> DependencyStatus:
     try:
         fields = json.loads(text)
-        return DependencyStatus(
+        status = DependencyStatus(
             tuple(map(str, fields.get("started", ()))),
             tuple(map(str, fields.get("completed", ()))),
             str(fields.get("pending", "")),
@@ -246,6 +250,7 @@ def _decode_status(text: str) -> DependencyStatus:
             tuple(map(str, fields.get("waiting", ()))),
             str(fields.get("problem", "")),
         )
+        return records.checked(status)
     except (ValueError, TypeError, AttributeError, OverflowError, RecursionError):
         return DependencyStatus()
 

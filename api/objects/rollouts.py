@@ -17,7 +17,7 @@ from enum import StrEnum
 from typing import Any, NamedTuple
 
 from holdfast.api.codec import times
-from holdfast.api.objects import conditions
+from holdfast.api.objects import conditions, records
 from holdfast.api.objects.field_errors import FieldErrors
 
 PREFIX = "holdfast.dev/"
@@ -42,6 +42,8 @@ DEFAULT_WINDOW_S = 60.0
 DEFAULT_DEADLINE_S = 600.0
 STEPS_MAX = 20
 MANUAL = "manual"
+_COMPARED_MAX = 20
+"""The most annotation keys of one workload that are checked for a misspelling."""
 _STEP = re.compile(r"([0-9]{1,3})\s*%\s*:\s*(\S+)")
 
 
@@ -127,7 +129,7 @@ def record_of(revision: Any) -> RevisionRecord | None:
         return None
     try:
         fields = json.loads(text)
-        return RevisionRecord(
+        record = RevisionRecord(
             RevisionPhase(fields["phase"]),
             max(0, int(fields.get("step", 0))),
             min(100, max(0, int(fields.get("percent", 0)))),
@@ -140,6 +142,7 @@ def record_of(revision: Any) -> RevisionRecord | None:
                 for name, share, bound in fields.get("before", ())
             ),
         )
+        return records.checked(record)
     except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
         return None
 
@@ -288,7 +291,8 @@ def changed_keys(new: Any, old: Any) -> list[str]:
 
 def warnings(workload: Any) -> Iterator[str]:
     """Yield a warning for each rollout annotation that is misspelled or has no effect."""
-    for key in sorted(key for key in workload.metadata.annotations if key.startswith(PREFIX)):
+    keys = sorted(key for key in workload.metadata.annotations if key.startswith(PREFIX))
+    for key in keys[:_COMPARED_MAX]:
         if key in (PROGRESS_DEADLINE, ROLLBACK_WINDOW) and policy_of(workload) is None:
             yield f"the annotation {key} has no effect without {AUTO_ROLLBACK} or {CANARY_STEPS}"
         elif key not in (*_PARSERS, RECORD):

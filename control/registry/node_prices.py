@@ -17,6 +17,8 @@ if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
 
 _PREFIX = "holdfast.dev/"
+_COMPARED_MAX = 20
+"""The most keys of one node that are checked for a misspelling."""
 _LABEL_RULE = "must be an amount, a currency code and a period, such as 0.12USD-per-h"
 
 
@@ -46,10 +48,10 @@ def admit_price(new: core.Node, old: core.Node | None, view: formats.RowLookup) 
 
 def price_warnings(node: core.Node) -> tuple[str, ...]:
     """Return a warning for each key that was probably meant to be the price."""
+    keys = {*node.metadata.annotations, *node.metadata.labels}
     return tuple(
         f'"{key}" has no effect; did you mean "{cost.PRICE}"?'
-        for key in sorted({*node.metadata.annotations, *node.metadata.labels})
-        if key.startswith(_PREFIX)
-        and key != cost.PRICE
+        for key in sorted(key for key in keys if key.startswith(_PREFIX))[:_COMPARED_MAX]
+        if key != cost.PRICE
         and get_close_matches(key.removeprefix(_PREFIX).lower(), ("cost", "price"), cutoff=0.75)
     )
