@@ -38,6 +38,10 @@ class WorkloadInventory:
 
     def update_workload(self, update: CacheUpdate) -> None:
         """Apply the update of a Deployment, StatefulSet or DaemonSet."""
+        if update.old is not None and update.new is not None:
+            before, after = update.old.message.metadata, update.new.message.metadata
+            if (before.uid, before.generation) == (after.uid, after.generation):
+                return
         if update.old is not None:
             for label in pod_labels(update.old).items():
                 _discard(self._by_label, (update.old.key.namespace, *label), update.old.key)
