@@ -159,12 +159,7 @@ class NodeAgent:
             self._fencing.check_start,
             self._policy_gate,
         )
-        self._proxies = ProxyListener(
-            proxies,
-            self._on_proxies_applied,
-            self._network_problems_changed,
-            partial(self._on_proxies_applied, is_urgent=False),
-        )
+        self._proxies = self._proxy_listener(proxies)
         self._network_problems: str | None = None  # None until a proxy has connected.
         self._proxy_revision = 0
         self.uplink: Uplink | None = None
@@ -182,6 +177,12 @@ class NodeAgent:
     def _operations(self) -> OperationExecutor:
         return OperationExecutor(
             self._deps, self._synced_pods, self.pods.deliver, self._leave_services
+        )
+
+    def _proxy_listener(self, socket: Path) -> ProxyListener:
+        applied = self._on_proxies_applied
+        return ProxyListener(
+            socket, applied, self._network_problems_changed, partial(applied, is_urgent=False)
         )
 
     def _fencing_manager(self, deps: NodeDependencies) -> FencingManager:
