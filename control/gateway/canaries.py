@@ -62,17 +62,15 @@ def split(view: ClusterView, backend: ServiceBackend) -> None:
     group_names: dict[_PodRevision, str] = {}
     for workload, revisions in by_workload.items():
         endpoints = sum(counts[key] for key in revisions)
-        canaries = [
-            (entry.created, key, weight, f"{_kind(entry)}/{entry.key.name}")
-            for key, entry in revisions.items()
-            if entry and (weight := _weight(entry)) is not None
-        ]
-        if canaries and len(revisions) > 1:
-            # A canary that a newer one has replaced may still have its annotation.
-            _, key, weight, name = max(canaries)
-            groups[name] = EndpointGroup(name=name, weight=weight * endpoints, canary=True)
-            groups[workload] = EndpointGroup(name=workload, weight=(_WHOLE - weight) * endpoints)
-            group_names |= {**dict.fromkeys(revisions, workload), key: name}
+        if canaries := _canaries(revisions):
+            group_names |= dict.fromkeys(revisions, workload)
+            rest = _WHOLE
+            for key, name, share in canaries:
+                weight = min(share, rest)
+                rest -= weight
+                groups[name] = EndpointGroup(name=name, weight=weight * endpoints, canary=True)
+                group_names[key] = name
+            groups[workload] = EndpointGroup(name=workload, weight=rest * endpoints)
         else:
             groups.setdefault("", EndpointGroup()).weight += _WHOLE * endpoints
             group_names |= dict.fromkeys(revisions, "")
@@ -81,6 +79,24 @@ def split(view: ClusterView, backend: ServiceBackend) -> None:
         indexes = {group.name: index for index, group in enumerate(backend.groups)}
         for endpoint, key in zip(backend.endpoints, keys, strict=True):
             endpoint.group = indexes[group_names[key]]
+
+
+def _canaries(
+    revisions: dict[_PodRevision, CacheEntry | None],
+) -> list[tuple[_PodRevision, str, int]]:
+    """Return the key, group name and share of each revision that is split off, newest first.
+
+    A canary that a newer one has replaced keeps a share of 0 until its pods are gone. If every
+    revision has a share, the one with the largest serves the remaining requests too.
+    """
+    canaries = [
+        (key, f"{_kind(entry)}/{entry.key.name}", weight)
+        for key, entry in sorted(revisions.items(), key=lambda p: -p[1].created if p[1] else 0)
+        if entry and (weight := _weight(entry)) is not None
+    ]
+    if len(canaries) == len(revisions):
+        canaries.remove(max(canaries, key=lambda canary: canary[2]))
+    return canaries
 
 
 def _revision_entry(view: ClusterView, namespace: str, key: _PodRevision) -> CacheEntry | None:

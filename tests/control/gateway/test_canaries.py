@@ -77,3 +77,28 @@ async def test_a_revision_is_split_off_only_beside_another(
     await annotate(world, "controllerrevisions.apps", "db-2", "0.5")
     assert [group.weight for group in subject.backend().groups] == weights
     assert subject.backend().endpoints[1].revision == "2"
+
+
+@pytest.mark.parametrize(
+    ("percents", "weights"),
+    [
+        (("", "0", "20"), [24_000, 0, 6_000]),
+        (("", "20", "0"), [24_000, 6_000, 0]),
+        (("0", "0", "20"), [0, 0, 30_000]),
+        (("", "80", "70"), [0, 9_000, 21_000]),
+    ],
+)
+async def test_a_superseded_canary_keeps_its_own_share(
+    percents: tuple[str, ...], weights: list[int]
+) -> None:
+    world = await World().boot()
+    names = ("web-1", "web-2", "web-3")
+    for name in names:
+        tree = replica_set(name)
+        tree["metadata"] |= owner("Deployment", "web")
+        await world.create("replicasets.apps", tree)
+    subject = await serve(world, **{name: ("ReplicaSet", name, "") for name in names})
+    for name, percent in zip(names, percents, strict=True):
+        await annotate(world, "replicasets.apps", name, percent)
+    backend = subject.backend()
+    assert [backend.groups[item.group].weight for item in backend.endpoints] == weights
