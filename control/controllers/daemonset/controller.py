@@ -7,13 +7,14 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import kinds, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import events, readiness
+from holdfast.api.objects import dependencies, events, readiness
 from holdfast.control.controllers import history
 from holdfast.control.controllers.daemonset import nodes, rollout
 from holdfast.control.controllers.daemonset.nodes import DaemonFit
@@ -138,21 +139,26 @@ class DaemonSetController:
         daemon_set, now, stable = snapshot.daemon_set, snapshot.now, supervision.stable
         snapshot = snapshot._replace(is_waiting=supervision.is_waiting)
         templates = {snapshot.digest: daemon_set.spec.template}
-        if stable is not None and supervision.new_pods is not None:
-            digest = history.hash_of(stable)
-            templates[digest] = history.template_of(stable.message)
-            canary_nodes = rollout.choose_canary_nodes(snapshot, supervision.new_pods)
+        previous = stable if supervision.new_pods is not None else None
+        if previous is None and supervision.is_waiting:
+            previous = _running_revision(snapshot, revisions, stable)
+        if previous is not None:
+            digest = history.hash_of(previous)
+            templates[digest] = history.template_of(previous.message)
+            canary_nodes = rollout.choose_canary_nodes(snapshot, supervision.new_pods or 0)
             # The stable template decides about the other nodes: the new one may select too few.
             fits = self._fits_of(view, daemon_set, digest, templates[digest], "/stable")
             fits.update(dict.fromkeys(canary_nodes, DaemonFit.RUNS))
             snapshot = snapshot._replace(
-                fits=fits, stable=digest, canary_nodes=canary_nodes, is_waiting=False
+                fits=fits,
+                stable=digest,
+                canary_nodes=canary_nodes,
+                is_waiting=supervision.new_pods is None,
             )
         steps = rollout.next_steps(snapshot)
         actions, requeue_at = self._actions(view, owner, snapshot, steps, templates)
         used_hashes = {pod.metadata.labels.get(history.LABEL) or "" for pod in _all_pods(snapshot)}
-        if stable is not None:
-            used_hashes.add(history.hash_of(stable))
+        used_hashes.update(history.hash_of(kept) for kept in (stable, previous) if kept is not None)
         actions += history.prune(revisions, used_hashes, daemon_set.spec.revisionHistoryLimit)
         has_more = len(actions) >= WRITES_MAX or len(steps.create) > CREATIONS_MAX
         status, available_at = compute_status(snapshot)
@@ -236,6 +242,23 @@ class DaemonSetController:
                 template = built[snapshot.digest_for(node)]
                 actions += owner.create_pods(nodes.pin_to_node(template, node), 1)
         return actions, requeue_at
+
+
+def _running_revision(
+    snapshot: rollout.DaemonSetSnapshot,
+    revisions: history.RevisionHistory,
+    stable: CacheEntry | None,
+) -> CacheEntry | None:
+    """Return the old revision that replaces lost pods while the new one waits, if one started."""
+    status = dependencies.status_of(snapshot.daemon_set)
+    if status is None or snapshot.daemon_set.spec.updateStrategy.type != "RollingUpdate":
+        return None
+    pods = Counter(pod.metadata.labels.get(history.LABEL) for pod in _all_pods(snapshot))
+    return max(
+        (old for old in revisions.olds if old is stable or history.hash_of(old) in status.started),
+        key=lambda old: (pods[history.hash_of(old)], old is stable, old.message.revision),
+        default=None,
+    )
 
 
 def compute_status(

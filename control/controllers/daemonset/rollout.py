@@ -63,7 +63,7 @@ class DaemonSetSnapshot(NamedTuple):
     """The nodes that have a terminating pod."""
     now: float
     stable: str = ""
-    """The hash of the last good revision during a canary step or after a rollback, or ""."""
+    """The hash of the old revision during a canary step, a rollback or a wait, or ""."""
     canary_nodes: Collection[str] = ()
     """If `stable` is set, the nodes that get the current revision. The others get `stable`."""
     is_waiting: bool = False

@@ -180,16 +180,18 @@ def _step(view: ClusterView, rollout: DeploymentRollout) -> list[WriteAction]:
 def _supervised_sizes(view: ClusterView, rollout: DeploymentRollout, new_pods: int) -> sizes.Sizes:
     """Return the sizes for a canary step or, if `new_pods` is 0, for a step of the rollback."""
     desired, new, stable = rollout.desired, rollout.new, rollout.supervision.stable
-    assert new is not None
     assert stable is not None
     others = [old for old in rollout.olds if old is not stable]
     other_sets = [_size_of(other) for other in others]
     if new_pods:
+        assert new is not None
         return sizes.canary_step(desired, _size_of(new), new_pods, _size_of(stable), other_sets)
-    other_sets.append(_size_of(new))
+    if new is not None:
+        others.append(new)
+        other_sets.append(_size_of(new))
     if rollout.deployment.spec.strategy.type != "Recreate":
         return sizes.rolling_update_step(desired, _size_of(stable), other_sets)
-    has_other_pods = any(_has_pods(view, other) for other in (*others, new))
+    has_other_pods = any(_has_pods(view, other) for other in others)
     return sizes.recreate_step(desired, _size_of(stable), other_sets, has_other_pods)
 
 

@@ -56,7 +56,7 @@ class Supervision(NamedTuple):
     new_pods: int | None = None
     """How many pods get the new revision, while the others must have the stable one.
 
-    It is 0 after a rollback, and None if all pods are to be replaced.
+    It is 0 while only the stable one may run, and None if all pods are to be replaced.
     """
     condition: reports.RolloutCondition | None = None
     requeue_at: float | None = None
@@ -235,7 +235,7 @@ class _Review:
         new, stable = self._workload.new, self._stable
         ordinary = Supervision(stable=stable)
         if new is None:
-            return None, ordinary, None
+            return None, self._before_start(), None
         if new is stable:
             return stored, ordinary._replace(condition=reports.result_condition(stored)), None
         if stable is None:
@@ -244,10 +244,13 @@ class _Review:
         record = stored
         if record is None or record.superseded or record.phase is RevisionPhase.RETIRED:
             if self._is_held and action is None:
-                return record, ordinary, None
+                return record, self._before_start(), None
             record = phases.start(record)
         if action is not None:
             record = phases.perform(record, action)
+        if self._is_waiting and record.phase is not RevisionPhase.FAILED:
+            self._observation.rollout = None
+            return record, self._before_start(), None
         if record.phase in phases.CHECKED:
             return self._check(new, record, may_advance=action is None)
         self._observation.rollout = None
@@ -255,6 +258,28 @@ class _Review:
             rolled_back = ordinary._replace(new_pods=0, condition=reports.result_condition(record))
             return record, rolled_back, self._withdrawn_share(new)
         return phases.advance(record, self._facts(new)), ordinary, None
+
+    def _before_start(self) -> Supervision:
+        """Return the instructions while the new revision's rollout has not begun.
+
+        If it is held, a failed or superseded canary revision gives way to the stable one meanwhile.
+        Pods that replaced the stable ones without failing stay.
+        """
+        others = [old for old in self._workload.olds if old is not self._stable]
+        abandoned = [
+            old
+            for old in others
+            if self._has_failed(old) or rollouts.CANARY_TRAFFIC in old.message.metadata.annotations
+        ]
+        if not (self._is_held and self._stable and abandoned):
+            return Supervision(stable=self._stable)
+        has_successor = any(self._is_in_use(old) for old in others if old not in abandoned)
+        return Supervision(stable=self._stable, new_pods=None if has_successor else 0)
+
+    def _is_in_use(self, revision: CacheEntry) -> bool:
+        if self._workload.in_place:
+            return bool(self._pods[revision.key.name])
+        return bool(revision.message.spec.replicas)
 
     def _facts(self, new: CacheEntry) -> RolloutFacts:
         workload, new_ready = self._workload, len(self._ready(new))
@@ -285,7 +310,7 @@ class _Review:
         rollout.analysis.note_pods(len(ready), max(map(ready_since, ready), default=0))
         rollout.nodes.update(pod.spec.nodeName for pod in ready)
         # If the stable revision's pods fail too, the cause is elsewhere and a rollback cannot help.
-        is_excused = self._is_waiting or health.is_failing(self._placed[self._stable.key.name])
+        is_excused = health.is_failing(self._placed[self._stable.key.name])
         if is_excused:
             rollout.excused_at = now
         pods = () if is_excused else self._placed[new.key.name]
