@@ -10,7 +10,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from functools import lru_cache
 from typing import Any, NamedTuple
@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 from holdfast.api import kinds, names
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds.columns import waiting
-from holdfast.api.objects import conditions, configuration, owners, templates
+from holdfast.api.objects import conditions, configuration, owners, rollouts, templates
 
 DEPENDS_ON = "holdfast.dev/depends-on"
 STATUS = waiting.STATUS
@@ -273,6 +273,23 @@ def revision_of_pod(pod: Any, workload: Any) -> str:
     return pod.metadata.labels.get(label, "")[-templates.LENGTH :] if label else revision(workload)
 
 
+def revisions_of_pod(pod: Any, workload: Any, get: ObjectGetter) -> Iterator[str]:
+    """Yield each hash under which the pod's revision may be known, the cheapest first.
+
+    A ReplicaSet's label is not the hash of its template if the ReplicaSet was adopted, or was
+    pointed at copies of its configuration.
+    """
+    yield revision_of_pod(pod, workload)
+    owner = owners.controller_of(pod.metadata)
+    if workload.DESCRIPTOR.name == "Deployment" and owner is not None:
+        if (replica_set := get(REPLICA_SETS, owner.name)) is None:
+            return
+        template = type(replica_set.spec.template)()
+        template.CopyFrom(replica_set.spec.template)
+        template.metadata.labels.pop(templates.HASH_LABEL, None)
+        yield templates.hash(template, workload.status.collisionCount)
+
+
 def is_gated(pod: Any) -> bool:
     """Return whether a pod is held back for dependencies."""
     return waiting.is_gated(pod)
@@ -303,7 +320,7 @@ def waiting_message(workload: Any) -> str:
 
 
 def failure_of(dependency: Dependency, target: Any) -> str:
-    """Return a clause such as "has failed" if `target` can never meet the dependency, or ""."""
+    """Return a clause such as "has failed" if the dependency is not met without help, or ""."""
     if target is None or target.metadata.HasField("deletionTimestamp"):
         return ""
     if dependency.resource == JOBS and conditions.is_true(target.status.conditions, "Failed"):
@@ -313,6 +330,11 @@ def failure_of(dependency: Dependency, target: Any) -> str:
         return "has failed"
     if dependency.resource == PODS and target.status.phase == "Succeeded":
         return "has ended" if dependency.condition is _READY else ""
+    if target.DESCRIPTOR.name in _REVISION_LABELS:
+        rolled_back = rollouts.true_condition(target, rollouts.ROLLED_BACK)
+        is_observed = target.status.observedGeneration >= target.metadata.generation
+        if rolled_back is not None and is_observed and rollouts.action_of(target) is None:
+            return f"was {rolled_back.message}"
     return ""
 
 

@@ -138,7 +138,7 @@ def _has_started(resource: str, target: Any, lookup: DependencyLookup) -> bool:
     pods = [target] if resource == PODS else lookup.pods(target)
     if resource not in (PODS, JOBS) and _is_rolling_out(resource, target):
         revision = dependencies.revision(target)
-        pods = (pod for pod in pods if dependencies.revision_of_pod(pod, target) == revision)
+        pods = (p for p in pods if revision in dependencies.revisions_of_pod(p, target, lookup.get))
     return any(
         pod.status.phase in ("Running", "Succeeded")
         and not pod.metadata.HasField("deletionTimestamp")
