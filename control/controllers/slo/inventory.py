@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api.objects import slo
+from holdfast.api.objects import dependencies, rollouts, slo
 from holdfast.control.controllers.deployment.revisions import REVISION
 from holdfast.control.store.commands import Key
 
@@ -118,7 +118,11 @@ def is_rolling_out(workload: Any) -> bool:
         strategy = workload.spec.updateStrategy
         if strategy.type == "OnDelete" or strategy.rollingUpdate.partition:
             return False  # Its revisions may stay mixed for good.
-    return bool(workload.status.updatedReplicas < workload.status.replicas)
+    if workload.status.updatedReplicas >= workload.status.replicas:
+        return False
+    # The old pods stay indefinitely after a rollback, and while the new revision waits.
+    is_rolled_back = rollouts.true_condition(workload, rollouts.ROLLED_BACK) is not None
+    return not is_rolled_back and not dependencies.is_waiting(workload)
 
 
 def _workload_of(owner: CacheEntry) -> Key:
