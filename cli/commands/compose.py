@@ -262,12 +262,21 @@ def down(
         live = await cluster.objects()
         deployed = {item.service for item in live if item.service}
         chosen = set(map(names.label_value, services)) or deployed
+        kept = await cluster.lent_claims() if volumes else set()
         if project is not None:
-            chosen = set(map(names.label_value, project.select(services, with_dependencies=False)))
+            selected = project.select(services, with_dependencies=False)
+            chosen = set(map(names.label_value, selected))
+            kept |= inventory.spared(live, project, selected)
             if remove_orphans:
                 chosen |= deployed - set(map(names.label_value, project.services))
-        doomed = inventory.removable(live, chosen, volumes=volumes, whole_project=not services)
+        doomed = inventory.removable(
+            live, chosen, kept=kept, volumes=volumes, whole_project=not services
+        )
         await cluster.remove(doomed)
+        claims = [item.name for item in live if item.kind == inventory.CLAIM and item not in doomed]
+        if claims and volumes and not services:
+            hint = f"delete one with `holdfast delete pvc NAME -n {cluster.namespace}`"
+            click.echo(f"Warning: these volumes were kept: {', '.join(claims)}; {hint}", err=True)
         remaining = sorted({item.service for item in live if item.is_workload} - chosen)
         if not remaining:
             await cluster.remove_applyset()

@@ -14,6 +14,7 @@ from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.cli.compose import names, status
 from holdfast.cli.compose.context import Tree
 from holdfast.cli.compose.errors import invalid
+from holdfast.cli.compose.projects import ComposeProject
 
 RESOURCES = {
     "NetworkPolicy": "networkpolicies.networking.k8s.io",
@@ -103,6 +104,29 @@ def removable(
         )
         and (item.service in services if item.service else not _is_used(item, templates))
     ]
+
+
+def spared(
+    live: Sequence[ProjectObject], project: ComposeProject, selected: Sequence[str]
+) -> set[tuple[str, str]]:
+    """Return the kinds and names that `down -v` must keep, even with the project's label.
+
+    As in Docker, these are what the files declare as external, the volumes that no `selected`
+    service mounts, and the data of bind mounts.
+    """
+    external = {
+        (kind, names.object_name(declared["name"]))
+        for section, kind in (("volumes", CLAIM), ("secrets", "Secret"), ("configs", "ConfigMap"))
+        for declared in project.model.get(section, {}).values()
+        if declared.get("external")
+    }
+    volumes = project.subset(selected).get("volumes", {}).values()
+    mounted = {names.object_name(volume["name"]) for volume in volumes}
+    return external | {
+        (CLAIM, item.name)
+        for item in live
+        if item.kind == CLAIM and not item.service and item.name not in mounted
+    }
 
 
 def replaced(live: Sequence[ProjectObject], objects: Sequence[Tree]) -> list[ProjectObject]:

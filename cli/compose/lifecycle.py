@@ -73,6 +73,15 @@ class ProjectClient:
             if not message.metadata.ownerReferences
         ]
 
+    async def lent_claims(self) -> set[tuple[str, str]]:
+        """Return the kinds and names of the claims that pods outside the project mount."""
+        selector = f"{names.PROJECT_LABEL}!={names.label_value(self.name)}"
+        return {
+            (inventory.CLAIM, volume.volumeSource.persistentVolumeClaim.claimName)
+            for pod in (await self.client.list("pods", self.namespace, labels=selector)).objects
+            for volume in pod.spec.volumes
+        }
+
     async def remove(self, objects: Sequence[ProjectObject]) -> None:
         """Delete objects: first the workloads, each after those that depend on it have stopped."""
         for group in inventory.stop_order(objects):

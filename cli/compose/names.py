@@ -33,9 +33,12 @@ def object_name(*parts: str) -> str:
 
 
 def label_value(name: str) -> str:
-    """Return a Compose name unchanged if it is a valid label value, and else its object name."""
+    """Return a Compose name unchanged if it is a valid label value, and else a unique substitute.
+
+    The digest keeps `down` of the project "app_" from deleting the objects of "app".
+    """
     is_valid = re.fullmatch(r"[A-Za-z0-9]([\w.-]{0,61}[A-Za-z0-9])?", name, re.ASCII)
-    return name if is_valid else object_name(name)
+    return name if is_valid else f"{object_name(name)}-{digest(name)}"
 
 
 def project_selector(project: str) -> str:

@@ -19,6 +19,7 @@ CLAIM_SIZE = "1Gi"
 """Compose volumes have no size. The built-in storage class does not enforce this one."""
 TOOLS_DIRECTORY = "/.compose/tools"
 _ENGINE_SOCKETS = ("docker.sock", "podman.sock", "containerd.sock")
+_PRIVATE_PATH = re.compile(r"\.(env|key)\b|secret|passw|credential|token", re.IGNORECASE)
 _PROPAGATIONS = {"shared": "Bidirectional", "slave": "HostToContainer"}
 # The arguments are pairs of a directory in the image and the volume that will hide it. The marker
 # makes an interrupted copy start again, and the lock keeps two pods from copying at once.
@@ -237,8 +238,9 @@ def _mount_copy(pod: PodDraft, mount: Tree, files: dict[str, BoundFile]) -> None
             is_file = other["type"] == "bind" and pod.conversion.files.is_file(other["source"])
             files[below if is_file else f"{below}/.keep"] = BoundFile(b"", is_executable=False)
     keys = {path: _data_key(path) for path in files}
+    directory = posixpath.relpath(source, pod.conversion.project.directory)
     is_secret = any(
-        b"PRIVATE KEY" in file.data or re.search(r"\.env\b|secret|passw|credential", path.lower())
+        b"PRIVATE KEY" in file.data or _PRIVATE_PATH.search(f"{directory}/{path}")
         for path, file in files.items()
     )
     name = names.object_name(pod.name, "files", names.digest(target))

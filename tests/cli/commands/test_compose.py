@@ -5,9 +5,11 @@ from __future__ import annotations
 import json
 import re
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from tests.cli import objects
 from tests.cli.compose import corpus
 from tests.cli.harness import Cluster
 
@@ -90,6 +92,34 @@ def test_an_editor_runs_a_project_beside_other_objects(local_cluster: Cluster, f
     (files / "compose.yaml").unlink()
     deleted = cluster.run(*compose, "-p", "shop", "down", "-v")
     assert deleted == "persistentvolumeclaim/shop-data deleted\n"
+
+
+@pytest.mark.timeout(180)
+def test_down_deletes_only_the_volumes_that_docker_would(
+    local_cluster: Cluster, files: Path
+) -> None:
+    cluster = local_cluster.inside("compose-volumes")
+    compose = ("compose", "-p", "p", "-f", "compose.yaml", "-n", cluster.namespace)
+    named = ("own", "adopted", "lent", "former")
+    mounts = [*(f"{name}:/{name}" for name in named), "./bound:/bound"]
+    services: dict[str, Any] = {
+        "db": {"image": "db", "scale": 0, "volumes": [*mounts, "/anonymous"]},
+        "tool": {"image": "db", "scale": 0, "volumes": ["tools:/t"], "profiles": ["tools"]},
+    }
+    volumes: dict[str, Any] = dict.fromkeys((*named, "tools"))
+    (files / "compose.yaml").write_text(json.dumps({"services": services, "volumes": volumes}))
+    cluster.run(*compose, "--profile=tools", "up", "-d", "--bind-mounts=copy")
+    cluster.run(*compose, "--profile=tools", "down")
+    volume = "  volumes: [{name: d, persistentVolumeClaim: {claimName: p-lent}}]\n"
+    cluster.run("apply", "-f", "-", stdin=objects.pod("neighbor") + volume)
+
+    services["db"]["volumes"].remove("former:/former")
+    volumes["adopted"] = {"external": True, "name": "p_adopted"}
+    (files / "compose.yaml").write_text(json.dumps({"services": services, "volumes": volumes}))
+    result = cluster.attempt(*compose, "down", "-v")
+    deleted = [line.split()[0].partition("/")[2] for line in result.lines]
+    assert [re.sub(r"-[0-9a-f]{10}$", "", name) for name in deleted] == ["p-db", "p-own"]
+    assert "were kept: p-adopted, p-bind-bound, p-former, p-lent, p-tools;" in result.err
 
 
 @pytest.mark.timeout(180)

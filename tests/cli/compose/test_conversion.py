@@ -172,6 +172,18 @@ def test_long_names_stay_distinct() -> None:
     assert len(first) == names.NAME_MAX
 
 
+def test_projects_with_similar_names_do_not_select_each_other() -> None:
+    assert len({names.project_selector(name) for name in ("app", "app_", "app-")}) == 3
+
+
+@pytest.mark.parametrize("path", ["secrets/db", "conf/api_token", "conf/signing.key"])
+def test_a_copy_of_credentials_is_a_secret(tmp_path: Path, path: str) -> None:
+    (tmp_path / path).parent.mkdir()
+    (tmp_path / path).write_text("text")
+    converted = _convert_service(tmp_path, {"volumes": [f"./{Path(path).parent}:/d"]})
+    assert "secret" in _pod(converted)["volumes"][0]
+
+
 @pytest.mark.parametrize("builder", builds.BUILDERS)
 def test_build_arguments_and_secrets_stay_out_of_the_command(tmp_path: Path, builder: str) -> None:
     (tmp_path / ".env").write_text("TOKEN=hidden")
