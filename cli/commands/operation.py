@@ -78,13 +78,25 @@ def _shared_options(function: Callable[..., None]) -> Callable[..., None]:
     return function
 
 
-@command.command("run")
+class _OperationRunCommand(click.Command):
+    """Records how many words follow "--", which click removes."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        count = len(args) - args.index("--") - 1 if "--" in args else None
+        rest = super().parse_args(ctx, args)
+        ctx.params["command_length"] = count
+        return rest
+
+
+@command.command("run", cls=_OperationRunCommand)
 @click.argument("words", metavar=f"{_PODS} -- COMMAND [ARG...]", nargs=-1, type=click.UNPROCESSED)
 @_shared_options
 @click.option("--disruptive", is_flag=True, help="Respect PodDisruptionBudgets.")
 def run(target: ClusterTarget, words: tuple[str, ...], disruptive: bool, **opts: Any) -> None:
     """Run a command in each pod, as in `operation run deployment/web -- nginx -t`."""
     first = 0 if opts["selector"] else 1
+    if opts["command_length"] is not None:  # A pod's name must never be run as the command.
+        first = len(words) - opts["command_length"]
     if not words[first:]:
         raise click.UsageError(f"you must specify pods and a command: {_PODS} -- COMMAND")
     _start(target, "run", words[:first], opts, command=words[first:], disruptive=disruptive)
@@ -116,8 +128,11 @@ def cancel(target: ClusterTarget, name: str) -> None:
     async def work(client: Client) -> None:
         patch = b'{"spec": {"cancel": true}}'
         short_name = name.rpartition("/")[2]
-        await client.patch(operations.RESOURCE, short_name, target.namespace, "merge", patch)
-        click.echo(f"operation.holdfast.dev/{short_name} cancelled")
+        operation = await client.patch(
+            operations.RESOURCE, short_name, target.namespace, "merge", patch
+        )
+        result = "had already finished" if operations.is_finished(operation) else "cancelled"
+        click.echo(f"operation.holdfast.dev/{short_name} {result}")
 
     session.run(target, work)
 

@@ -126,10 +126,13 @@ def test_a_restart_is_planned_waits_for_its_budget_and_is_cancelled(audited: Clu
     audited.run("wait", "operation/restart", "--for=condition=Finished", "--timeout=60s")
     assert "unchanged" in audited.run("apply", "-f", "-", stdin=RESTART)
     assert " Cancelled " in audited.run("get", "operation", "restart")
+    assert "had already finished" in audited.run("operation", "cancel", "restart")
 
 
 def test_bad_arguments(audited: Cluster) -> None:
     assert "a command" in audited.refused("operation", "run", "deployment/web", code=2)
     assert "exactly one way" in audited.refused("operation", "restart", code=2)
+    for pods in (("-l", "app=web", "web-0"), ("web-0", "web-1"), ()):
+        assert "exactly one way" in audited.refused("operation", "run", *pods, "--", "ls", code=2)
     assert "spec.signal" in audited.refused("operation", "signal", "NOPE", "deployment/web")
     assert "no pod matches" in audited.refused("operation", "restart", "-l", "app=none")
