@@ -297,7 +297,9 @@ def waiting_message(workload: Any) -> str:
     if status is None or not is_waiting(workload):
         return ""
     is_current = status.pending == revision(workload)
-    needed = (status.waiting if is_current else ()) or map(str, of(workload))
+    if is_current and not status.waiting:
+        return "about to start, because its dependencies are met"
+    needed = status.waiting if is_current else map(str, of(workload))
     problem = f" ({status.problem})" if is_current and status.problem else ""
     return f"waiting for {', '.join(needed)}{problem}"
 

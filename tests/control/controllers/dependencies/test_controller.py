@@ -64,6 +64,15 @@ async def test_the_wait_is_shown() -> None:
     assert "waiting for job/migrate" in pages.describe(kind, web, RelatedObjects(), world.now)
 
 
+async def test_a_dependency_that_is_met_is_not_shown_as_awaited() -> None:
+    world = await running_world()
+    await world.create(DEPLOYMENTS, workload("db"))
+    await settle(world)
+    await world.create(DEPLOYMENTS, workload("web", "deploy/db"))
+    await world.settle()
+    assert "about to start" in dependencies.waiting_message(world.get(DEPLOYMENTS, "web"))
+
+
 async def test_a_later_failure_blocks_neither_replacement_nor_scaling() -> None:
     world = await running_world()
     await world.create(DEPLOYMENTS, workload("db"))
