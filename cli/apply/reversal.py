@@ -11,6 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import codec
+from holdfast.api.objects import configuration, dependencies
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.cli.input import last_applied
 
@@ -102,6 +103,9 @@ def _managers(message: Any) -> dict[tuple[str, str, str], Any]:
 def _tree(kind: Kind, message: Any) -> Tree:
     """Return the fields that users write, including the last applied configuration."""
     tree = last_applied.user_fields(codec.to_json(message, kind))
+    # The server can change these during a write, and their controllers do so again afterwards.
+    for name in (configuration.RECORD, dependencies.STATUS):
+        tree["metadata"].get("annotations", {}).pop(name, None)
     if text := message.metadata.annotations.get(LAST_APPLIED):
         tree["metadata"].setdefault("annotations", {})[LAST_APPLIED] = text
     return tree

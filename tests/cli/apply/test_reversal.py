@@ -6,7 +6,11 @@ from typing import Any
 
 import pytest
 
-from holdfast.cli.apply.reversal import IrreversibleError, reverse_fields
+from holdfast.api import codec
+from holdfast.api.bulk.batching import BulkKey
+from holdfast.api.objects import configuration, dependencies
+from holdfast.cli.apply.reversal import IrreversibleError, reverse_fields, reverse_patch
+from holdfast.cli.apply.writes import AppliedChange
 
 
 @pytest.mark.parametrize(
@@ -30,3 +34,15 @@ def test_only_the_changed_fields_return(before: Any, after: Any, live: Any, patc
 def test_a_later_change_is_never_overwritten(live: Any) -> None:
     with pytest.raises(IrreversibleError, match="someone else has changed m"):
         reverse_fields({"m": {"a": [1]}}, {"m": {"a": [2]}}, live)
+
+
+@pytest.mark.parametrize("annotation", [configuration.RECORD, dependencies.STATUS])
+def test_the_records_of_controllers_do_not_block_the_way_back(annotation: str) -> None:
+    def deployment(replicas: int, record: str) -> tuple[Any, Any]:
+        metadata = {"name": "web", "annotations": {annotation: record}}
+        header = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata}
+        return codec.decode_object(header | {"spec": {"replicas": replicas}})
+
+    (kind, before), (_, after), (_, live) = map(deployment, (1, 2, 2), "abc")
+    change = AppliedChange(kind, BulkKey(kind.resource, "", "web"), "configured", before, after)
+    assert reverse_patch(change, live) == {"spec": {"replicas": 1}}
