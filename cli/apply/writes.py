@@ -155,6 +155,8 @@ async def _patch(
         dry_run=options.dry_run == "server",
     )
     is_unchanged = message.metadata.resourceVersion == current.metadata.resourceVersion
+    if options.dry_run == "server":  # A dry run keeps the resourceVersion.
+        is_unchanged = message == current
     return "unchanged" if is_unchanged else "configured", message
 
 
