@@ -83,7 +83,7 @@ async def wait_until_ready(
             asked = list(pending) or everything
     if pending:
         verb = "failed" if failed else f"is not ready after {timeout_s:g} s"
-        await _report(client, failed or pending, verb)
+        await _report(client, _without_repeats(failed or pending), verb)
         failures.count += 1
     return not pending
 
@@ -102,20 +102,30 @@ async def _ask(
     return results
 
 
+def _without_repeats(results: Results) -> Results:
+    """Leave out each ConfigMap or Secret whose reason only quotes a workload among the results."""
+    quotes = {
+        (item.key.namespace, f"{item.kind.singular}/{item.key.name}: {result.reason}")
+        for item, result in results.items()
+    }
+    return {item: r for item, r in results.items() if (item.key.namespace, r.reason) not in quotes}
+
+
 def _show(
     progress: StatusLine, previous: Results, pending: Results, total: int, waited_s: float
 ) -> None:
     """Redraw the terminal's list of pending objects, or else print a line for each change."""
+    shown = _without_repeats(pending)
     if sys.stderr.isatty():
         lines = [f"{total - len(pending)} of {total} ready ({waited_s:.0f} s)"]
-        lines += [f"  {item}: {r.reason}" for item, r in [*pending.items()][:SHOWN_MAX]]
-        lines += [f"  and {len(pending) - SHOWN_MAX} more"] * (len(pending) > SHOWN_MAX)
+        lines += [f"  {item}: {r.reason}" for item, r in [*shown.items()][:SHOWN_MAX]]
+        lines += [f"  and {len(shown) - SHOWN_MAX} more"] * (len(shown) > SHOWN_MAX)
         progress.text("\n".join(map(diagnosis.sanitize_line, lines)))
         return
     for item in previous:
         if item not in pending:
             click.echo(f"{item} is {'gone' if item.deleted else 'ready'}", err=True)
-    for item, result in pending.items():
+    for item, result in shown.items():
         if item not in previous or previous[item].reason != result.reason:
             click.echo(diagnosis.sanitize_line(f"waiting for {item}: {result.reason}"), err=True)
 

@@ -75,6 +75,21 @@ def test_wait_prints_the_ready_objects(lab: Cluster, kind: str) -> None:
     assert result.err.endswith("3 objects are ready\n")
 
 
+def test_a_server_dry_run_tells_a_change_from_none(lab: Cluster) -> None:
+    assert apply(lab, "", objects.config("a"), objects.config("b")).code == 0
+    result = apply(lab, "--dry-run=server", objects.config("a", "blue"), objects.config("b"))
+    assert [line.split()[1] for line in result.out.splitlines()] == ["configured", "unchanged"]
+
+
+def test_a_config_map_does_not_repeat_the_progress_of_its_workload(lab: Cluster) -> None:
+    metadata = '{name: web, annotations: {holdfast.dev/roll-on-change: "true"}}'
+    reader = web("false").replace("{name: web}", metadata)
+    reader += "        envFrom: [{configMapRef: {name: a}}]\n"
+    result = apply(lab, "--wait", objects.config("a"), reader)
+    assert "error: deployment.apps/web failed" in result.err
+    assert "configmap/a: " not in result.err and "configmap/a failed" not in result.err
+
+
 def test_a_crash_fails_early_and_its_fix_ignores_the_old_pods(lab: Cluster) -> None:
     result = apply(lab, "--wait", web("false"))
     assert result.code == 1
