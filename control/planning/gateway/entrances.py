@@ -79,11 +79,13 @@ def check_entrance(
     The cause can name nodes. A Gateway's status has it too, but an Ingress's does not.
     """
     exposure, (namespace, name) = entrance.exposure(context), entrance.service
-    problems = []
+    problems, cause = [], exposure.problem
     if not exposure.serving_ports.issuperset(ports):
         problems.append("no gateway accepts connections")
         service = context.cluster.get("services", namespace, name)
         served = condition(service.message.status.conditions, SERVED) if service else None
+        if not needs_address and not exposure.addresses:  # Leave out the advice on addresses.
+            cause = served.message if served is not None else ""
         if served is not None and served.reason == "NoGatewayNodes":
             command = f"holdfast label node NAME {gateway.NODE_LABEL}=true"
             diagnosis.suggest("have an administrator choose a node for the gateway", command)
@@ -104,8 +106,8 @@ def check_entrance(
         )
     diagnosis.problems += problems
     may_read = entrance.gateway is not None or context.may_read("services", namespace, name)
-    if problems and exposure.problem and may_read:
-        diagnosis.add(f"service/{name} ({namespace}) reports: {exposure.problem}")
+    if problems and cause and may_read:
+        diagnosis.add(f"service/{name} ({namespace}) reports: {cause}")
 
 
 def check_certificates(

@@ -24,8 +24,14 @@ from holdfast.control.controllers import create_controllers
 from holdfast.control.controllers.gateway.endpoints import GatewayEndpointsController, GatewayState
 from holdfast.control.gateway.backends import BackendResolver
 from holdfast.control.gateway.table import RoutingTable
-from holdfast.control.planning.diagnosis.context import DiagnosisContext, Permits, permit_all
+from holdfast.control.planning.diagnosis.context import (
+    Diagnosis,
+    DiagnosisContext,
+    Permits,
+    permit_all,
+)
 from holdfast.control.planning.gateway import requests
+from holdfast.control.planning.gateway.entrances import GatewayEntrance, check_entrance
 from holdfast.control.planning.gateway.urls import explain_url
 from holdfast.control.planning.planner import Planner
 from holdfast.control.registry import Intent, IntentVerb
@@ -217,6 +223,19 @@ async def test_the_way_in_is_checked(shop: ExplainedWorld) -> None:
         assert "no gateway accepts connections" in text.splitlines()[0]
         assert "holdfast label node NAME" in text
     assert "holdfast-ingress" not in await shop.ask(permits=only_default)
+
+
+async def test_a_wait_gets_no_advice_on_the_address_that_it_does_not_need(
+    shop: ExplainedWorld,
+) -> None:
+    await annotate(shop, load_balancer_pool.ANNOTATION, "")
+    await shop.add(ingress("shop"))
+    await label_node(shop, "n1", "false")
+    await shop.idle()
+    context, diagnosis = DiagnosisContext(shop.cache, shop.now), Diagnosis()
+    check_entrance(context, GatewayEntrance(), [80], diagnosis, needs_address=False)
+    text = "; ".join(diagnosis.problems)
+    assert gateway.NODE_LABEL in text and "pool" not in text
 
 
 async def test_backends_are_checked(shop: ExplainedWorld) -> None:
