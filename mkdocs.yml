@@ -31,6 +31,7 @@ nav:
       - guides/monitoring.md
       - guides/troubleshooting.md
   - Running applications:
+      - guides/shop.md
       - guides/cli.md
       - guides/kubectl.md
       - guides/plan.md

@@ -9,14 +9,23 @@ import pytest
 from holdfast.api.codec import decode_object, load_yaml
 from holdfast.control.validation import objects
 
-EXAMPLES = sorted((Path(__file__).parents[3] / "examples").glob("*.yaml"))
+DIRECTORY = Path(__file__).parents[3] / "examples"
+EXAMPLES = sorted(path for path in DIRECTORY.rglob("*.yaml") if path.name != "compose.yaml")
 
 
-@pytest.mark.parametrize("path", EXAMPLES, ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", EXAMPLES, ids=lambda path: str(path.relative_to(DIRECTORY)))
 def test_example_is_valid(path: Path) -> None:
     for document in load_yaml(path.read_text()):
         kind, message = decode_object(document.tree)
+        if kind.kind == "Job":  # It is valid only with the selector that the registry generates.
+            continue
         if kind.namespaced:
             message.metadata.namespace = "default"
         objects.default(kind, message)
         assert objects.check(kind, message) == []
+
+
+def test_the_shops_manifests_and_its_compose_project_run_the_same_scripts() -> None:
+    _, config_map = load_yaml((DIRECTORY / "shop/manifests/app.yaml").read_text())
+    scripts = {path.name: path.read_text() for path in (DIRECTORY / "shop/app").iterdir()}
+    assert config_map.tree["data"] == scripts
