@@ -17,8 +17,8 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 COMMAND_S = 360
 OMITTED = "..."
 ASSIGNMENT = re.compile(r"([A-Z]+)=")
-MEASUREMENT = re.compile(r" (get slo|cost) ")
-"""Matches a command whose figures appear only some seconds after the pods."""
+REPORT = re.compile(r" (get slo|cost|deps) ")
+"""Matches a command whose output lags behind the pods, or differs while the objective adds one."""
 
 
 class WalkthroughStep(NamedTuple):
@@ -58,7 +58,7 @@ def mismatch(lab: Cluster, step: WalkthroughStep, assignments: list[str]) -> str
     return f"not printed: {missing}\n{report}" if missing else ""
 
 
-def wait_for_figures(lab: Cluster, step: WalkthroughStep) -> None:
+def wait_for_report(lab: Cluster, step: WalkthroughStep) -> None:
     """Repeat a step until its output matches the page."""
     until(lambda: not mismatch(lab, step, []), f"the output of: {step.command}")
 
@@ -70,8 +70,8 @@ def test_the_walkthrough_prints_what_it_shows() -> None:
             if match := ASSIGNMENT.match(step.command):
                 value = lab.run("bash", "-euc", f'{step.command}\nprintf %s "${match[1]}"')
                 assignments.append(f"{match[1]}={shlex.quote(value)}")
-            elif MEASUREMENT.search(step.command):
-                wait_for_figures(lab, step)
+            elif REPORT.search(step.command):
+                wait_for_report(lab, step)
             else:
                 difference = mismatch(lab, step, assignments)
                 assert not difference, difference
