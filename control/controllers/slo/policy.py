@@ -177,8 +177,9 @@ class ScalingPolicy:
         """Return the replica count. Call it about once a second while there is traffic."""
         self._notice_changes(state)
         if self.traffic.newest < state.now - HISTORY_S:
-            self._experiment = self._futility = None
+            self._experiment = self._futility = self._strain = None
             self._rates.clear()
+            self._recent_ready.clear()
             return Recommendation(state.replicas, ScalingReason.NO_DATA, "no requests are measured")
         if not state.ready:
             self._experiment = None
@@ -195,7 +196,8 @@ class ScalingPolicy:
     def _notice_changes(self, state: PolicyInput) -> None:
         if state.revision != self.revision:
             self.revision, self.failed_probes, self._is_inherited = state.revision, 0, True
-            self._futility = None
+            self._futility = self._strain = None
+            self._served_easily = 0.0
         if state.replicas < self._counts[0]:
             self._scaled_down_at = state.now
         elif state.replicas > self._counts[0] and state.now < self._scaled_down_at + REVERSAL_S:
@@ -206,6 +208,7 @@ class ScalingPolicy:
             self._counts, self._changed_at = (state.replicas, state.ready), state.now
         if state.incomplete:
             self._rates.clear()
+            self._strain = None
 
     def _record_traffic(self, state: PolicyInput) -> None:
         elapsed_s = min(self.traffic.newest - self._evaluated_to, RATE_S)
@@ -231,7 +234,8 @@ class ScalingPolicy:
                 self._served_easily = max(self._served_easily, steady.rate / state.ready)
         if state.now > self._surge.at + DEBT_S:
             self._surge = _Surge(0.0, 0.0)
-        if len(self._rates) > 2 * RATE_S and recent.rate > SURGE * self._rates[RATE_S]:
+        is_surge = len(self._rates) > 2 * RATE_S and recent.rate > SURGE * self._rates[RATE_S]
+        if is_surge and SURGE * recent.rate > self._surge.rate:
             self._surge = _Surge(state.now, max(self._surge.rate, recent.rate))
 
     def _exceeds_budget(self, bad: float, traffic: TrafficSum) -> bool:
@@ -286,7 +290,7 @@ class ScalingPolicy:
         # A slight violation comes from a burst that the same mean rate will bring again.
         rate = max(self._rate(), symptom.rate) if is_severe else self._rate()
         self._balance -= symptom.bad
-        self._futility = None
+        self._futility = self._strain = None
         self._experiment = experiment = _Experiment(
             replicas=state.replicas,
             load=rate / self._fewest_ready(state),
