@@ -189,9 +189,12 @@ class ScalingPolicy:
             return self._continue_experiment(self._experiment, state)
         if (symptom := self._overload_symptom(state)) is not None:
             return self._start_experiment(symptom, state)
-        if relief := self._relieve_strain(state):
-            return relief
-        return self._scale_up(state) or self._scale_down(state) or self._explain_steady(state)
+        return (
+            self._scale_for_strain(state)
+            or self._scale_up(state)
+            or self._scale_down(state)
+            or self._explain_steady(state)
+        )
 
     def _notice_changes(self, state: PolicyInput) -> None:
         if state.revision != self.revision:
@@ -407,7 +410,7 @@ class ScalingPolicy:
         message = f"{rate:.1f} requests per second, of which one pod sustains {self.capacity:.1f}"
         return Recommendation(replicas, ScalingReason.RATE, message)
 
-    def _relieve_strain(self, state: PolicyInput) -> Recommendation | None:
+    def _scale_for_strain(self, state: PolicyInput) -> Recommendation | None:
         """Lower the capacity if a higher load has brought requests near the latency."""
         if self._strain is not None and state.now >= self._strain[0] + RATE_S:
             # A load that was measured during a jump is imprecise. Now a whole period has passed.
