@@ -3,7 +3,7 @@
 The collector is a controller that writes nothing. It subscribes to the selected pods, and turns the
 totals that their agents report into increases. No request is counted twice: the first totals of a
 pod are only a baseline, unless the pod is newer than the subscription. So are the first totals
-after its agent has begun to count anew.
+after its agent has restarted its counts.
 
 Pure module: no I/O, clock or randomness.
 """

@@ -200,7 +200,7 @@ function index.apply(record)
     local starting = old.value.starting or not old.value.servers
     record.value.starting = record.value.holds_requests and starting or nil
     if record.value.split and old.value.split then
-      record.value.split.phase = old.value.split.phase -- Starting anew would distort the shares.
+      record.value.split.phase = old.value.split.phase -- A reset would distort the shares.
     end
   end
   if record.value then
