@@ -61,6 +61,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "cost": ("holdfast.cli.commands.cost", "Show what pods cost, and their unused requests."),
     "cp": ("holdfast.cli.commands.cp", "Copy files to and from containers."),
     "create": ("holdfast.cli.commands.create", "Create resources from files or flags."),
+    "dashboard": ("holdfast.cli.commands.dashboard", "Print a login link to the web dashboard."),
     "debug": (
         "holdfast.cli.commands.debug",
         "Create debugging containers for pods and nodes.",

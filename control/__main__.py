@@ -61,6 +61,12 @@ DNS_OFFSET = 10
     help="The port of the Kubernetes REST API. 0 disables it. Default: --port - 1, if free.",
 )
 @click.option(
+    "--dashboard/--no-dashboard",
+    default=True,
+    show_default=True,
+    help="Serve the web dashboard on the port of the REST API. Set it on every control node.",
+)
+@click.option(
     "--peer-port", default=0, help="The port for other control nodes. Default: --port + 3."
 )
 @click.option(

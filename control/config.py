@@ -71,6 +71,10 @@ class ControlConfig:
     """The audit log settings, or None if there is no audit log."""
     issuers: tuple[OidcIssuer, ...] = ()
     """The OpenID Connect issuers whose ID tokens are accepted."""
+    oidc_client_secret: str = field(default="", repr=False)
+    """The secret with which the dashboard exchanges an authorization code, or empty for none."""
+    dashboard: bool = True
+    """Whether the REST server serves the web dashboard."""
     tls_sans: tuple[str, ...] = ()
     """Additional DNS names and IP addresses for the serving certificate."""
     floating_address: str = ""

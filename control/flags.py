@@ -117,6 +117,11 @@ _OIDC = (
         type=click.Path(path_type=Path),
         help="The CA of the issuer's certificate. Default: the system's CAs.",
     ),
+    click.option(
+        "--oidc-client-secret-file",
+        type=click.Path(path_type=Path),
+        help="A file with the client secret, if the issuer requires one for the dashboard's login.",
+    ),
 )
 
 
@@ -142,7 +147,19 @@ def pop_config_fields(values: FlagValues) -> FlagValues:
         "tls_sans": _tls_sans(values.pop("tls_sans", ())),
     }
     fields = {key: values.pop(key) for key in [*values] if key.startswith(("audit_", "oidc_"))}
-    return {**addresses, "audit": _audit(fields), "issuers": _issuers(fields)}
+    secret = _read_text("--oidc-client-secret-file", fields.get("oidc_client_secret_file"))
+    oidc = {"issuers": _issuers(fields), "oidc_client_secret": secret.strip()}
+    if secret and not oidc["issuers"]:
+        raise ValueError("--oidc-client-secret-file needs --oidc-issuer-url")
+    return {**addresses, "audit": _audit(fields), **oidc}
+
+
+def _read_text(flag: str, file: Path | None) -> str:
+    try:
+        return file.read_text("utf-8-sig") if file else ""
+    except (OSError, UnicodeDecodeError) as error:
+        reason = error.strerror if isinstance(error, OSError) else "it is not a text file"
+        raise ValueError(f"{flag} {file}: {reason}") from None
 
 
 def _floating_address(text: str, rest_port: int | None) -> str:
@@ -197,12 +214,6 @@ def _audit(values: FlagValues) -> AuditConfig | None:
 def _issuers(values: FlagValues) -> tuple[OidcIssuer, ...]:
     if not values["oidc_issuer_url"] and not values["oidc_client_id"]:
         return ()
-    file, ca = values["oidc_ca_file"], ""
-    try:
-        ca = file.read_text() if file else ""
-    except (OSError, UnicodeDecodeError) as error:
-        reason = error.strerror if isinstance(error, OSError) else "it is not a text file"
-        raise ValueError(f"--oidc-ca-file {file}: {reason}") from None
     issuer = settings.issuer_from_flags(
         values["oidc_issuer_url"],
         values["oidc_client_id"],
@@ -210,6 +221,6 @@ def _issuers(values: FlagValues) -> tuple[OidcIssuer, ...]:
         ClaimMapping(values["oidc_groups_claim"], values["oidc_groups_prefix"]),
         values["oidc_required_claim"],
         [word.strip() for word in values["oidc_signing_algs"].split(",")],
-        ca,
+        _read_text("--oidc-ca-file", values["oidc_ca_file"]),
     )
     return (issuer,)

@@ -54,6 +54,7 @@ from holdfast.control.cluster.marker import StoreMarker
 from holdfast.control.cluster.member_list import MemberList
 from holdfast.control.config import ControlConfig
 from holdfast.control.controllers.tainteviction import DefaultTolerations
+from holdfast.control.dashboard.setup import DashboardSetup
 from holdfast.control.event_budget import EventBudget
 from holdfast.control.gateway.distributor import RoutingDistributor
 from holdfast.control.gateway.metrics.monitor import TrafficMonitor
@@ -187,6 +188,7 @@ class ControlNode:
         self._revocations = Revocations(self.engine, self.cache)
         self._accounts = ServiceAccountTokens(self.engine, self.cache, time.time, self._rng)
         self._oidc = OidcAuthenticator(config.issuers, time.time) if config.issuers else None
+        self._dashboard = DashboardSetup(config, self.engine, time.time, secrets.token_bytes)
         self._authenticator = Authenticator(
             self._ca.certificate,
             self._revocations,
@@ -194,6 +196,7 @@ class ControlNode:
             self._accounts,
             self.cache,
             self._oidc,
+            self._dashboard.sessions,
         )
         # The auditor and its log, or None if auditing is disabled.
         self._audit = (
@@ -435,6 +438,7 @@ class ControlNode:
             require=core.leadership.require,
             encryption=self._encryption,
             peers=self._store.replicates,
+            dashboard=self._dashboard.access(self._authenticator),
             waiter=ReadinessWaiter(verbs, time.time, core.sessions.proxies_revision, core.routing),
         )
         # Each listener has its own TLS context, which gets the newest certificate per handshake.
@@ -484,6 +488,9 @@ class ControlNode:
             clock=time.time,
             aggregated=AggregatorProxy(cache, core.catalog, verbs.flow_control),
             alone=self._store.alone,
+            dashboard=self._dashboard.handler(
+                verbs, self._leader_client, readiness, self._auditor, self._group.member
+            ),
             metrics=partial(metrics.render, self._collector(core, verbs, leader)),
         )
         server = RestServer(ApiServerHandler(dependencies), self._auditor)

@@ -1,9 +1,15 @@
-"""A small OpenID Connect issuer on loopback TLS that signs tokens and publishes its public keys."""
+"""A small OpenID Connect issuer on loopback TLS that signs tokens and publishes its public keys.
+
+It also implements the authorization code flow with PKCE, and signs every visitor in at once.
+"""
 
 from __future__ import annotations
 
+import base64
 import contextlib
+import hashlib
 import json
+import secrets
 import ssl
 import threading
 import time
@@ -13,6 +19,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from random import Random
 from typing import Any
+from urllib.parse import parse_qsl, urlencode
 
 import jwt
 from cryptography.hazmat.primitives.asymmetric import rsa
@@ -35,6 +42,12 @@ class Issuer:
     """The private signing keys, by key ID. The newest one signs the tokens."""
     asked: list[str] = field(default_factory=list)
     """The path of each request that the server has received."""
+    visitor: dict[str, Any] = field(default_factory=dict)
+    """The claims of the user who signs in."""
+    client_secret: str = ""
+    """The secret that the token endpoint requires, if any."""
+    codes: dict[str, dict[str, str]] = field(default_factory=dict)
+    """The parameters of each authorization request whose code has not been used."""
 
     def __post_init__(self) -> None:
         self.new_key("first")
@@ -52,7 +65,12 @@ class Issuer:
     def answer(self, path: str) -> Any:
         """Return the JSON document that is served at `path`, or None if there is none."""
         if path == "/.well-known/openid-configuration":
-            return {"issuer": self.url, "jwks_uri": f"{self.url}/keys"}
+            return {
+                "issuer": self.url,
+                "jwks_uri": f"{self.url}/keys",
+                "authorization_endpoint": f"{self.url}/authorize",
+                "token_endpoint": f"{self.url}/token",
+            }
         if path != "/keys":
             return None
         jwks = []
@@ -61,6 +79,25 @@ class Issuer:
             jwks.append({**public, "kid": name, "use": "sig"})
         # The first key has a type that no client knows, which a verifier must skip.
         return {"keys": [{"kty": "unknown"}, *jwks]}
+
+    def authorize(self, query: str) -> str:
+        """Return the address to which an authorization request sends the browser back."""
+        request, code = dict(parse_qsl(query)), secrets.token_hex(8)
+        self.codes[code] = request
+        return f"{request['redirect_uri']}?{urlencode({'code': code, 'state': request['state']})}"
+
+    def exchange(self, body: str) -> dict[str, str]:
+        """Return the token endpoint's response to a form."""
+        form = dict(parse_qsl(body))
+        request = self.codes.pop(form["code"], {})
+        digest = hashlib.sha256(form["code_verifier"].encode()).digest()
+        if (
+            request.get("code_challenge") != base64.urlsafe_b64encode(digest).decode().rstrip("=")
+            or request["redirect_uri"] != form["redirect_uri"]
+            or form.get("client_secret", "") != self.client_secret
+        ):
+            return {"error": "invalid_grant"}
+        return {"id_token": self.token(nonce=request["nonce"], **self.visitor)}
 
 
 @contextlib.contextmanager
@@ -71,10 +108,21 @@ def serving(directory: Path) -> Iterator[Issuer]:
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             issuer.asked.append(self.path)
+            if self.path.startswith("/authorize?"):
+                self.send_response(302)
+                self.send_header("Location", issuer.authorize(self.path.partition("?")[2]))
+                self.end_headers()
+                return
             document = issuer.answer(self.path)
             self.send_response(404 if document is None else 200)
             self.end_headers()
             self.wfile.write(json.dumps(document).encode())
+
+        def do_POST(self) -> None:
+            reply = issuer.exchange(self.rfile.read(int(self.headers["Content-Length"])).decode())
+            self.send_response(400 if "error" in reply else 200)
+            self.end_headers()
+            self.wfile.write(json.dumps(reply).encode())
 
         def log_message(self, *_: Any) -> None:
             pass

@@ -1,4 +1,4 @@
-"""Send a GET request to a URL on a connection of its own, directly or through an HTTP proxy."""
+"""Send a request to a URL on a connection of its own, directly or through an HTTP proxy."""
 
 from __future__ import annotations
 
@@ -47,16 +47,30 @@ def proxy_from_environment(url: str) -> str:
     return "" if not proxy or proxy_bypass(_host_and_port(parts)) else proxy
 
 
-@contextlib.asynccontextmanager
-async def get(
+def get(
     url: str,
     headers: Sequence[Header],
     tls: ssl.SSLContext,
     *,
     proxy: str = "",
     race_addresses: bool = True,
+) -> contextlib.AbstractAsyncContextManager[tuple[ResponseHead, HttpConnection]]:
+    """Send a GET request. See `request`."""
+    return request("GET", url, headers, tls, proxy=proxy, race_addresses=race_addresses)
+
+
+@contextlib.asynccontextmanager
+async def request(
+    method: str,
+    url: str,
+    headers: Sequence[Header],
+    tls: ssl.SSLContext,
+    body: bytes = b"",
+    *,
+    proxy: str = "",
+    race_addresses: bool = True,
 ) -> AsyncIterator[tuple[ResponseHead, HttpConnection]]:
-    """Send a GET request, and yield the response headers and the connection to read the body from.
+    """Send a request, and yield the response headers and the connection to read the body from.
 
     `headers` must include Host. `tls` is used for https only. If `race_addresses` is false, the
     addresses of a host are tried one after another. Redirects are not followed and there is no
@@ -71,8 +85,8 @@ async def get(
     if proxy and not uses_tunnel:
         target = f"http://{_host_and_port(parts)}{target}"
         headers = [*headers, *_proxy_credentials(peer)]
-    request = HttpRequest("GET", target, headers)
-    request.head()  # reject an invalid request before connecting
+    message = HttpRequest(method, target, headers, body)
+    message.head()  # reject an invalid request before connecting
     peer_tls = tls if peer.scheme == "https" and not uses_tunnel else None
     reader, writer = await _connect(*_address(peer), peer_tls, race_addresses)
     connection = HttpConnection(reader, writer, HEAD_BYTES_MAX)
@@ -80,7 +94,7 @@ async def get(
         if uses_tunnel:
             await _open_tunnel(HttpConnection(reader, writer), peer, parts)
             await writer.start_tls(tls, server_hostname=parts.hostname)
-        yield await connection.send(request), connection
+        yield await connection.send(message), connection
     finally:
         connection.close()
 

@@ -147,6 +147,17 @@ def endpoint(config: Config, context: str | None = None) -> Endpoint:
     return Endpoint(addresses, ca_pem, certificate_pem, key_pem, cluster_id=cluster_id)
 
 
+def server_url(config: Config, context: str | None = None) -> str:
+    """Return the https:// address of the REST API of a context's cluster. Raises ApiError."""
+    context_name = context or config.current
+    name = str(entry_of(config, "contexts", context_name, "there is no").get("cluster", ""))
+    cluster = entry_of(config, "clusters", name, f'context "{context_name}" names an unknown')
+    server = str(cluster.get("server") or "")
+    if not server.startswith("https://"):
+        raise ApiError(Reason.BAD_REQUEST, f'the server of cluster "{name}" is not an https:// URL')
+    return server.rstrip("/")
+
+
 def contexts(config: Config) -> list[Context]:
     """Return all contexts, sorted by name."""
     return [

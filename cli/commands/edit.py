@@ -12,10 +12,9 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.kinds import Kind
 from holdfast.cli import completers, session
-from holdfast.cli.input import discovery, last_applied, targets
-from holdfast.cli.output import printer, write_results
+from holdfast.cli.input import discovery, targets
+from holdfast.cli.output import write_results
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
@@ -41,9 +40,10 @@ def command(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
 
     async def work(client: Client) -> None:
         from holdfast.api import codec
+        from holdfast.api.patches.edits import edit_patch, editable_json
 
         current = await client.get(kind.resource, name, namespace)
-        text = codec.dump_yaml(_editable_json(kind, current))
+        text = codec.dump_yaml(editable_json(kind, current))
         reason = ""
         for _ in range(EDITS_MAX):
             edited = _edit(text, reason)
@@ -53,7 +53,11 @@ def command(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
                 click.echo("Edit cancelled, no changes made.")
                 return
             try:
-                await _send(client, kind, current, edited)
+                patch = edit_patch(kind, current, edited, discovery.by_kind)
+                patch_type = discovery.patch_type(kind.resource)
+                await client.patch(
+                    kind.resource, name, current.metadata.namespace, patch_type, patch
+                )
             except ApiError as error:
                 text, reason = edited, error.message
                 continue
@@ -62,36 +66,6 @@ def command(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
         raise ApiError(Reason.INVALID, f"gave up after {EDITS_MAX} edits: {reason}")
 
     session.run(target, work, "kubectl-edit")
-
-
-def _editable_json(kind: Kind, current: Any) -> dict[str, Any]:
-    """Return the JSON to edit, which omits managedFields."""
-    tree = printer.to_json(kind, current)
-    tree["metadata"].pop("managedFields", None)
-    return tree
-
-
-async def _send(client: Client, kind: Kind, current: Any, text: str) -> None:
-    """Send the edits as a patch, so that concurrent changes by others are kept."""
-    from holdfast.api import codec, patches
-
-    documents = [document for document in codec.load_yaml(text) if document.tree]
-    if len(documents) != 1:
-        raise ApiError(Reason.BAD_REQUEST, "the file must hold one object")
-    tree = documents[0].tree
-    edited_kind, message = codec.decode_object(
-        tree, discovery.by_kind
-    )  # Rejects unknown kinds and fields.
-    if edited_kind is not kind or message.metadata.name != current.metadata.name:  # type: ignore[attr-defined]
-        raise ApiError(Reason.INVALID, "kind and metadata.name cannot be changed by edit")
-    before = _editable_json(kind, current)
-    for object_json in (before, tree):  # Do not make resourceVersion a precondition of the patch.
-        object_json["metadata"].pop("resourceVersion", None)
-    body = patches.three_way(before, tree, before, kind.message)
-    object_key = (kind.resource, current.metadata.name, current.metadata.namespace)
-    await client.patch(
-        *object_key, discovery.patch_type(kind.resource), last_applied.to_bytes(body)
-    )
 
 
 def _edit(text: str, reason: str) -> str | None:

@@ -11,13 +11,14 @@ from __future__ import annotations
 
 import sys
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from holdfast.api import kinds
 from holdfast.api.bulk import lookups
+from holdfast.api.describe import plans
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import session
 from holdfast.cli.apply import applyset
@@ -35,11 +36,6 @@ if TYPE_CHECKING:
 
 PENDING = 3
 """The exit code if some pods would stay pending or be rejected."""
-TIMEOUT_S = 180.0
-"""Longer than the control node's own time limit for a plan."""
-NODES_NAMED = 4
-"""How many nodes the summary names for one workload."""
-_PLAN = "/holdfast.api.rpc.v1.Planning/Plan"
 
 
 @click.command("plan")
@@ -92,7 +88,7 @@ def command(target: ClusterTarget, show_secrets: bool, delete: bool, **opts: Any
                     change = "pruned" if write.HasField("delete") else change
                     counts["deleted" if delete else change if lines else "unchanged"] += 1
                     progress.echo("\n".join(lines)) if lines else None
-            progress.echo("\n".join([*_summary(counts, reply), *_network_effects(reply)]))
+            progress.echo("\n".join(map(sanitize_line, plans.plan_lines(counts, reply, _singular))))
         for warning in reply.warnings:
             session.WarningPrinter().warn(warning)
         if reply.unfinished:
@@ -143,7 +139,10 @@ async def _request_plan(client: Client, writes: Iterable[wire.PlannedWrite]) -> 
 
     try:
         reply: wire.PlanReply = await client.unary(
-            _PLAN, wire.PlanRequest(writes=writes), wire.PlanReply.FromString, timeout_s=TIMEOUT_S
+            plans.METHOD,
+            wire.PlanRequest(writes=writes),
+            wire.PlanReply.FromString,
+            timeout_s=plans.TIMEOUT_S,
         )
     except ApiError as error:
         if error.reason is not Reason.METHOD_NOT_ALLOWED:
@@ -170,58 +169,6 @@ def _difference(
     for tree in (old, after):  # Status is set by the cluster, not by the manifest.
         tree.pop("status", None)
     return diff.unified_diff(manifest, old, after, show_secrets=show_secrets)
-
-
-def _summary(counts: Counter[str], reply: wire.PlanReply) -> Iterator[str]:
-    totals = [f"{counts[word]} {word}" for word in ("created", "changed", "unchanged")]
-    totals += [f"{counts['pruned']} pruned"] if counts["pruned"] else []
-    if counts["deleted"]:
-        totals = [f"{counts['deleted']} deleted"]
-    yield f"Objects: {', '.join(totals)}"
-    if reply.cost_change:
-        yield f"Cost: {reply.cost_change}"
-    if not (reply.effects or reply.waiting or reply.remarks):
-        yield "Pods: none would be created or removed"
-        return
-    yield "Pods:"
-    for effect in reply.effects:
-        parts = (
-            [f"{effect.made} created{_format_node_counts(dict(effect.nodes))}"]
-            if effect.made
-            else []
-        )
-        parts += [f"{effect.removed} removed"] if effect.removed else []
-        yield f"  {_owner_name(effect)}: {', '.join(parts)}"
-    for waiting in reply.waiting:
-        verb = "waits" if waiting.pods == 1 else "wait"
-        yield f"  {_owner_name(waiting)}: {waiting.pods} {verb} for a node: {waiting.reason}"
-    for remark in reply.remarks:
-        yield f"  {remark}"
-
-
-def _network_effects(reply: wire.PlanReply) -> Iterator[str]:
-    sections = {"Routes:": reply.route_changes, "Connections:": reply.lost_connections}
-    for heading, sentences in sections.items():
-        if sentences:
-            yield heading
-        yield from (sanitize_line(f"  {sentence}") for sentence in sentences)
-
-
-def _owner_name(item: wire.Effect | wire.Waiting) -> str:
-    return f"{_singular(item.resource)}/{item.name} ({item.namespace})"
-
-
-def _format_node_counts(nodes: dict[str, int]) -> str:
-    """Format pod counts by node, as in " (node-0: 2, node-1: 1)"."""
-    if not nodes:
-        return ""
-    ordered = sorted(nodes.items(), key=lambda item: (-item[1], item[0]))
-    parts = [f"{node}: {count}" for node, count in ordered[:NODES_NAMED]]
-    omitted = len(ordered) - NODES_NAMED
-    parts += (
-        [f"{omitted} more nodes: {sum(n for _, n in ordered[NODES_NAMED:])}"] if omitted > 0 else []
-    )
-    return f" ({', '.join(parts)})"
 
 
 def _singular(resource: str) -> str:

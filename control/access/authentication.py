@@ -2,8 +2,9 @@
 
 On the mutual TLS listener, the identity comes from the connection's certificate, whose chain TLS
 has verified. On the token listener, it comes from the call's metadata: a certificate assertion, a
-service account token, or a token from a trusted OIDC issuer. A certificate assertion is a client
-certificate sent in a header, with a short-lived signature that proves possession of its key.
+service account token, a dashboard session, or a token from a trusted OIDC issuer. A certificate
+assertion is a client certificate sent in a header, with a short-lived signature that proves
+possession of its key.
 
 Each certificate is fully verified once and then cached. Expiry and revocation are checked on every
 call, because a connection can outlive both.
@@ -13,13 +14,17 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable
-from typing import NamedTuple
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity, for_node, with_authenticated_group
 from holdfast.api.tls import assertion, certificates
 from holdfast.api.tls.certificates import Certificate
 from holdfast.control.access.attributes import AuthorizerCache
+from holdfast.control.access.dashboard_sessions import (
+    TOKEN_PREFIX,
+    CertifiedUser,
+    DashboardSessions,
+)
 from holdfast.control.access.impersonation import impersonate
 from holdfast.control.access.oidc.authenticator import OidcAuthenticator
 from holdfast.control.access.request_credentials import RequestCredentials, canonical_authorization
@@ -40,14 +45,7 @@ control node would run the request as the caller, who may have more permissions.
 
 BEARER = "Bearer "
 """The prefix of a token in the `authorization` header."""
-
-
-class _VerifiedCaller(NamedTuple):
-    """A caller whose credentials were verified. `valid_until` is in Unix seconds."""
-
-    identity: Identity
-    issued_at_ms: int
-    valid_until: float
+_SESSION = BEARER + TOKEN_PREFIX
 
 
 class Authenticator:
@@ -61,6 +59,7 @@ class Authenticator:
         accounts: ServiceAccountTokens,
         view: AuthorizerCache,
         oidc: OidcAuthenticator | None = None,
+        sessions: DashboardSessions | None = None,
     ) -> None:
         """Create the authenticator, given the CA certificate that signs all client certificates.
 
@@ -69,11 +68,12 @@ class Authenticator:
         """
         self._view = view
         self._oidc = oidc
+        self._sessions = sessions
         self._accounts = accounts
         self._ca_certificate = ca_certificate
         self._revocations = revocations
         self._clock = clock
-        self._cache: OrderedDict[bytes | str, _VerifiedCaller] = OrderedDict()
+        self._cache: OrderedDict[bytes | str, CertifiedUser] = OrderedDict()
 
     async def authenticate(self, credentials: RequestCredentials) -> Identity:
         """Return the effective identity: the caller's, or that of the user it impersonates.
@@ -115,7 +115,11 @@ class Authenticator:
         """
         now = self._clock()
         credential = _select_credential(credentials)
-        if isinstance(credential, str) and credential.startswith(BEARER):
+        if (
+            isinstance(credential, str)
+            and credential.startswith(BEARER)
+            and not credential.startswith(_SESSION)
+        ):
             # Not cached here, because the token becomes invalid when its bound object is deleted.
             return self._accounts.identify(credential.removeprefix(BEARER)).identity
         caller = self._cache.get(credential) or self._verify_and_cache(credential, now)
@@ -133,15 +137,20 @@ class Authenticator:
         A call whose certificate has merely expired may finish.
         """
         try:
-            credential = _select_credential(credentials)
-            caller = self._cache.get(credential) or self._verify_and_cache(
-                credential, self._clock()
-            )
+            caller = self.certified_user(credentials)
         except ApiError:
             return None  # the call was rejected, or needs no credentials
         return self._revocation_error(caller)
 
-    def _revocation_error(self, caller: _VerifiedCaller) -> ApiError | None:
+    def certified_user(self, credentials: RequestCredentials) -> CertifiedUser:
+        """Return the owner of a certificate, assertion or session. Raises ApiError for others.
+
+        Only `authenticate` checks that the certificate is neither expired nor revoked.
+        """
+        credential = _select_credential(credentials)
+        return self._cache.get(credential) or self._verify_and_cache(credential, self._clock())
+
+    def _revocation_error(self, caller: CertifiedUser) -> ApiError | None:
         """Return an error if the certificate is revoked. A gateway's is revoked with its node's."""
         name, issued_at_ms = caller.identity.name, caller.issued_at_ms
         node = caller.identity.gateway
@@ -151,11 +160,18 @@ class Authenticator:
             return None
         return _unauthorized_error(f'the certificate of "{name}" was revoked: join again')
 
-    def _verify_and_cache(self, credential: bytes | str, now: float) -> _VerifiedCaller:
-        """Verify a client certificate (bytes) or assertion header (str), and cache the result."""
+    def _verify_and_cache(self, credential: bytes | str, now: float) -> CertifiedUser:
+        """Verify a client certificate (bytes) or a header (str), and cache the result.
+
+        A session is not cached, because its user can end it.
+        """
         if isinstance(credential, bytes):
             certificate = certificates.from_pem(credential)
             valid_until = certificate.not_after
+        elif credential.startswith(_SESSION):
+            if self._sessions is None:
+                raise _unauthorized_error("the dashboard is disabled, and its sessions with it")
+            return self._sessions.find(credential.removeprefix(BEARER))
         else:
             parsed_assertion = assertion.parse(credential)
             parsed_assertion.verify(self._ca_certificate, now)
@@ -163,13 +179,19 @@ class Authenticator:
             valid_until = min(parsed_assertion.expires_at, certificate.not_after)
         if not certificate.identity.name:
             raise _unauthorized_error("the certificate has no common name")
-        caller = _VerifiedCaller(
+        caller = CertifiedUser(
             with_authenticated_group(certificate.identity), certificate.issued_at_ms, valid_until
         )
         if len(self._cache) >= CACHE_SIZE:
             self._cache.popitem(last=False)
         self._cache[credential] = caller
         return caller
+
+
+def bearer_token(credentials: RequestCredentials) -> str:
+    """Return the bearer token in a request's credentials, or "" if it has none."""
+    header = canonical_authorization(credentials.authorization or "")
+    return header.removeprefix(BEARER) if header.startswith(BEARER) else ""
 
 
 def _select_credential(credentials: RequestCredentials) -> bytes | str:

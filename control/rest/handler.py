@@ -59,7 +59,10 @@ ANY = "*"
 _ANY_RESOURCE = (ANY, ANY, ANY)
 _PODS, _NODES = ("", "v1", "pods"), ("", "v1", "nodes")
 
+DASHBOARD = "/dashboard"
+
 BodyReader = Callable[[], Awaitable[bytes]]
+DashboardHandler = Callable[[RestRequest, BodyReader], Awaitable[RestResponse | UpgradeResponse]]
 
 
 async def empty_body() -> bytes:
@@ -94,6 +97,8 @@ class HandlerDependencies:
     """Returns this control node's metrics in Prometheus' text format. It runs in a thread."""
     waiter: ReadinessWaiter | None = None
     """Serves the `wait` option of writes."""
+    dashboard: DashboardHandler | None = None
+    """Serves DASHBOARD and the paths below it, and does its own authentication."""
 
 
 class ResourceRoute(NamedTuple):
@@ -186,6 +191,8 @@ class ApiServerHandler:
             if (public := self._public.get(request.path)) is not None:
                 _require_read(request)
                 return public(request)
+            if self._deps.dashboard and (to_dashboard := _to_dashboard(request)) is not None:
+                return await self._deps.dashboard(to_dashboard, read)
             identity = await self._deps.authenticate(request.credentials)
             reservation = await self._deps.verbs.flow_control.acquire(
                 identity, self._seats(request), paths.request_attributes, request
@@ -376,6 +383,19 @@ class ApiServerHandler:
     def _readiness(self, request: RestRequest) -> RestResponse:
         self._deps.ready()
         return _health(request)
+
+
+def _to_dashboard(request: RestRequest) -> RestRequest | None:
+    """Return the request for the dashboard, or None if it is one for the API.
+
+    A browser that opens the server's address gets the dashboard too.
+    """
+    path = request.path
+    if path.startswith(DASHBOARD) and path[len(DASHBOARD) :][:1] in ("", "/"):
+        return request
+    if path == "/" and request.headers.get("Sec-Fetch-Dest") == "document":
+        return dataclasses.replace(request, path=DASHBOARD)
+    return None
 
 
 def _require_read(request: RestRequest) -> None:

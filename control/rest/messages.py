@@ -122,3 +122,5 @@ class UpgradeResponse:
     """
     close: Callable[[], None] | None = None
     """Called when the upgraded connection ends, or if the upgrade fails."""
+    error_code_base: int = 0
+    """If set, a WebSocket that ends with an error is closed with this plus the error's status."""

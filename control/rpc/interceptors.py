@@ -32,6 +32,7 @@ from holdfast.control.verbs.verbs import RequireLeader
 Context = grpc.aio.ServicerContext[Any, Any]
 Authenticate = Callable[[Context], Awaitable[Identity]]
 Reply = TypeVar("Reply")
+CallerInfo = TypeVar("CallerInfo")
 
 
 def credentials_from_context(context: Context) -> RequestCredentials:
@@ -64,9 +65,9 @@ def context_authenticator(
 
 def unary(
     name: str,
-    authenticate: Authenticate,
+    authenticate: Callable[[Context], Awaitable[CallerInfo]],
     request_type: type[Message],
-    method: Callable[[Any, Identity], Awaitable[Message]],
+    method: Callable[[Any, CallerInfo], Awaitable[Message]],
 ) -> grpc.RpcMethodHandler[Any, Any]:
     """Return a handler for `method(request, identity)`.
 

@@ -22,6 +22,7 @@ from holdfast.control.planning.readiness.waiter import ReadinessWaiter
 from holdfast.control.registry import Registry
 from holdfast.control.rpc import access, backups, cluster, members, resources
 from holdfast.control.rpc.control_join import ControlJoinHandler
+from holdfast.control.rpc.dashboard import DashboardAccess, DashboardService
 from holdfast.control.rpc.gateways import GatewaysService
 from holdfast.control.rpc.interceptors import Authenticate
 from holdfast.control.rpc.planning import PlanningService
@@ -46,6 +47,7 @@ NAMES = tuple(
         "Resources",
         "Cluster",
         "Access",
+        "Dashboard",
         "Sessions",
         "Pods",
         "Images",
@@ -89,6 +91,8 @@ class ServiceDependencies:
     """Raises ApiError unless this control node is the leader."""
     peers: bool = True
     """Whether control nodes replicate the state to each other, rather than using etcd."""
+    dashboard: DashboardAccess | None = None
+    """The dashboard's logins and sessions, or None if it is disabled."""
     encryption: DataKeyManager | None = None
     """Manages encryption at rest, or None if there is none."""
     waiter: ReadinessWaiter | None = None
@@ -134,6 +138,7 @@ def build_handlers(
         ).handler(),
         backups.BackupService(backup_engine, cache, parts.ca, authenticate, clock).handler(),
         access.AccessService(deps, clock, rng).handler(),
+        DashboardService(parts.dashboard, authenticate, require, flow_control).handler(),
         SessionsService(
             parts.sessions, parts.streams, authenticate, verbs.batch, require, parts.policies.check
         ).handler(),

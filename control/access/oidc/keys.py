@@ -9,8 +9,10 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
+from functools import cache, partial
 from typing import Any
+from urllib.parse import urlencode
 
 import h11
 import jwt
@@ -74,13 +76,7 @@ class IssuerKeySet:
     async def _refresh(self) -> None:
         url, now = self._issuer.url, self._clock()
         try:
-            discovery = _parse_json_object(await self._fetch(url.rstrip("/") + WELL_KNOWN))
-            if discovery.get("issuer") != url:
-                issuer = str(discovery.get("issuer"))[:200]
-                raise ValueError(f"its discovery document names the issuer {issuer!r}")
-            jwks_uri = discovery.get("jwks_uri")
-            if not isinstance(jwks_uri, str) or not jwks_uri.startswith("https://"):
-                raise ValueError("its jwks_uri is not an https:// URL")
+            jwks_uri = (await discover(self._issuer, self._fetch, "jwks_uri"))["jwks_uri"]
             self._keys = _parse_jwks(_parse_json_object(await self._fetch(jwks_uri)))
         except (OSError, ValueError) as error:
             log.warning("failed to fetch the OIDC issuer's keys", issuer=url, why=str(error))
@@ -88,6 +84,22 @@ class IssuerKeySet:
             self._fetched_at = now
         finally:
             self._attempted_at = self._clock()
+
+
+async def discover(issuer: OidcIssuer, fetch: Fetch, *urls: str) -> dict[str, Any]:
+    """Return the issuer's discovery document, in which the fields `urls` are https:// URLs.
+
+    Raises OSError and ValueError.
+    """
+    document = _parse_json_object(await fetch(issuer.url.rstrip("/") + WELL_KNOWN))
+    if document.get("issuer") != issuer.url:
+        named = str(document.get("issuer"))[:200]
+        raise ValueError(f"its discovery document names the issuer {named!r}")
+    for field in urls:
+        url = document.get(field)
+        if not isinstance(url, str) or not url.startswith("https://"):
+            raise ValueError(f"its {field} is not an https:// URL")
+    return document
 
 
 def _parse_json_object(data: bytes) -> dict[str, Any]:
@@ -114,25 +126,41 @@ def _parse_jwks(tree: dict[str, Any]) -> tuple[jwt.PyJWK, ...]:
 
 def https_fetcher(issuer: OidcIssuer) -> Fetch:
     """Return a fetch function that verifies the issuer's certificate and follows no redirects."""
-    context = ssl.create_default_context(cadata=issuer.ca or None)
+    return partial(_request, _tls_context(issuer.ca))
+
+
+async def post_form(issuer: OidcIssuer, url: str, form: Mapping[str, str]) -> bytes:
+    """Post a form to the issuer, and return its answer or OAuth error. Raises as a fetch does."""
+    return await _request(_tls_context(issuer.ca), url, urlencode(form).encode())
+
+
+@cache
+def _tls_context(ca: str) -> ssl.SSLContext:
+    context = ssl.create_default_context(cadata=ca or None)
     # Verify as Go does, and as Python did before 3.13: a private CA may lack extensions such as key
     # usage, and the CA bundle may hold an intermediate CA instead of a root.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    return context
 
-    async def fetch(url: str) -> bytes:
-        try:
-            async with (
-                asyncio.timeout(FETCH_S),
-                client.get(url, client.default_headers(url), context) as (head, connection),
-            ):
-                if head.status_code != 200:
-                    raise ValueError(f"{url} returned {head.status_code}")
-                body = await connection.read_up_to(BYTES_MAX + 1)
-        except (OSError, h11.ProtocolError) as error:
-            raise OSError(f"{url}: {str(error) or 'no answer in time'}") from None
-        if len(body) > BYTES_MAX:
-            raise ValueError(f"{url} returned more than {BYTES_MAX} bytes")
-        return body
 
-    return fetch
+async def _request(tls: ssl.SSLContext, url: str, form: bytes = b"") -> bytes:
+    headers = client.default_headers(url)
+    if form:
+        headers.append(("Content-Type", "application/x-www-form-urlencoded"))
+    try:
+        async with (
+            asyncio.timeout(FETCH_S),
+            client.request("POST" if form else "GET", url, headers, tls, form) as (
+                head,
+                connection,
+            ),
+        ):
+            if head.status_code not in ((200, 400, 401) if form else (200,)):
+                raise ValueError(f"{url} returned {head.status_code}")
+            body = await connection.read_up_to(BYTES_MAX + 1)
+    except (OSError, h11.ProtocolError) as error:
+        raise OSError(f"{url}: {str(error) or 'no answer in time'}") from None
+    if len(body) > BYTES_MAX:
+        raise ValueError(f"{url} returned more than {BYTES_MAX} bytes")
+    return body

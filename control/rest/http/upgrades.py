@@ -133,9 +133,11 @@ class _WebSocket:
         except ConnectionError:
             raise
         except Exception as error:
-            reason = to_api_error("REST", error).message.encode()[:CLOSE_BYTES_MAX]
+            api_error, base = to_api_error("REST", error), response.error_code_base
+            reason = api_error.message.encode()[:CLOSE_BYTES_MAX]
             reason = reason.decode(errors="ignore").encode()  # drop a character that was cut
-            await self._socket.close(code=WSCloseCode.INTERNAL_ERROR, message=reason)
+            code = base + api_error.code if base else WSCloseCode.INTERNAL_ERROR
+            await self._socket.close(code=code, message=reason)
         await self._socket.close()
 
     async def receive(self) -> bytes | None:

@@ -1,0 +1,160 @@
+"""Store and verify the login codes and sessions of the web dashboard.
+
+A browser cannot easily present a client certificate. `holdfast dashboard` therefore asks for a
+login code, which the browser exchanges once for a bearer token. If the caller used a certificate,
+that is the token of a new session, which ends no later than the certificate, and is revoked with
+it. If the caller used a token, the browser gets that same token, so a login never grants more than
+the credentials that created it.
+
+Logins and sessions are internal rows, so every control node knows them. A row's name is the hash of
+its secret, and a login's token is encrypted with its code, so the store holds nothing to sign in
+with.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+from collections.abc import Callable, Sequence
+from typing import Any, NamedTuple
+
+import orjson
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.identity import Identity
+from holdfast.control.store.commands import ABSENT, ANY, Commit, Key, StoreWrite
+from holdfast.control.store.engine import Engine
+
+LOGINS = "~dashboardlogins"
+SESSIONS = "~dashboardsessions"
+TOKEN_PREFIX = "holdfast-session."  # noqa: S105
+LOGIN_S = 300
+SESSION_S = 12 * 3600
+ROWS_PER_USER_MAX = 20
+"""The most logins, and the most sessions, of one user. A further one replaces the oldest."""
+ROWS_MAX = 2000
+"""The most logins, and the most sessions, of all users."""
+SECRET_BYTES = 32
+_NONCE = bytes(12)
+"""Each key encrypts one message, so a constant nonce is safe."""
+
+
+class CertifiedUser(NamedTuple):
+    """The owner of a certificate, or of a session that stands for one."""
+
+    identity: Identity
+    issued_at_ms: int
+    """When the certificate was issued, which decides whether it is revoked."""
+    valid_until: float
+    """In Unix seconds."""
+
+
+class DashboardSessions:
+    """The cluster's logins and sessions. Only the leader can write; others raise StoreError."""
+
+    def __init__(
+        self, engine: Engine, clock: Callable[[], float], random_bytes: Callable[[int], bytes]
+    ) -> None:
+        """`random_bytes` must be a secure source, such as `secrets.token_bytes`."""
+        self._engine = engine
+        self._clock = clock
+        self._random_bytes = random_bytes
+
+    async def create_login(self, user: str, credential: CertifiedUser | str) -> str:
+        """Return a new login code for a certificate's owner or a bearer token. Raises ApiError."""
+        code = self._new_secret()
+        row: dict[str, Any] = {"user": user, "expires_at": self._clock() + LOGIN_S}
+        if isinstance(credential, str):
+            sealed = _cipher(code).encrypt(_NONCE, credential.encode(), None)
+            row["token"] = base64.b64encode(sealed).decode()
+        else:
+            row["session"] = {
+                "user": user,
+                "groups": credential.identity.groups,
+                "issued_at_ms": credential.issued_at_ms,
+                "expires_at": min(credential.valid_until, self._clock() + SESSION_S),
+            }
+        await self._commit(self._insertion(_key(LOGINS, code), row))
+        return code
+
+    def check_login(self, code: str) -> dict[str, Any]:
+        """Return a login's row. Raises ApiError (Unauthorized) unless it can be redeemed."""
+        stored = self._engine.row(_key(LOGINS, code))
+        row: dict[str, Any] = orjson.loads(stored.value) if stored else {}
+        if not row or self._clock() >= row["expires_at"]:
+            raise _used_login_error()
+        return row
+
+    async def redeem_login(self, code: str) -> str:
+        """Delete a login and return its bearer token. Raises ApiError."""
+        row, key = self.check_login(code), _key(LOGINS, code)
+        stored = self._engine.row(key)
+        assert stored is not None
+        writes = [StoreWrite(key, None, stored.revision)]
+        if "token" in row:
+            token = _cipher(code).decrypt(_NONCE, base64.b64decode(row["token"]), None).decode()
+        else:
+            token = TOKEN_PREFIX + self._new_secret()
+            writes += self._insertion(_key(SESSIONS, token), row["session"])
+        if not await self._commit(writes):
+            raise _used_login_error()
+        return token
+
+    def find(self, token: str) -> CertifiedUser:
+        """Return the user of a session. Raises ApiError (Unauthorized) if it has ended."""
+        stored = self._engine.row(_key(SESSIONS, token))
+        row = orjson.loads(stored.value) if stored else None
+        if row is None or self._clock() >= row["expires_at"]:
+            message = "the dashboard session has ended: run `holdfast dashboard` for a new link"
+            raise ApiError(Reason.UNAUTHORIZED, message)
+        identity = Identity(row["user"], tuple(row["groups"]))
+        return CertifiedUser(identity, row["issued_at_ms"], row["expires_at"])
+
+    async def end(self, token: str) -> None:
+        """End the session with this token, if there is one."""
+        if self._engine.row(key := _key(SESSIONS, token)) is not None:
+            await self._commit([StoreWrite(key, None, ANY)])
+
+    def _insertion(self, key: Key, row: dict[str, Any]) -> list[StoreWrite]:
+        """Return the writes that add a row, and delete the expired ones and the user's oldest."""
+        now, outdated, own, live = self._clock(), [], [], 0
+        for stored in sorted(self._engine.rows(key.resource), key=lambda item: item.revision):
+            other = orjson.loads(stored.value)
+            if now >= other["expires_at"]:
+                outdated.append(stored.key)
+                continue
+            live += 1
+            if other["user"] == row["user"]:
+                own.append(stored.key)
+        replaced = own[: max(0, len(own) + 1 - ROWS_PER_USER_MAX)]
+        if live - len(replaced) >= ROWS_MAX:
+            message = f"the dashboard has {ROWS_MAX} open logins or sessions: try again later"
+            raise ApiError(Reason.TOO_MANY_REQUESTS, message)
+        deletions = [StoreWrite(old_key, None, ANY) for old_key in (*outdated, *replaced)]
+        return [StoreWrite(key, orjson.dumps(row), ABSENT), *deletions]
+
+    async def _commit(self, writes: Sequence[StoreWrite]) -> bool:
+        """Commit the first write, and then the others. Return False if the first is rejected."""
+        for part in (writes[:1], writes[1:]):
+            if part:
+                result = await self._engine.commit(Commit(self._random_bytes(16), tuple(part)))
+                if part[0] is writes[0] and result.outcomes[0].rejection:
+                    return False
+        return True
+
+    def _new_secret(self) -> str:
+        return base64.urlsafe_b64encode(self._random_bytes(SECRET_BYTES)).rstrip(b"=").decode()
+
+
+def _key(resource: str, secret: str) -> Key:
+    return Key(resource, "", hashlib.sha256(b"name:" + secret.encode(errors="replace")).hexdigest())
+
+
+def _cipher(code: str) -> AESGCM:
+    return AESGCM(hashlib.sha256(b"key:" + code.encode()).digest())
+
+
+def _used_login_error() -> ApiError:
+    message = "this login link was used already or has expired: run `holdfast dashboard` again"
+    return ApiError(Reason.UNAUTHORIZED, message)

@@ -1,0 +1,128 @@
+"""Run the code of `rollout restart`, `undo`, `history` and `drain` for the page, as the user."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from datetime import UTC, datetime
+from typing import Any
+
+from holdfast.api import drain
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.kinds import Kind
+from holdfast.api.rollout import history
+from holdfast.api.rollout.status import CHANGE_CAUSE
+from holdfast.control.cache.served_kinds import by_resource
+from holdfast.control.dashboard.fields import JsonFields
+from holdfast.control.dashboard.viewer import DashboardViewer, Send
+
+
+async def run_action(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
+    """Run the action that `verb` names, and send its progress. Raises ApiError."""
+    action = _ACTIONS.get(fields.text("verb"))
+    if action is None:
+        raise ApiError(Reason.BAD_REQUEST, f"verb must be one of {', '.join(_ACTIONS)}")
+    await action(viewer, fields, send)
+
+
+def _workload(viewer: DashboardViewer, fields: JsonFields) -> tuple[Kind, str, str]:
+    """Return the kind, namespace and name of a workload that has rollouts."""
+    kind = by_resource(viewer.cache, fields.required_text("resource"))
+    if kind.resource not in history.REVISION_RESOURCES:
+        message = f"resource must be one of {', '.join(history.REVISION_RESOURCES)}"
+        raise ApiError(Reason.BAD_REQUEST, message)
+    return kind, fields.required_text("namespace"), fields.required_text("name")
+
+
+async def _restart(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
+    kind, namespace, name = _workload(viewer, fields)
+    workload = await viewer.client.get(kind.resource, name, namespace)
+    patch = history.restart_patch(workload, datetime.fromtimestamp(viewer.clock(), UTC))
+    body = json.dumps(patch).encode()
+    await viewer.client.patch(kind.resource, name, namespace, "strategic", body)
+    await send({"line": f"{kind.singular}/{name} restarted"})
+
+
+async def _undo(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
+    kind, namespace, name = _workload(viewer, fields)
+    revision, changed = await history.roll_back(
+        viewer.client,
+        kind,
+        namespace,
+        name,
+        fields.integer("revision", 0, 1 << 53, 0),
+        dry_run=False,
+    )
+    outcome = "rolled back to" if changed else "already has the template of"
+    await send({"line": f"{kind.singular}/{name} {outcome} revision {revision}"})
+
+
+async def _revisions(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
+    _, revisions = await history.fetch_revisions(viewer.client, *_workload(viewer, fields))
+    rows = [
+        {
+            "revision": number,
+            "cause": revision.metadata.annotations.get(CHANGE_CAUSE, ""),
+            "outcome": history.outcome_of(revision),
+            "images": _images(history.pod_template(revision)),
+            "created": revision.metadata.creationTimestamp.seconds,
+            "current": number == revisions[-1][0],
+        }
+        for number, revision in revisions
+    ]
+    await send({"revisions": rows})
+
+
+def _images(template: dict[str, Any]) -> list[str]:
+    return [item.get("image", "") for item in template.get("spec", {}).get("containers", ())]
+
+
+async def _drain(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
+    """Drain a node. If a pod blocks the drain, the node is not cordoned."""
+    client, name = viewer.client, fields.required_text("name")
+    options = drain.DrainOptions(
+        force=fields.flag("force"),
+        delete_emptydir_data=fields.flag("deleteEmptyDirData"),
+        ignore_daemonsets=True,
+    )
+    node = await client.get("nodes", name)
+    pods = await drain.pods_to_evict(client, name, options)
+    for warning in await drain.capacity_warnings(client, [name], pods):
+        await send({"line": f"Warning: {warning}"})
+    if fields.flag("dryRun"):
+        for pod in pods:
+            await send({"line": f"would evict pod {pod.metadata.namespace}/{pod.metadata.name}"})
+        return
+    if await drain.set_unschedulable(client, node, True):
+        await send({"line": f"node/{name} cordoned"})
+    progress = _DrainProgress()
+    pods = await drain.pods_to_evict(client, name, options)
+    eviction = asyncio.create_task(drain.evict_pods(client, pods, options, progress))
+    eviction.add_done_callback(lambda _: progress.lines.put_nowait(""))
+    try:
+        while line := await progress.lines.get():
+            await send({"line": line})
+        await eviction
+    finally:
+        eviction.cancel()
+    await send({"line": f"node/{name} drained"})
+
+
+class _DrainProgress:
+    """A `DrainObserver` that queues lines for the page: at most three for each pod."""
+
+    def __init__(self) -> None:
+        self.lines: asyncio.Queue[str] = asyncio.Queue()
+
+    def eviction_blocked(self, message: str) -> None:
+        self.lines.put_nowait(f"waiting: {message}")
+
+    def pod_evicted(self, namespace: str, name: str) -> None:
+        self.lines.put_nowait(f"evicting pod {namespace}/{name}")
+
+    def pod_deleted(self, remaining: int) -> None:
+        if remaining:
+            self.lines.put_nowait(f"pods that are not deleted yet: {remaining}")
+
+
+_ACTIONS = {"restart": _restart, "undo": _undo, "revisions": _revisions, "drain": _drain}

@@ -1,0 +1,69 @@
+"""Call a gRPC method for the page, as the user, and send the replies as JSON."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import grpc
+from google.protobuf import json_format, message_factory
+
+from holdfast.api.client import Client, decoding
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.rpc.v1 import (
+    changes_pb2,
+    log_search_pb2,
+    overview_pb2,
+    planning_pb2,
+    traces_pb2,
+    usage_history_pb2,
+)
+from holdfast.control.dashboard.fields import JsonFields, message_tree
+from holdfast.control.dashboard.viewer import DashboardViewer, Send
+from holdfast.control.offload import run_offloaded
+
+_FILES = (changes_pb2, log_search_pb2, overview_pb2, planning_pb2, traces_pb2, usage_history_pb2)
+METHODS: dict[str, Any] = {
+    f"{service.name}/{method.name}": method
+    for file in _FILES
+    for service in file.DESCRIPTOR.services_by_name.values()
+    for method in service.methods
+    if file is not planning_pb2 or method.name in ("Why", "Drain")
+}
+"""The descriptors of the methods that the page may call. None of them writes."""
+
+
+async def call_method(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
+    """Call a method and send each of its replies. Raises ApiError."""
+    name = fields.required_text("method")
+    if (method := METHODS.get(name)) is None:
+        raise ApiError(Reason.BAD_REQUEST, f"method must be one of {', '.join(sorted(METHODS))}")
+    request = message_factory.GetMessageClass(method.input_type)()
+    try:
+        json_format.ParseDict(JsonFields(fields.tree.get("request", {}), "request").tree, request)
+    except (json_format.ParseError, ValueError, TypeError) as error:
+        raise ApiError(Reason.BAD_REQUEST, f"request: {str(error).splitlines()[0][:300]}") from None
+    path = f"/{method.containing_service.full_name}/{method.name}"
+    read = message_factory.GetMessageClass(method.output_type).FromString
+    if method.server_streaming:
+        await _stream(viewer.client, path, request, read, send)
+    else:
+        await _send_message(await viewer.client.unary(path, request, read), send)
+
+
+async def _stream(client: Client, path: str, request: Any, read: Any, send: Send) -> None:
+    await client.find_leader()
+    address = client.address
+    call = client.channel.unary_stream(path, decoding.serialize, read)(
+        request, metadata=client.metadata()
+    )
+    try:
+        async for reply in call:
+            await _send_message(reply, send)
+    except grpc.aio.AioRpcError as error:
+        raise client.refusal(error, address) from None
+    finally:
+        call.cancel()
+
+
+async def _send_message(reply: Any, send: Send) -> None:
+    await send(await run_offloaded(reply.ByteSize(), message_tree, reply))

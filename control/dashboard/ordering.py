@@ -1,0 +1,112 @@
+"""Select and order the rows of a list, and keep that order as objects change.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import heapq
+import re
+from bisect import bisect_left, insort
+from collections.abc import Iterable, Iterator
+from functools import lru_cache
+from typing import Any
+
+from holdfast.api.kinds import Column
+from holdfast.api.kinds.kind import AGE
+from holdfast.control.cache import CacheEntry
+from holdfast.control.store.commands import Key
+from holdfast.control.verbs.selection import RequestSelection
+
+RUN_ROWS = 1000
+"""How many rows are sorted in one step. It takes about a millisecond."""
+_NUMBER = re.compile(r"([0-9]{1,18})")
+_DURATION_PART = re.compile(r"([0-9]{1,18})([smhdy])")
+_UNIT_S = {"s": 1, "m": 60, "h": 3600, "d": 86400, "y": 365 * 86400}
+
+SortValue = tuple[Any, ...] | float
+
+
+class RowOrder:
+    """The keys of the objects that match a selection and a search, sorted by a column.
+
+    Without a column, and among equal cells, the order is by namespace and name.
+    """
+
+    def __init__(self, selection: RequestSelection, search: str, column: Column | None) -> None:
+        """An object matches `search` if each word is in its name, its namespace or a label."""
+        self._selection = selection
+        self._words = search.lower().split()
+        self._column = column
+        self._rows: list[tuple[SortValue, Key]] = []
+        self._values: dict[Key, SortValue] = {}
+
+    def __len__(self) -> int:
+        return len(self._rows)
+
+    def load(self, entries: Iterable[CacheEntry], now: float) -> Iterator[None]:
+        """Fill an empty order from entries in the cache's order. It yields after each step."""
+        rows = []
+        for count, entry in enumerate(entries):
+            if self._matches(entry):
+                value = self._values[entry.key] = self._sort_value(entry.message, now)
+                rows.append((value, entry.key))
+            if not count % 32:
+                yield
+        if self._column is None:
+            self._rows = rows
+            return
+        runs = []
+        for start in range(0, len(rows), RUN_ROWS):
+            runs.append(sorted(rows[start : start + RUN_ROWS]))
+            yield
+        for count, row in enumerate(heapq.merge(*runs)):
+            self._rows.append(row)
+            if not count % 128:
+                yield
+
+    def update(self, key: Key, entry: CacheEntry | None, now: float) -> None:
+        """Record an object's present state. `entry` is None if it was deleted."""
+        old = self._values.pop(key, None)
+        new = self._sort_value(entry.message, now) if entry and self._matches(entry) else None
+        if old is not None and old != new:
+            del self._rows[bisect_left(self._rows, (old, key))]
+        if new is not None:
+            self._values[key] = new
+            if old != new:
+                insort(self._rows, (new, key))
+
+    def keys(self, start: int, stop: int) -> list[Key]:
+        """Return the keys at these positions."""
+        return [key for _, key in self._rows[start:stop]]
+
+    def _matches(self, entry: CacheEntry) -> bool:
+        if entry.message is None or not self._selection.matches(entry.message):
+            return False
+        text = f"{entry.key.namespace}/{entry.key.name}".lower()
+        if not (missing := [word for word in self._words if word not in text]):
+            return True
+        labels = entry.message.metadata.labels
+        text = " ".join([f"{key}={labels[key]}" for key in labels]).lower()
+        return all(word in text for word in missing)
+
+    def _sort_value(self, message: Any, now: float) -> SortValue:
+        """Return a value that stays the same while only the time passes, as far as possible."""
+        column = self._column
+        if column is None:
+            return 0
+        if column is AGE:
+            return -int(message.metadata.creationTimestamp.seconds)
+        text = column.getter(message, now)
+        if column.type == "date":
+            parts = _DURATION_PART.findall(text)
+            return sum(int(number) * _UNIT_S[unit] for number, unit in parts) - now
+        return _natural_order(text[:256])
+
+
+@lru_cache(maxsize=1024)
+def _natural_order(text: str) -> tuple[Any, ...]:
+    """Return a value by which "node-9" comes before "node-10"."""
+    parts: list[Any] = _NUMBER.split(text.lower())
+    parts[1::2] = map(int, parts[1::2])
+    return tuple(parts)

@@ -1,0 +1,128 @@
+"""Answer the requests below /dashboard/, none of which the REST handler has authenticated."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import orjson
+
+from holdfast.api import release
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.rpc.v1 import dashboard_pb2 as wire
+from holdfast.control.access import RequestCredentials
+from holdfast.control.access.authentication import bearer_token
+from holdfast.control.access.dashboard_sessions import TOKEN_PREFIX, DashboardSessions
+from holdfast.control.dashboard import assets
+from holdfast.control.dashboard.fields import JsonFields
+from holdfast.control.dashboard.oidc import OidcLogins
+from holdfast.control.dashboard.sockets import DashboardSockets, SocketDependencies
+from holdfast.control.rest.handler import DASHBOARD, BodyReader
+from holdfast.control.rest.messages import JSON, TEXT, RestRequest, RestResponse, UpgradeResponse
+from holdfast.control.rpc.dashboard import NAME as SERVICE
+
+BODY_BYTES_MAX = 16 << 10
+_HEADERS = {**assets.SECURITY_HEADERS, "Cache-Control": "no-store"}
+
+
+class DashboardRoutes:
+    """The dashboard of one control node."""
+
+    def __init__(
+        self,
+        deps: SocketDependencies,
+        sessions: DashboardSessions,
+        oidc: OidcLogins,
+        member: int,
+    ) -> None:
+        """`member` is this control node's ID, with which it redeems login codes at the leader."""
+        self._deps = deps
+        self._sessions = sessions
+        self._oidc = oidc
+        self._member = member
+        self._sockets = DashboardSockets(deps)
+        self._files: dict[str, assets.StaticFile] | None = None
+        self._posts: dict[str, Callable[[RestRequest, JsonFields], Awaitable[dict[str, Any]]]] = {
+            "api/login": self._login,
+            "api/logout": self._logout,
+            "api/oidc/start": self._start_oidc,
+            "api/oidc/finish": self._finish_oidc,
+        }
+
+    async def handle(
+        self, request: RestRequest, read: BodyReader
+    ) -> RestResponse | UpgradeResponse:
+        """Answer a request for /dashboard or a path below it. Raises ApiError."""
+        if request.path == DASHBOARD:
+            return RestResponse(b"", TEXT, 302, {"Location": f"{DASHBOARD}/"})
+        path = request.path.removeprefix(f"{DASHBOARD}/")
+        if path.startswith("api/"):
+            _require_same_origin(request)
+        if path == "api/socket":
+            return self._sockets.upgrade(request.credentials.address)
+        if path == "api/config":
+            return _json({"version": release.version(), "oidc": self._oidc.providers()})
+        if (post := self._posts.get(path)) is not None:
+            return _json(await post(request, await _posted_fields(request, read)))
+        if self._files is None:
+            self._files = await asyncio.to_thread(assets.load_files)
+        return assets.file_response(self._files, request, path)
+
+    async def _login(self, _request: RestRequest, fields: JsonFields) -> dict[str, Any]:
+        code, engine = fields.required_text("code"), self._deps.cache.engine
+        await engine.barrier()
+        self._sessions.check_login(code)  # A wrong code does not reach the leader.
+        reply = await self._deps.leader.as_member(self._member).unary(
+            f"/{SERVICE}/RedeemLogin",
+            wire.DashboardLogin(code=code),
+            wire.DashboardToken.FromString,
+        )
+        await engine.barrier()  # This control node must know the session before it is used.
+        return {"token": reply.token}
+
+    async def _logout(self, request: RestRequest, _fields: JsonFields) -> dict[str, Any]:
+        credentials = RequestCredentials(None, request.credentials.authorization)
+        if bearer_token(credentials).startswith(TOKEN_PREFIX):
+            await self._deps.authenticate(credentials)
+            await self._deps.leader.call(
+                f"/{SERVICE}/EndSession",
+                wire.EndSessionRequest(),
+                wire.EndSessionReply,
+                credentials,
+            )
+        return {}
+
+    async def _start_oidc(self, _request: RestRequest, fields: JsonFields) -> dict[str, Any]:
+        return {"url": await self._oidc.authorization_url(fields)}
+
+    async def _finish_oidc(self, request: RestRequest, fields: JsonFields) -> dict[str, Any]:
+        token = await self._oidc.exchange(fields, request.credentials.address)
+        await self._deps.authenticate(RequestCredentials(None, f"Bearer {token}"))
+        return {"token": token}
+
+
+def _require_same_origin(request: RestRequest) -> None:
+    """Reject a request that a browser says comes from another site's page."""
+    if request.headers.get("Sec-Fetch-Site", "none") not in ("same-origin", "none"):
+        raise ApiError(Reason.FORBIDDEN, "the dashboard accepts no requests from other sites")
+
+
+async def _posted_fields(request: RestRequest, read: BodyReader) -> JsonFields:
+    """Read a small JSON body. Another site's form cannot send that content type."""
+    if request.method != "POST":
+        message = f"{request.method} is not allowed on {request.path}"
+        raise ApiError(Reason.METHOD_NOT_ALLOWED, message)
+    length = request.headers.get("Content-Length", "0")
+    is_small = length.isdecimal() and len(length) < 9 and int(length) <= BODY_BYTES_MAX
+    if not is_small or "Transfer-Encoding" in request.headers:
+        raise ApiError(Reason.BAD_REQUEST, f"Content-Length must be at most {BODY_BYTES_MAX}")
+    if not int(length):
+        return JsonFields({})
+    if request.headers.get("Content-Type", "").partition(";")[0].strip() != JSON:
+        raise ApiError(Reason.BAD_REQUEST, f"Content-Type must be {JSON}")
+    return JsonFields.parse(await read())
+
+
+def _json(tree: dict[str, Any]) -> RestResponse:
+    return RestResponse(orjson.dumps(tree), headers=_HEADERS)
