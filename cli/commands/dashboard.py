@@ -74,6 +74,6 @@ async def _login_link(client: Client, origin: str, namespace: str | None) -> str
         raise ApiError(error.reason, message) from None
     parameters = {"code": login.code}
     if namespace:
-        parameters["next"] = f"/?{urlencode({'namespace': namespace})}"
+        parameters["next"] = f"/?{urlencode({'ns': namespace})}"
     # A browser does not send the fragment, so the code appears in no access log.
     return f"{origin}/dashboard/#/login?{urlencode(parameters)}"

@@ -14,7 +14,7 @@ from typing import Any
 
 from holdfast.api.kinds import Column
 from holdfast.api.kinds.kind import AGE
-from holdfast.control.cache import CacheEntry
+from holdfast.control.cache.entries import CacheEntry
 from holdfast.control.store.commands import Key
 from holdfast.control.verbs.selection import RequestSelection
 

@@ -37,12 +37,12 @@ def test_the_order_follows_changes(column):
     selection = RequestSelection(TableQuery("pods", "", "", "", "", -1), None)
     order = RowOrder(selection, "web front", COLUMNS.get(column))
     list(order.load([entries[key] for key in sorted(entries)], 100))
-    for now in range(100, 1100):
+    for time_s in range(100, 1100):
         entry = random_entry(rng)
         entries[entry.key] = entry
         if rng.random() < 0.3:
             del entries[entry.key]
-        order.update(entry.key, entries.get(entry.key), now)
+        order.update(entry.key, entries.get(entry.key), time_s)
     matching = [key for key in entries if entries[key].message.metadata.labels["tier"] == "front"]
     expected = sorted(matching, key=lambda key: (EXPECTED_ORDER[column](entries[key].message), key))
     assert len(order) > RUN_ROWS
