@@ -1,7 +1,8 @@
 """The stats collector, which periodically measures the node and its pods and reports their usage.
 
 One pass reads a few small files per pod in a thread. Disk usage, which can be slow to measure, has
-its own loop. The collector also evicts pods that exceed their ephemeral storage limits.
+its own loop. The collector also evicts pods that exceed their ephemeral storage limits, and
+keeps the usage history.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from typing import NamedTuple
 import structlog
 
 from holdfast.api.rpc.v1.usage_pb2 import NodeUsage
+from holdfast.api.usage.files import HistoryFile
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.machine.containers import ContainerStage
 from holdfast.node.machine.events import Event, PodEvicted
@@ -24,6 +26,7 @@ from holdfast.node.stats import counters, disks, host_stats, kernel, storage_lim
 from holdfast.node.stats.cgroup_stats import CgroupReader, CgroupUsage, read
 from holdfast.node.stats.counters import PodCounters, PodDiskUsage, StatsSample, UsageCounters
 from holdfast.node.stats.disks import DiskUsageCache, PodDirectories
+from holdfast.node.stats.history import NodeHistory
 from holdfast.node.volumemanager import mounter
 
 EVERY_S = 10.0
@@ -55,7 +58,8 @@ class StatsCollector:
     """Collects usage statistics. Start `run` as a task.
 
     `machines` holds each pod's state machine by UID. `report` receives the usage after each pass,
-    and `deliver` passes an eviction to a pod's state machine.
+    and `deliver` passes an eviction to a pod's state machine. `history` gets each sample, unless
+    it is None.
     """
 
     def __init__(
@@ -65,7 +69,9 @@ class StatsCollector:
         clock: Callable[[], float],
         report: Callable[[NodeUsage], None],
         deliver: Callable[[str, Event], None],
+        history: NodeHistory | None = None,
     ) -> None:
+        self.history = history
         self._deps = deps
         self._machines = machines
         self._clock = clock
@@ -78,6 +84,10 @@ class StatsCollector:
     async def run(self) -> None:
         """Measure forever."""
         async with asyncio.TaskGroup() as group:
+            if self.history is not None:
+                file = HistoryFile(self._deps.node_context.data, self.history)
+                await file.load()
+                group.create_task(file.save_periodically())
             group.create_task(self._measure_disk_usage_forever())
             wait_s = FIRST_S
             while True:
@@ -97,7 +107,11 @@ class StatsCollector:
             log.warning("usage not measured", why=str(error))
             return None
         self._last = sample
-        self._report(counters.usage(previous_sample, sample))
+        usage = counters.usage(previous_sample, sample)
+        self._report(usage)
+        # The first sample's rates are means since each start, not recent usage.
+        if self.history is not None and previous_sample is not None:
+            self.history.add_sample(usage, self._machines, now)
         for uid, pod in sample.pods.items():
             machine = self._machines.get(uid)
             if machine is not None and (
