@@ -128,6 +128,11 @@ def _keep_one_heap() -> None:
     "--max-pods", default=110, show_default=True, help="Number of pods that can run on this node."
 )
 @click.option(
+    "--no-usage-history",
+    is_flag=True,
+    help="Do not keep the last day's usage of the node and its pods.",
+)
+@click.option(
     "--image-gc-high-threshold",
     default=ImageGcPolicy().high,
     show_default=True,
@@ -376,6 +381,7 @@ def _build_config(options: SimpleNamespace) -> NodeConfig:
         capacity=_quantities(options.capacity, "--capacity"),
         reserved=_quantities(options.reserved, "--reserved"),
         max_pods=options.max_pods,
+        usage_history=not options.no_usage_history,
         cluster_dns=tuple(options.cluster_dns) or (CLUSTER_DNS_IP,),
         cluster_domain=options.cluster_domain,
         cni=Path(options.cni_dir) if options.cni_dir else None,

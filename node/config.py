@@ -72,3 +72,5 @@ class NodeConfig:
     """Whether an OOM kill hits only one process instead of the whole container."""
     restart_delay_s: float = CRASH_FIRST_S
     """The first CrashLoopBackOff delay."""
+    usage_history: bool = True
+    """Whether to keep the last day's resource usage."""

@@ -32,7 +32,7 @@ from holdfast.node.machine.instructions import Instruction
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.nodestatus import NodeDescription
 from holdfast.node.pod_manager import PodManager
-from holdfast.node.stats import hollow_usage, subscriptions
+from holdfast.node.stats import history, history_queries, hollow_usage, subscriptions
 from holdfast.node.streams import dial, portforward
 from holdfast.node.streams import exec as commands
 from holdfast.node.timers import TimerHeap
@@ -167,6 +167,11 @@ class HollowNode:
 
     async def _serve_ticket(self, ticket: sessions_pb2.Ticket, stream: dial.TicketStream) -> None:
         """Serve exec, attach and port forwarding with simulated processes. There are no logs."""
+        if ticket.HasField("usage_history"):
+            now = self._timers.now()
+            simulated = history.simulated(self._usage, self.pods.machines, now)
+            await history_queries.serve(simulated, ticket.usage_history, now, stream.write)
+            return
         try:
             await self._connect_stream(ticket, stream)
         except ContainerRuntimeError as failure:

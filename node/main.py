@@ -257,6 +257,7 @@ async def build(config: NodeConfig) -> NodeAgent:
         config.restart_delay_max_s,
         config.restart_delay_s,
         tuple(directory for directory in plugin_directories if directory is not None),
+        usage_history=config.usage_history,
     )
     return NodeAgent(deps, node_info, plan, TimerHeap(clock), socket, images, settings)
 

@@ -51,6 +51,7 @@ from holdfast.node.nodestatus import NETWORK_UNAVAILABLE, PRESSURE_REASONS, Node
 from holdfast.node.operations.executor import OperationExecutor
 from holdfast.node.pod_manager import PodManager
 from holdfast.node.stats.collector import StatsCollector
+from holdfast.node.stats.history import NodeHistory
 from holdfast.node.stats.subscriptions import SubscriptionReporter
 from holdfast.node.streams import termination_log
 from holdfast.node.streams.dial import StreamDialer
@@ -92,6 +93,8 @@ class AgentSettings(NamedTuple):
     plugin_directories: tuple[Path, ...] = ()
     """Where device plugins can register, in addition to the directory that pods mount as
     /var/lib/kubelet/device-plugins."""
+    usage_history: bool = True
+    """Whether to keep the last day's resource usage."""
 
 
 class NodeAgent:
@@ -163,8 +166,9 @@ class NodeAgent:
         self._network_problems: str | None = None  # None until a proxy has connected.
         self._proxy_revision = 0
         self.uplink: Uplink | None = None
+        history = NodeHistory() if settings.usage_history else None
         self.stats = StatsCollector(
-            deps, self.pods.machines, timers.now, self._report_usage, self.pods.deliver
+            deps, self.pods.machines, timers.now, self._report_usage, self.pods.deliver, history
         )
         self._usage: NodeUsage | None = None
         self._subscriptions = SubscriptionReporter(
@@ -264,7 +268,12 @@ class NodeAgent:
 
         self._deps.objects.connect(client, ca_pem)
         dialer = StreamDialer(
-            client, self._deps, self.pods.machines, self._images_imported, self._operations.serve
+            client,
+            self._deps,
+            self.pods.machines,
+            self._images_imported,
+            self._operations.serve,
+            self.stats.history,
         )
         hooks = SessionHooks(
             host.is_shutting_down,

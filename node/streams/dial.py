@@ -28,6 +28,8 @@ from holdfast.node.machine.containers import ContainerRecord, ContainerStage
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import SandboxState
 from holdfast.node.specs import builder
+from holdfast.node.stats import history_queries
+from holdfast.node.stats.history import NodeHistory
 from holdfast.node.streams import exec as commands
 from holdfast.node.streams import logs, portforward
 from holdfast.node.streams.logs import LogOptions, LogReader
@@ -181,10 +183,12 @@ class StreamDialer:
         machines: Mapping[str, PodMachine],
         imported: Callable[[], None] = lambda: None,
         operate: Callable[[wire.OperationRequest], Awaitable[wire.OperationReply]] | None = None,
+        history: NodeHistory | None = None,
     ) -> None:
         """`imported` is called after each image import. `operate` carries out Operations."""
         self._imported = imported
         self._operate = operate
+        self._history = history
         self._client = client
         self._deps = deps
         self._machines = machines
@@ -219,6 +223,10 @@ class StreamDialer:
                 await self._port_forward(ticket.port_forward, stream)
             elif ticket.HasField("driver"):
                 await self._driver(ticket.driver, stream)
+            elif ticket.HasField("usage_history"):
+                await history_queries.serve(
+                    self._history, ticket.usage_history, time.time(), stream.write
+                )
             elif ticket.HasField("image_import"):
                 await self._import_image(stream)
             elif ticket.HasField("operation") and self._operate is not None:
