@@ -86,6 +86,8 @@ class ControlConfig:
     """How long a pod without its own toleration stays on a node that reports NotReady."""
     unreachable_toleration_s: float = unreachable.TOLERATION_S
     """How long a pod without its own toleration stays on an unreachable node."""
+    usage_history: bool = True
+    """Whether to keep and serve the last day's usage."""
 
     @property
     def endpoints(self) -> tuple[str, ...]:

@@ -83,6 +83,7 @@ from holdfast.control.sessions.streams import StreamBroker
 from holdfast.control.store.encryption.cipher import SALT_BYTES, Cipher, derive_root_key
 from holdfast.control.store.encryption.engine import EncryptingEngine
 from holdfast.control.store.encryption.rotation import DataKeyManager
+from holdfast.control.usage.ledger import UsageLedger
 from holdfast.control.verbs.flowcontrol.controller import FlowController
 from holdfast.control.verbs.streams import PodStreams
 from holdfast.control.verbs.usage import UsageHandler
@@ -203,6 +204,7 @@ class ControlNode:
             self._ca, lambda: members.addresses(self._group.members()), self._cluster_id
         )
         self._lag = LoopLag()
+        self._usage = UsageLedger(time.time) if config.usage_history else None
         self._tolerations = DefaultTolerations(
             config.not_ready_toleration_s, config.unreachable_toleration_s
         )
@@ -258,6 +260,7 @@ class ControlNode:
                 await self._manager.wait_until_leading()
 
         return [
+            *([self._usage.component(self.cache, self.config.data_dir)] if self._usage else []),
             Component("leader-client", stop=self._leader_client.close),
             Component("webhook-client", stop=core.webhooks.close),
             Component("aggregated-discovery", run=lambda _: core.catalog.run()),
@@ -342,7 +345,13 @@ class ControlNode:
                 cache, registry, sessions, time.time, leadership.not_leader_error
             ),
             routing=routing,
-            traffic=TrafficMonitor(cache, routing, time.time, leadership.not_leader_error),
+            traffic=TrafficMonitor(
+                cache,
+                routing,
+                time.time,
+                leadership.not_leader_error,
+                self._usage.requests if self._usage else None,
+            ),
             event_budget=EventBudget(lambda: cache.changes, time.monotonic),
             member_list=member_list,
             streams=streams,
@@ -426,6 +435,7 @@ class ControlNode:
             routing=core.routing,
             traffic=core.traffic,
             streams=core.streams,
+            usage_ledger=self._usage,
             ca=ca,
             tokens=JoinTokens(self.engine, time.time, self._rng, ca.pem),
             revocations=self._revocations,

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 
 import grpc
 
@@ -20,7 +21,7 @@ from holdfast.control.networkpolicy.distributor import PolicyDistributor
 from holdfast.control.planning.planner import Planner
 from holdfast.control.planning.readiness.waiter import ReadinessWaiter
 from holdfast.control.registry import Registry
-from holdfast.control.rpc import access, backups, cluster, members, resources
+from holdfast.control.rpc import access, backups, cluster, members, resources, usage_history
 from holdfast.control.rpc.control_join import ControlJoinHandler
 from holdfast.control.rpc.gateways import GatewaysService
 from holdfast.control.rpc.interceptors import Authenticate
@@ -35,6 +36,9 @@ from holdfast.control.sessions.streams import StreamBroker
 from holdfast.control.store import formats
 from holdfast.control.store.encryption.rotation import DataKeyManager
 from holdfast.control.store.engine import Engine
+from holdfast.control.usage.ledger import UsageLedger
+from holdfast.control.usage.node_queries import ask_by_ticket
+from holdfast.control.usage.queries import UsageHistoryHandler
 from holdfast.control.verbs.streams import PodStreams
 from holdfast.control.verbs.usage import UsageHandler
 from holdfast.control.verbs.verbs import ApiVerbs, RequireLeader, always_leader
@@ -50,6 +54,7 @@ NAMES = tuple(
         "Pods",
         "Images",
         "Usage",
+        "UsageHistory",
         "Planning",
         "Policies",
         "Gateways",
@@ -93,6 +98,8 @@ class ServiceDependencies:
     """Manages encryption at rest, or None if there is none."""
     waiter: ReadinessWaiter | None = None
     """Waits until objects are ready."""
+    usage_ledger: UsageLedger | None = None
+    """What this control node keeps of the usage history, or None if that is switched off."""
 
 
 def build_handlers(
@@ -127,6 +134,8 @@ def build_handlers(
     engine, cache = parts.engine, parts.cache
     backup_engine = parts.encryption.stored if parts.encryption else engine
     streams = PodStreams(cache, parts.streams, require, flow_control, parts.registry.admission)
+    ask_node = partial(ask_by_ticket, parts.streams)
+    past_usage = UsageHistoryHandler(cache, parts.usage_ledger, ask_node, clock, require)
     return [
         resources.ResourcesService(verbs, authenticate, parts.waiter).handler(),
         cluster.ClusterService(
@@ -147,5 +156,6 @@ def build_handlers(
         UsageService(
             UsageHandler(cache, parts.sessions, require), authenticate, flow_control
         ).handler(),
+        usage_history.handler(past_usage, authenticate, flow_control),
         PlanningService(parts.planner, cache, authenticate, require, flow_control).handler(),
     ]

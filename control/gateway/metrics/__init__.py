@@ -7,5 +7,5 @@
   the requests that pods have measured themselves.
 - `access_logs` reads a route's log from all gateways.
 
-Nothing is stored: a new leader starts from nothing.
+Nothing here is stored: a new leader starts from nothing. `control.usage` keeps a day of counts.
 """

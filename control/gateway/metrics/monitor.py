@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from holdfast.control.gateway.distributor import RoutingDistributor
     from holdfast.control.sessions.request_metrics import FinishedRequests
     from holdfast.control.sessions.session import DuplexStream
+    from holdfast.control.usage.request_history import GatewayRequestHistory
 
 QUERY_TIMEOUT_S = 5.0
 HISTOGRAM_CHECK_S = 2.0
@@ -74,8 +75,10 @@ class TrafficMonitor:
         routing: RoutingDistributor,
         clock: Callable[[], float],
         not_leader_error: Callable[[], ApiError],
+        history: GatewayRequestHistory | None = None,
     ) -> None:
-        """`clock` returns Unix seconds."""
+        """`clock` returns Unix seconds. `history` gets the finished requests of every term."""
+        self._history = history
         self.table = SeriesTable()
         self._has_histograms = asyncio.Event()
         self._histograms = HistogramCollector(self._has_histograms.set)
@@ -103,9 +106,13 @@ class TrafficMonitor:
         finished request once.
         """
         self._on_held, self._on_finished = on_held, on_finished
+        if self._history is not None:
+            self._history.begin_term(self._clock())
         try:
             await run_together(self._expire_series(), self._check_histograms(on_finished))
         finally:
+            if self._history is not None:
+                self._history.end_term(self._clock())
             self._on_held, self._on_finished, self.table = None, None, SeriesTable()
             self.new_histogram_collector()
             while self._streams:
@@ -266,3 +273,5 @@ class TrafficMonitor:
             self._on_held(namespace)
         for finished in finished_requests(report, self._clock()):
             self._on_finished(finished)
+            if self._history is not None:
+                self._history.add(finished)

@@ -14,6 +14,8 @@ holdfast_ipv6_address: ""
 holdfast_labels: {}
 holdfast_taints: []
 holdfast_max_pods: 110
+# Whether to keep a day of usage for `holdfast top --since` and the dashboard.
+holdfast_usage_history: true
 # The node's price, such as "0.12$/h" or "40 EUR/month"; see docs/guides/cost.md. "" removes the
 # price, and null leaves it as it is.
 holdfast_cost: null
