@@ -119,7 +119,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     ),
     "taint": ("holdfast.cli.commands.taint", "Set or remove taints of nodes."),
     "token": ("holdfast.cli.commands.token", "Create, list and revoke join tokens."),
-    "top": ("holdfast.cli.commands.top", "Display the resource usage of nodes and pods."),
+    "top": ("holdfast.cli.commands.top", "Display the usage of nodes, pods and workloads."),
     "uncordon": ("holdfast.cli.commands.cordon:uncordon", "Mark a node as schedulable again."),
     "up": ("holdfast.cli.commands.up", "Start a cluster on this machine."),
     "version": ("holdfast.cli.commands.version", "Print the client and server versions."),

@@ -1,14 +1,18 @@
-"""`holdfast top`: show the latest usage of nodes and pods, and the traffic of routes."""
+"""`holdfast top`: show present and past usage, the traffic of routes, and advice on requests."""
 
 from __future__ import annotations
 
+import json
+import math
+import sys
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
 import click
 
+from holdfast.api import kinds
 from holdfast.api.errors import ApiError, Reason
-from holdfast.cli import completers, session
+from holdfast.cli import completers, session, waits
 from holdfast.cli.input.pflag import KindGroup
 from holdfast.cli.session import ClusterTarget
 
@@ -18,11 +22,50 @@ if TYPE_CHECKING:
 
 _LIST_USAGE_METHOD = "/holdfast.api.rpc.v1.Usage/List"
 _TOP_ROUTES_METHOD = "/holdfast.api.rpc.v1.Routes/Top"
+_HISTORY_METHOD = "/holdfast.api.rpc.v1.UsageHistory/Query"
+_ADVICE_METHOD = "/holdfast.api.rpc.v1.UsageHistory/Advise"
+_SINCE_S_MAX = 86_400
+_LIST_POINTS = 20
+_DETAIL_POINTS = 60
 
 
-@click.group("top", cls=KindGroup)
+class TopGroup(KindGroup):
+    """Runs the subcommand `workload` for `top TYPE/NAME` and `top --advice`."""
+
+    def get_command(self, ctx: click.Context, name: str) -> click.Command | None:
+        """Return the subcommand that parses the arguments after this word."""
+        return super().get_command(ctx, "workload" if "/" in name else name)
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Insert the subcommand's name if it is implied."""
+        is_named = args and "/" not in args[0] and self.get_command(ctx, args[0])
+        if not is_named and any("/" in word or word == "--advice" for word in args):
+            args = ["workload", *args]
+        return super().parse_args(ctx, args)
+
+
+@click.group("top", cls=TopGroup)
 def command() -> None:
-    """Display the CPU and memory usage of nodes or pods, or the requests of routes."""
+    """Display the usage of nodes, pods or workloads, or the requests of routes.
+
+    `top deploy/web --since 1h` shows a workload's history, and `top --advice` suggests resource
+    requests. Both are short for `top workload`.
+    """
+
+
+def _parse_since(text: str) -> int:
+    seconds = waits.parse_duration(text)
+    if not 0 < seconds <= _SINCE_S_MAX:
+        raise click.BadParameter(f'"{text}" must be more than 0s and at most 24h')
+    return math.ceil(seconds)
+
+
+_since = click.option(
+    "--since",
+    type=_parse_since,
+    metavar="DURATION",
+    help="Show the means and peaks of this period, such as 30m or 6h. At most 24h.",
+)
 
 
 def _flags(function: Callable[..., None]) -> Callable[..., None]:
@@ -37,11 +80,11 @@ def _flags(function: Callable[..., None]) -> Callable[..., None]:
     wide = click.option(
         "-o",
         "--output",
-        type=click.Choice(["wide"]),
-        help='Output format. "wide" adds disk and network usage.',
+        type=click.Choice(["wide", "json"]),
+        help='Output format. "wide" adds disk and network usage. "json" requires --since.',
     )
     selector = click.option("-l", "--selector", default="", help="Label selector to filter on.")
-    return session.flags(selector(sort_by(no_headers(wide(function)))))
+    return session.flags(selector(sort_by(no_headers(wide(_since(function))))))
 
 
 @command.command("node")
@@ -55,6 +98,9 @@ def _flags(function: Callable[..., None]) -> Callable[..., None]:
 def nodes(target: ClusterTarget, name: str, **opts: Any) -> None:
     """Display the resource usage of the node NAME, or of all nodes."""
     _check_name_or_selector(name, opts["selector"])
+    if _wants_history(opts):
+        session.run(target, lambda client: _list_history(client, "nodes", "", name, opts))
+        return
 
     async def work(client: Client) -> None:
         from holdfast.cli.output import usage
@@ -83,6 +129,9 @@ def pods(target: ClusterTarget, name: str, **opts: Any) -> None:
     """Display the resource usage of the pod NAME, or of all running pods."""
     _check_name_or_selector(name, opts["selector"] or opts["field_selector"])
     namespace = "" if opts["all_namespaces"] else target.namespace
+    if _wants_history(opts):
+        session.run(target, lambda client: _list_history(client, "pods", namespace, name, opts))
+        return
 
     async def work(client: Client) -> None:
         from holdfast.cli.output import usage
@@ -135,6 +184,134 @@ def routes(target: ClusterTarget, **opts: Any) -> None:
             click.echo(f"warning: {reply.incomplete}", err=True)
 
     session.run(target, work)
+
+
+@command.command("workload")
+@click.argument("reference", metavar="[TYPE/NAME]", required=False, default="")
+@session.flags
+@_since
+@click.option("--advice", is_flag=True, help="Suggest resource requests from the last day's usage.")
+@click.option("-A", "--all-namespaces", is_flag=True, help="Advise on all namespaces.")
+@click.option("--no-headers", is_flag=True, help="Do not print headers.")
+@click.option("-o", "--output", type=click.Choice(["json"]), help="Output format.")
+def workload(target: ClusterTarget, reference: str, **opts: Any) -> None:
+    """Display the usage of a workload's present and deleted pods, by default for the last hour."""
+    word, slash, name = reference.partition("/")
+    if not name and (slash or not opts["advice"]):
+        raise click.UsageError("give a workload as TYPE/NAME, such as deploy/web")
+    if opts["advice"] and opts["since"]:
+        raise click.UsageError("--advice always uses the last day; omit --since")
+    if name and opts["all_namespaces"]:
+        raise click.UsageError("give a name or --all-namespaces, not both")
+    resource = kinds.by_word(word).resource if reference else ""
+    namespace = "" if opts["all_namespaces"] else target.namespace
+    show = _show_advice if opts["advice"] else _show_history
+    session.run(target, lambda client: show(client, resource, namespace, name, opts))
+
+
+def _wants_history(opts: dict[str, Any]) -> bool:
+    """Return whether --since is given. Raises click.UsageError if other flags contradict it."""
+    if not opts["since"]:
+        if opts["output"] == "json":
+            raise click.UsageError("-o json requires --since")
+        return False
+    for option in ("containers", "field_selector", "show_capacity"):
+        if opts.get(option):
+            raise click.UsageError(f"--{option.replace('_', '-')} cannot be used with --since")
+    return True
+
+
+async def _list_history(
+    client: Client, resource: str, namespace: str, name: str, opts: dict[str, Any]
+) -> None:
+    """Print a row for each node or pod, and then the total if it is requested."""
+    from holdfast.api.rpc.v1.usage_history_pb2 import UsageHistoryReply, UsageHistoryRequest
+    from holdfast.cli.output import usage_history
+
+    request = UsageHistoryRequest(
+        resource=resource,
+        namespace=namespace,
+        name=name,
+        label_selector=opts["selector"],
+        since_s=opts["since"],
+        points_max=_DETAIL_POINTS if opts["output"] == "json" else _LIST_POINTS,
+    )
+    reply = await _call(client, _HISTORY_METHOD, request, UsageHistoryReply, "top --since")
+    layout = {
+        "namespaces": bool(opts.get("all_namespaces")),
+        "wide": opts["output"] == "wide",
+        "graphs": sys.stdout.isatty(),
+    }
+    items = [item for item in reply.items if item.cpu_cores or not item.deleted]
+    header, rows = usage_history.list_table(items, opts["order"] or "", **layout)
+    if opts.get("total"):
+        request.sum = True
+        total = await _call(client, _HISTORY_METHOD, request, UsageHistoryReply, "top --since")
+        for item in total.items:
+            item.name = "(total)"
+            reply.items.append(item)
+        rows += usage_history.list_table(total.items, "", **layout)[1]
+    _print_reply(reply, (header, rows), opts, "No usage has been recorded in this period.")
+
+
+async def _show_history(
+    client: Client, resource: str, namespace: str, name: str, opts: dict[str, Any]
+) -> None:
+    """Print a row for each measurement of one object."""
+    from holdfast.api.kinds import cells
+    from holdfast.api.rpc.v1.usage_history_pb2 import UsageHistoryReply, UsageHistoryRequest
+    from holdfast.cli.output import usage_history
+
+    request = UsageHistoryRequest(
+        resource=resource,
+        namespace=namespace,
+        name=name,
+        since_s=opts["since"] or 3600,
+        points_max=_DETAIL_POINTS,
+        sum=True,
+    )
+    reply = await _call(client, _HISTORY_METHOD, request, UsageHistoryReply, "top --since")
+    table: tuple[list[str], list[list[str]]] = ([], [])
+    if reply.items and (reply.items[0].cpu_cores or reply.items[0].requests_s):
+        period = f"LAST {cells.duration(request.since_s)}"
+        table = usage_history.detail_table(reply.items[0], period, graphs=sys.stdout.isatty())
+    _print_reply(reply, table, opts, "No usage has been recorded in this period.")
+
+
+async def _show_advice(
+    client: Client, resource: str, namespace: str, name: str, opts: dict[str, Any]
+) -> None:
+    from holdfast.api.rpc.v1.usage_history_pb2 import UsageAdviceReply, UsageAdviceRequest
+    from holdfast.cli.output import usage_history
+
+    request = UsageAdviceRequest(resource=resource, namespace=namespace, name=name)
+    reply = await _call(client, _ADVICE_METHOD, request, UsageAdviceReply, "top --advice")
+    table = usage_history.advice_table(reply.items, namespaces=not namespace)
+    footer = usage_history.advice_lines(reply.items, namespaces=not namespace)
+    suffix = f" in {namespace} namespace" if namespace else ""
+    _print_reply(reply, table, opts, f"No workloads found{suffix}.", footer)
+
+
+def _print_reply(
+    reply: Any,
+    table: tuple[list[str], list[list[str]]],
+    opts: dict[str, Any],
+    empty_message: str,
+    footer: Sequence[str] = (),
+) -> None:
+    """Print a reply as JSON or as a table, and its warnings on standard error."""
+    from holdfast.api.describe.table import format_table
+    from holdfast.cli.output import usage_history
+
+    header, rows = table
+    if opts["output"] == "json":
+        click.echo(json.dumps(usage_history.to_json(reply), indent=4))
+    elif rows:
+        click.echo("\n".join([*format_table([] if opts["no_headers"] else header, rows), *footer]))
+    else:
+        click.echo(empty_message, err=True)
+    for warning in reply.warnings:
+        click.echo(f"warning: {warning}", err=True)
 
 
 def _check_name_or_selector(name: str, selector: str) -> None:

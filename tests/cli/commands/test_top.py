@@ -9,8 +9,10 @@ containers, as in Kubemark.
 
 from __future__ import annotations
 
+import json
+
 from holdfast.api.rpc.v1 import usage_pb2 as wire
-from holdfast.cli.output import usage
+from holdfast.cli.output import usage, usage_history
 from tests.cli.harness import NODES, Cluster
 
 
@@ -61,3 +63,40 @@ def test_unknown_usage_is_marked_and_sorted_last() -> None:
         ["b", "1m", "0%", "0Mi", "0%"],
         ["a", *["<unknown>"] * 4],
     ]
+
+
+def test_history(web: Cluster) -> None:
+    rows = web.eventually("50m", "top", "deploy/web", "--since", "10s").splitlines()
+    assert rows[0].split() == ["METRIC", "MEAN", "PEAK", "TOTAL"]
+    assert rows[-1].split() == ["Restarts", "-", "-", "0"]
+    rows = web.run("top", "pods", "--since=6h", "-l", "app=web", "--no-headers").splitlines()
+    assert [row.split()[1:] for row in rows] == [["25m", "25m", "8Mi", "8Mi", "0"]] * 2
+    rows = web.run("top", "nodes", "--since", "1h", "--no-headers").splitlines()
+    assert [row.split()[0] for row in rows] == list(NODES)
+    reply = json.loads(web.run("top", "-o", "json", "deploy/web", "--since", "24h"))
+    [points] = [item["memoryBytes"] for item in reply["items"]]
+    assert (reply["stepS"], len(points), points[0]) == (1440, 60, None)
+
+
+def test_advice(web: Cluster) -> None:
+    rows = web.eventually("8Mi", "top", "--advice").splitlines()
+    assert rows[1].split()[:2] == ["deployment/web", "main"]
+    reply = json.loads(web.run("top", "--advice", "deploy/web", "-o", "json"))
+    assert reply["items"][0]["containers"][0]["requests"]["cpuMillis"] == 50
+
+
+def test_invalid_history_arguments_are_rejected(local_cluster: Cluster) -> None:
+    refused = local_cluster.refused
+    assert refused("top", "deploy/none") == 'deployments.apps "none" not found'
+    assert refused("top", "--advice", "sts/none") == 'statefulsets.apps "none" not found'
+    assert 'not for "services"' in refused("top", "svc/web")
+    assert "at most 24h" in refused("top", "nodes", "--since", "25h", code=2)
+    assert "requires --since" in refused("top", "nodes", "-o", "json", code=2)
+    assert "--containers" in refused("top", "pods", "--since=1h", "--containers", code=2)
+    assert "forbidden" in refused("top", "deploy/web", "--as", "nobody")
+    assert "forbidden" in refused("top", "--advice", "--as", "nobody")
+
+
+def test_sparklines_start_at_zero_and_mark_gaps() -> None:
+    assert usage_history.sparkline([float("nan"), 0, 3, 7]) == "·▁▄█"
+    assert usage_history.sparkline([0, 0]) == "▁▁"
