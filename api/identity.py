@@ -8,7 +8,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 ADMINS = "system:masters"
@@ -37,6 +37,8 @@ class Identity:
     uid: str = ""
     extra: tuple[tuple[str, tuple[str, ...]], ...] = ()
     """Additional attributes, as pairs of a key and its values."""
+    impersonator: str = field(default="", kw_only=True)
+    """The name of the caller who impersonates this identity, or "". It grants nothing."""
 
     @property
     def node(self) -> str:

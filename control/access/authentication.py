@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable
+from dataclasses import replace
 from typing import NamedTuple
 
 from holdfast.api.errors import ApiError, Reason
@@ -92,7 +93,7 @@ class Authenticator:
             raise ApiError(Reason.FORBIDDEN, message)
         impersonated = impersonate(caller, credentials.impersonation, self._view)
         recording.record_user(caller, impersonated)
-        return impersonated
+        return replace(impersonated, impersonator=caller.name)
 
     async def _identify_oidc(self, credentials: RequestCredentials) -> Identity | None:
         """Return the identity from an OIDC token, or None if the request has no such token."""
