@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from holdfast.control.store.commands import Commit, CommitResult, Key
     from holdfast.control.store.engine import Listener
 
-UNCOPIED_RESOURCES = ("events", "leases.coordination.k8s.io")
+UNCOPIED_RESOURCES = ("events", "leases.coordination.k8s.io", "~changes")
 """The resources that are not copied, because they record history or change constantly."""
 TERM = 1
 """The Raft term of every simulated commit. A simulation has no elections."""

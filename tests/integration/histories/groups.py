@@ -59,7 +59,8 @@ class Group(Protocol):
 def _control(hosts: Hosts, host: str, *flags: str) -> Program:
     # The clients use gRPC only. With REST gateways, the leader would remove each stopped member
     # from the Service "kubernetes", and so write to the others' disks after the run has ended.
-    flags = ("--rest-port", "0", *flags)
+    # So would the change history, which is stored a little later than the writes that it records.
+    flags = ("--rest-port", "0", "--change-history-hours", "0", *flags)
     argv = [
         sys.executable, "-m", "holdfast.control", "--data-dir", str(hosts.data(host)),
         "--name", host, "--listen", hosts.address(host), "--port", str(PORT),
