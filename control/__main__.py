@@ -20,7 +20,13 @@ from holdfast.api.errors import ApiError
 from holdfast.api.network_defaults import POD_CIDR, SERVICE_CIDR
 from holdfast.api.objects import unreachable
 from holdfast.control import flags
-from holdfast.control.config import PORT, RAFT_STORE, ControlConfig
+from holdfast.control.config import (
+    CHANGE_HISTORY_HOURS,
+    CHANGE_HISTORY_MIB,
+    PORT,
+    RAFT_STORE,
+    ControlConfig,
+)
 from holdfast.control.registry import AddressRanges
 from holdfast.control.rpc.server import ListenError
 from holdfast.control.store.engine import StoreError
@@ -141,6 +147,22 @@ DNS_OFFSET = 10
     show_default=True,
     metavar="SECONDS",
     help="How long a pod without its own toleration stays on a node that reports NotReady.",
+)
+@click.option(
+    "--change-history-hours",
+    type=click.IntRange(0, 24 * 90),
+    default=CHANGE_HISTORY_HOURS,
+    show_default=True,
+    metavar="HOURS",
+    help="How long `holdfast history` keeps changes. 0 disables it. Set it on every control node.",
+)
+@click.option(
+    "--change-history-mib",
+    type=click.IntRange(1, 64),
+    default=CHANGE_HISTORY_MIB,
+    show_default=True,
+    metavar="MIB",
+    help="The size limit of the compressed change history. Set it on every control node.",
 )
 @flags.add_flags
 @click.option(

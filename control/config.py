@@ -17,6 +17,8 @@ from holdfast.control.registry.addresses.ranges import AddressRanges
 PORT = 6444
 DEFAULT_NAME = "control-1"
 """The default name of the first control node. Those that join default to their host name."""
+CHANGE_HISTORY_HOURS = 24
+CHANGE_HISTORY_MIB = 16
 RAFT_STORE = "raft"
 """The value of --store that selects the built-in Raft store."""
 REST_PORT_OFFSET = 1
@@ -86,6 +88,10 @@ class ControlConfig:
     """How long a pod without its own toleration stays on a node that reports NotReady."""
     unreachable_toleration_s: float = unreachable.TOLERATION_S
     """How long a pod without its own toleration stays on an unreachable node."""
+    change_history_hours: int = CHANGE_HISTORY_HOURS
+    """How long changes to objects are kept, or 0 to record none."""
+    change_history_mib: int = CHANGE_HISTORY_MIB
+    """The size limit of the change history in the store."""
 
     @property
     def endpoints(self) -> tuple[str, ...]:

@@ -44,6 +44,7 @@ from holdfast.control.audit.auditor import Auditor
 from holdfast.control.audit.interceptor import with_auditing
 from holdfast.control.cache import Cache
 from holdfast.control.cache.hub import WatchHub
+from holdfast.control.changes.recorder import ChangeRecorder
 from holdfast.control.cluster import etcd_backend, joiner, raft_backend
 from holdfast.control.cluster.api_endpoints import CHECK_TIMEOUT_S, ApiEndpointsReconciler
 from holdfast.control.cluster.isolation import IsolationMonitor
@@ -184,6 +185,12 @@ class ControlNode:
         self.engine = EncryptingEngine(self._store.engine, cipher)
         self._encryption = DataKeyManager(self.engine, secrets.token_bytes)
         self.cache = Cache(self.engine)
+        self._changes = ChangeRecorder(
+            self.cache,
+            time.time,
+            config.change_history_hours * 3600,
+            config.change_history_mib << 20,
+        )
         self._revocations = Revocations(self.engine, self.cache)
         self._accounts = ServiceAccountTokens(self.engine, self.cache, time.time, self._rng)
         self._oidc = OidcAuthenticator(config.issuers, time.time) if config.issuers else None
@@ -258,6 +265,7 @@ class ControlNode:
                 await self._manager.wait_until_leading()
 
         return [
+            Component("change-history", run=self._changes.run, needs_leadership=True),
             Component("leader-client", stop=self._leader_client.close),
             Component("webhook-client", stop=core.webhooks.close),
             Component("aggregated-discovery", run=lambda _: core.catalog.run()),
@@ -303,6 +311,7 @@ class ControlNode:
             # The gRPC server stops early, so that no call reaches a component that has stopped.
             Component("grpc-shutdown", stop=self._stop_grpc),
             Component("leadership-transfer", stop=self._store.transfer_leadership),
+            Component("change-history-flush", stop=self._changes.flush),
             Component("kubeconfig", start=partial(self._maintain_kubeconfig, core.member_list)),
         ]
 
@@ -316,6 +325,7 @@ class ControlNode:
         )
         webhooks = WebhookClient(cache, dial, self._rng)
         registry = Registry(self.engine, cache, time.time, self._ids, config.ranges, webhooks)
+        registry.observers.append(self._changes.observe)
         group.watch(leadership.on_leadership_change)
         sessions = NodeSessions(
             cache,
@@ -435,6 +445,7 @@ class ControlNode:
             require=core.leadership.require,
             encryption=self._encryption,
             peers=self._store.replicates,
+            changes=self._changes,
             waiter=ReadinessWaiter(verbs, time.time, core.sessions.proxies_revision, core.routing),
         )
         # Each listener has its own TLS context, which gets the newest certificate per handshake.

@@ -14,6 +14,7 @@ from holdfast.control.access.ca import CertificateAuthority, SecureRandom
 from holdfast.control.access.join_tokens import JoinTokens
 from holdfast.control.access.revocations import Revocations
 from holdfast.control.cache import Cache
+from holdfast.control.changes.recorder import ChangeRecorder
 from holdfast.control.gateway.distributor import RoutingDistributor
 from holdfast.control.gateway.metrics.monitor import TrafficMonitor
 from holdfast.control.networkpolicy.distributor import PolicyDistributor
@@ -21,6 +22,7 @@ from holdfast.control.planning.planner import Planner
 from holdfast.control.planning.readiness.waiter import ReadinessWaiter
 from holdfast.control.registry import Registry
 from holdfast.control.rpc import access, backups, cluster, members, resources
+from holdfast.control.rpc.changes import ChangeHistoryService
 from holdfast.control.rpc.control_join import ControlJoinHandler
 from holdfast.control.rpc.gateways import GatewaysService
 from holdfast.control.rpc.interceptors import Authenticate
@@ -51,6 +53,7 @@ NAMES = tuple(
         "Images",
         "Usage",
         "Planning",
+        "ChangeHistory",
         "Policies",
         "Gateways",
         "GatewayTraffic",
@@ -87,6 +90,8 @@ class ServiceDependencies:
     """The membership of the control nodes."""
     require: RequireLeader = always_leader
     """Raises ApiError unless this control node is the leader."""
+    changes: ChangeRecorder | None = None
+    """Records the change history, or None if there is none."""
     peers: bool = True
     """Whether control nodes replicate the state to each other, rather than using etcd."""
     encryption: DataKeyManager | None = None
@@ -127,6 +132,7 @@ def build_handlers(
     engine, cache = parts.engine, parts.cache
     backup_engine = parts.encryption.stored if parts.encryption else engine
     streams = PodStreams(cache, parts.streams, require, flow_control, parts.registry.admission)
+    changes = parts.changes or ChangeRecorder(cache, clock, age_s_max=0, bytes_max=0)
     return [
         resources.ResourcesService(verbs, authenticate, parts.waiter).handler(),
         cluster.ClusterService(
@@ -137,6 +143,7 @@ def build_handlers(
         SessionsService(
             parts.sessions, parts.streams, authenticate, verbs.batch, require, parts.policies.check
         ).handler(),
+        ChangeHistoryService(changes, cache, clock).handler(authenticate, require, flow_control),
         PoliciesService(parts.policies, authenticate, require).handler(),
         GatewaysService(parts.routing, authenticate, require).handler(),
         *TrafficServices(

@@ -65,6 +65,9 @@ holdfast_node_monitor_grace_period: 2
 # reports that it is not ready.
 holdfast_unreachable_toleration_seconds: 300
 holdfast_not_ready_toleration_seconds: 300
+# For how many hours `holdfast history` keeps changes (0 disables it), and in how many MiB.
+holdfast_change_history_hours: 24
+holdfast_change_history_mib: 16
 # Where the state is stored: on the control nodes (raft) or in your etcd (etcd://HOST:PORT,…).
 holdfast_store: raft
 
