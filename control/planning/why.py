@@ -25,7 +25,7 @@ from holdfast.api.objects import dependencies, readiness, requests, taints
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.control.cache.indexes import NODE_AT
 from holdfast.control.controllers.tainteviction import DEFAULTS, DefaultTolerations
-from holdfast.control.planning import candidates, snippets, workloads
+from holdfast.control.planning import candidates, causal_chain, snippets, workloads
 from holdfast.control.planning.diagnosis import dependencies as dependency_diagnosis
 from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis import pods as pod_diagnosis
@@ -144,6 +144,7 @@ class WhyQuery:
             ]
             await self._report(group, namespace, reply.troubles.add())
         reply.others = sum(len(group.pods) for group in groups[GROUPS_MAX:])
+        await causal_chain.add_chain(self._context, entry, reply)
         return reply
 
     async def _examine(self, subject: CacheEntry, reply: wire.WhyReply) -> list[CacheEntry]:
