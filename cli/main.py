@@ -46,6 +46,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
         "holdfast.cli.commands.certificate",
         "Approve, deny or revoke certificates.",
     ),
+    "changes": ("holdfast.cli.commands.history:changes", "List who changed what in a namespace."),
     "check": ("holdfast.cli.commands.check", "Check this machine and the cluster for problems."),
     "cluster": (
         "holdfast.cli.commands.cluster",
@@ -86,6 +87,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     ),
     "expose": ("holdfast.cli.commands.expose", "Create a Service for a workload."),
     "get": ("holdfast.cli.commands.get", "Display resources."),
+    "history": ("holdfast.cli.commands.history:history", "List who changed an object, and how."),
     "image": (
         "holdfast.cli.commands.image",
         "Import images into nodes, or manage this machine's images.",

@@ -7,6 +7,7 @@ the user's own credentials, so only a user who may read a log sees its lines.
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import TYPE_CHECKING
@@ -149,6 +150,7 @@ def format_diagnosis(
     if not reply.troubles:
         state = f"; {reply.summary}" if reply.summary else "; everything that should run is ready"
         yield sanitize_line(f"{subject}: no problems found{state}")
+    yield from map(sanitize_line, _format_chain(reply.chain))
     for index, problem in enumerate(reply.troubles):
         if index:
             yield ""
@@ -175,6 +177,23 @@ def format_connection(subject: str, reply: wire.ConnectionReply) -> Iterator[str
 def sanitize_line(text: str) -> str:
     """Return untrusted text as one line without control characters, safe to print to a terminal."""
     return "".join(letter if letter.isprintable() else " " for letter in text).rstrip()
+
+
+def format_time(timestamp: float, now: float) -> str:
+    """Return Unix seconds as local time, with the date unless it is the same as that of `now`."""
+    moment = time.localtime(timestamp)
+    is_today = moment[:3] == time.localtime(now)[:3]
+    return time.strftime("%H:%M:%S" if is_today else "%Y-%m-%d %H:%M:%S", moment)
+
+
+def _format_chain(chain: Sequence[wire.CauseStep]) -> Iterator[str]:
+    """Yield the changes that probably led to the problems, which are printed next."""
+    if chain:
+        yield "What probably led to this:"
+        now = time.time()
+        for index, step in enumerate(chain):
+            yield f"  {'→' if index else ' '} {format_time(step.time, now)} {step.text}"
+        yield ""
 
 
 def _format_problem(subject: str, problem: wire.Trouble, logs: LogExcerpts) -> Iterator[str]:
