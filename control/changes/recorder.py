@@ -35,7 +35,9 @@ ROUND_WEIGHT = 500_000
 """The work of one round: about 1,600 creations, or 150 updates of small objects."""
 FLUSH_WEIGHT = 4 * ROUND_WEIGHT
 """The work that is done for a reader, or at shutdown."""
-FLUSH_TIMEOUT_S = 2.0
+FLUSH_TIMEOUT_S = 10.0
+SHUTDOWN_TIMEOUT_S = 2.0
+"""How long a reader and a shutdown wait for the store, which may have lost its quorum."""
 FIELDS_MAX = 20
 """The most fields that are listed for one change. The rest are counted."""
 COMPARED_BYTES_MAX = 256 << 10
@@ -106,13 +108,17 @@ class ChangeRecorder:
             self._tails.clear()
             self._unsaved.clear()
 
-    async def flush(self) -> None:
+    async def flush(self, timeout_s: float = FLUSH_TIMEOUT_S) -> None:
         """Store the queued changes now, as far as that is quick. Only the leader does anything."""
         if self._backlog or self._lock.locked():
             # The round continues if the caller gives up, so that it loses no change.
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(FLUSH_TIMEOUT_S):
+                async with asyncio.timeout(timeout_s):
                     await asyncio.shield(self._round(FLUSH_WEIGHT))
+
+    async def stop(self) -> None:
+        """Store the queued changes before the control node hands over its leadership."""
+        await self.flush(SHUTDOWN_TIMEOUT_S)
 
     async def _round(self, weight: int) -> None:
         async with self._lock:
