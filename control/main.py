@@ -311,7 +311,7 @@ class ControlNode:
             # The gRPC server stops early, so that no call reaches a component that has stopped.
             Component("grpc-shutdown", stop=self._stop_grpc),
             Component("leadership-transfer", stop=self._store.transfer_leadership),
-            Component("change-history-flush", stop=self._changes.flush),
+            Component("change-history-flush", stop=self._changes.stop),
             Component("kubeconfig", start=partial(self._maintain_kubeconfig, core.member_list)),
         ]
 
