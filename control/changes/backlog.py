@@ -3,8 +3,6 @@
 `add` runs on the write path, so it decodes nothing and keeps only references. Each user has a
 bounded queue, and `take` serves the queues in turn, so a busy writer delays and loses only its own
 changes.
-
-Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
