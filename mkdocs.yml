@@ -63,6 +63,7 @@ nav:
       - guides/certificates.md
   - Observing:
       - guides/usage.md
+      - guides/changes.md
   - Security:
       - guides/security.md
       - guides/admission.md
