@@ -23,6 +23,8 @@ It reaches a gateway that the leader cannot notify, because its certificate has 
 """
 DATA_PLANE = "gateway/haproxy"
 """HAProxy's sockets and configuration, and the saved routing table with its TLS keys."""
+METRICS_SOCKET = "gateway/metrics.sock"
+"""The socket on which the gateway's agent serves its own metrics to the node agent."""
 
 
 def is_in_use(node_directory: Path) -> bool:

@@ -8,12 +8,14 @@ that is being applied, and leaves the table in force.
 from __future__ import annotations
 
 import asyncio
+import time
 from typing import Any
 
 import grpc.aio
 
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.metrics.exposition import DurationHistogram, MetricFamily, MetricsText
 from holdfast.api.rpc.v1 import gateways_pb2_grpc
 from holdfast.api.rpc.v1.gateways_pb2 import GatewayReport, RoutingUpdate
 from holdfast.gateway.dataplane import DataPlane
@@ -24,6 +26,11 @@ IDLE_S = 60.0
 """How long the table may be without a frontend or `STANDBY_KEY` before the gateway retires."""
 UPDATE_BYTES_MAX = 256 << 20
 """The size limit of one update, summed over the stream messages that it is split into."""
+_HEALTHY = MetricFamily("holdfast_gateway_healthy", "Whether HAProxy serves without a problem.")
+_PORTS = MetricFamily("holdfast_gateway_listening_ports", "Ports on which HAProxy listens.")
+_APPLY_DURATION = MetricFamily(
+    "holdfast_gateway_update_duration_seconds", "Duration of applying a routing update."
+)
 
 
 class RoutingAgent:
@@ -40,6 +47,7 @@ class RoutingAgent:
         self._stream_number = 0
         self._backlog_stream_number = 0
         self._applied_sequence = 0
+        self._apply_durations = DurationHistogram()
         # Each of these is set by a change. One loop waits for it and clears it.
         self._unapplied = asyncio.Event()
         self._unreported = asyncio.Event()
@@ -63,6 +71,13 @@ class RoutingAgent:
         if not self.retired.done():
             self.retired.set_result(reason)
 
+    def collect_metrics(self, text: MetricsText) -> None:
+        """Add the metrics about the gateway's own health. The leader has those of its traffic."""
+        status = self._plane.status
+        text.add(_HEALTHY, not status.problem)
+        text.add(_PORTS, len(status.listening_ports))
+        text.add_histogram(_APPLY_DURATION, self._apply_durations)
+
     async def _apply_updates(self) -> None:
         while True:
             await self._unapplied.wait()
@@ -71,7 +86,9 @@ class RoutingAgent:
 
     async def _apply_backlog(self) -> None:
         stream_number, update = self._backlog_stream_number, self._backlog.take()
+        started_at = time.monotonic()
         await self._plane.apply(update)
+        self._apply_durations.observe(time.monotonic() - started_at)
         if stream_number == self._stream_number:
             self._applied_sequence = update.sequence
             self._unreported.set()

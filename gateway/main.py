@@ -22,6 +22,7 @@ import structlog
 from holdfast.api import gateway_files, ready
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.metrics import unix_socket
 from holdfast.api.tls.connection import keep_connected
 from holdfast.gateway.agent import RoutingAgent
 from holdfast.gateway.dataplane import LOG_SOCKET
@@ -104,6 +105,9 @@ async def _serve_until_retired(config: GatewayConfig) -> str:
             *(component.run() for component in components),
             keep_connected(config.credentials, partial(_serve, components), POLL_S, CHECK_S),
             _retire_when_withdrawn(config.directory / gateway_files.WITHDRAWN, routing),
+            unix_socket.serve(
+                config.directory / gateway_files.METRICS_SOCKET, "gateway", routing.collect_metrics
+            ),
         )
         tasks = [group.create_task(job) for job in jobs]
         reason = await routing.retired

@@ -17,6 +17,8 @@ import structlog
 
 from holdfast.api import ip_families
 from holdfast.api.client.backoff import JitteredBackoff
+from holdfast.api.metrics import unix_socket
+from holdfast.api.metrics.exposition import MetricsText
 from holdfast.api.tls.credentials import proxies_socket
 from holdfast.netproxy import conntrack, snapshot
 from holdfast.netproxy.address_holder import held_by
@@ -37,6 +39,7 @@ from holdfast.netproxy.forwarding import (
 from holdfast.netproxy.health import HealthCheckServer
 from holdfast.netproxy.host_site import build_site, node_ips
 from holdfast.netproxy.informer import ProxyInformer
+from holdfast.netproxy.metrics import SyncCounters
 from holdfast.netproxy.policy.agent import PolicyAgent
 from holdfast.netproxy.policy.state import site_of
 from holdfast.netproxy.reporter import AgentReporter
@@ -102,6 +105,7 @@ class ProxyAgent:
         self._held: frozenset[str] | None = None
         self._router = PodRouter(config)
         self._problems: dict[str, frozenset[str]] = {}
+        self._counters = SyncCounters()
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -117,12 +121,20 @@ class ProxyAgent:
                     self._router.probe_forever(self._replan, partial(self._report, "peers"))
                 )
                 group.create_task(self._save_snapshots())
+                if self._config.name:  # The proxy of a host that is not a node has no agent.
+                    socket = self._config.credentials / unix_socket.NAME
+                    group.create_task(unix_socket.serve(socket, "netproxy", self._collect_metrics))
                 if self._config.dns_address:
                     group.create_task(self._serve_dns())
         finally:
             await self._health.serve([])
             await self._server.stop()
             await self._upstream.close()
+
+    def _collect_metrics(self, text: MetricsText) -> None:
+        self._counters.collect(text, self._problems)
+        self._server.counters.collect(text)
+        self._policies.counters.collect(text)
 
     def _wake(self) -> None:
         """Request a sync and a new snapshot, because the cluster state changed."""
@@ -163,6 +175,7 @@ class ProxyAgent:
             try:
                 await self._sync()
             except (FilterError, OSError) as error:
+                self._counters.failures += 1
                 log.error("rules are not up to date", why=str(error))
                 self._set_problems("rules", [f"packet rules are not up to date: {error}"])
                 self._filter.forget()
@@ -221,6 +234,8 @@ class ProxyAgent:
         self._applied_site = site
         self._health.sync_succeeded()
         took_s = time.perf_counter() - started_at
+        self._counters.durations.observe(took_s)
+        self._counters.synced_at = time.time()
         if applied.written or applied.deleted:
             (log.warning if took_s > SLOW_STEP_S else log.info)(
                 "rules applied",

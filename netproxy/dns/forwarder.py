@@ -26,6 +26,7 @@ from holdfast.netproxy.dns.cache import (
 )
 from holdfast.netproxy.dns.upstream import UpstreamResolver
 from holdfast.netproxy.dns.zone import DnsZone
+from holdfast.netproxy.metrics import DnsCounters
 
 ON_ANSWER_TIMEOUT_S = 2.0
 """How long `on_answer` may delay a response. Then it is cancelled, and the response is sent."""
@@ -47,6 +48,7 @@ class DnsForwarder:
     def __init__(
         self, zone: DnsZone, upstream: UpstreamResolver, on_answer: AnswerHandler | None
     ) -> None:
+        self.counters = DnsCounters()
         self._zone = zone
         self._upstream = upstream
         self._on_answer = on_answer
@@ -68,10 +70,12 @@ class DnsForwarder:
             await self._reconfigure()
         name = question_name(wire) or ""
         if cached := self._cache.get(query.upstream, asyncio.get_running_loop().time()):
+            self.counters.cache_hits += 1
             response, ttl_s = cached
         elif fetched := await self._shared_fetch(name, query.upstream, tcp=tcp):
             response, ttl_s = fetched, fetched.ttl_s
         else:
+            self.counters.forward_failures += 1
             return error_reply(wire, dns.rcode.SERVFAIL)
         if response.addresses:
             await self._report(name, response.addresses, ttl_s)
@@ -106,6 +110,7 @@ class DnsForwarder:
 
     async def _shared_fetch(self, name: str, query: bytes, *, tcp: bool) -> UpstreamResponse | None:
         """Wait for the upstream query that is equal to this one, and start it if there is none."""
+        self.counters.forwarded += 1
         if (query, tcp) not in self._pending:
             self._pending[query, tcp] = asyncio.create_task(self._fetch(name, query, tcp=tcp))
         return await asyncio.shield(self._pending[query, tcp])

@@ -80,6 +80,7 @@ class DnsServer:
     ) -> None:
         self._zone = zone
         self._forwarder = DnsForwarder(zone, upstream, on_answer)
+        self.counters = self._forwarder.counters
         self._cache: dict[bytes, tuple[bytes, ...]] = {}
         self._cache_version = 0
         self._rotation_counters = [0] * ROTATION_COUNTERS
@@ -120,6 +121,7 @@ class DnsServer:
 
     def _on_datagram(self, listener: _UdpListener, data: bytes, peer: _Peer) -> None:
         """Answer one query from the cache, the zone or an upstream server."""
+        self.counters.udp_queries += 1
         if self._cache_version != self._zone.version:
             self._cache.clear()
             self._cache_version = self._zone.version
@@ -151,6 +153,7 @@ class DnsServer:
     ) -> None:
         """Forward a query in a task, or reply with SERVFAIL if too many are waiting."""
         if len(self._tasks) >= TASKS_MAX:
+            self.counters.rejected += 1
             listener.send(answers.error_reply(data, dns.rcode.SERVFAIL), peer)
             return
 
@@ -189,6 +192,7 @@ class DnsServer:
         while True:
             async with asyncio.timeout(IDLE_S):
                 data = await reader.readexactly(int.from_bytes(await reader.readexactly(2)))
+            self.counters.tcp_queries += 1
             step = answers.handle_query(data, self._zone, tcp=True)
             if step is None:
                 return

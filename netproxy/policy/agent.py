@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import errno
 import random
+import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -26,6 +27,7 @@ from holdfast.api.rpc.v1.policies_pb2 import PolicyReport, PolicyUpdate
 from holdfast.api.tls.connection import keep_connected
 from holdfast.netproxy.config import NetproxyConfig
 from holdfast.netproxy.filters import FilterError
+from holdfast.netproxy.metrics import PolicyCounters
 from holdfast.netproxy.netlink_messages import RECEIVE_BYTES
 from holdfast.netproxy.policy import checkpoint, denials, netlink, rules
 from holdfast.netproxy.policy.enforcer import PolicyEnforcer, remove_tables
@@ -47,6 +49,7 @@ class PolicyAgent:
     """Enforces the policies of one node. Start `run` as a task, and call `set_site`."""
 
     def __init__(self, config: NetproxyConfig, resync_s: float = RESYNC_S) -> None:
+        self.counters = PolicyCounters()
         self._config = config
         self._resync_s = resync_s
         self._state = PolicyState()
@@ -107,7 +110,10 @@ class PolicyAgent:
         while True:
             self._unsynced.clear()
             revision = self._received_revision
+            started_at = time.monotonic()
             problem = await self._sync()
+            self.counters.durations.observe(time.monotonic() - started_at)
+            self.counters.is_enforced = not problem
             self._sync_ended.set()
             self._sync_ended.clear()
             if problem != self._problem:
@@ -184,6 +190,8 @@ class PolicyAgent:
         is_new = False
         for direction, packet in netlink.logged_packets(datagram):
             if connection := denials.parse_packet(packet, egress=direction == rules.EGRESS):
+                self.counters.denied_egress += connection.egress
+                self.counters.denied_ingress += not connection.egress
                 is_new |= self._denials.record(connection, now)
         return is_new
 

@@ -1,0 +1,70 @@
+"""The Unix socket from which the node agent reads the metrics of netproxy or the gateway.
+
+The program writes its metrics to each connection and closes it. The agent connects only when it is
+scraped, so nothing is measured otherwise.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from pathlib import Path
+
+import structlog
+
+from holdfast.api.metrics.exposition import MetricsText
+from holdfast.api.metrics.process import add_process_metrics
+
+NAME = "metrics.sock"
+"""The socket's name: in the node's credentials directory for netproxy, and in the gateway's own."""
+TEXT_BYTES_MAX = 64 << 10
+READ_TIMEOUT_S = 3.0
+DIRECTORY_POLL_S = 1.0
+_END = b"# End of a program's metrics.\n"
+
+log = structlog.get_logger()
+
+
+async def serve(path: Path, program: str, collect: Callable[[MetricsText], None]) -> None:
+    """Serve the process' metrics and those that `collect` adds, until cancelled.
+
+    This waits for the socket's directory to exist. After any other failure, it logs and returns.
+    """
+
+    def respond(_reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer), contextlib.suppress(OSError):
+            text = MetricsText()
+            add_process_metrics(text, f"holdfast_{program}_")
+            collect(text)
+            writer.write(text.encode() + _END)
+
+    while not path.parent.is_dir():  # noqa: ASYNC110
+        await asyncio.sleep(DIRECTORY_POLL_S)
+    try:
+        _remove(path)
+        server = await asyncio.start_unix_server(respond, str(path))
+    except OSError as error:
+        log.warning("metrics are not served", socket=str(path), why=str(error))
+        return
+    try:
+        await asyncio.Future()
+    finally:
+        server.close()
+        with contextlib.suppress(OSError):
+            _remove(path)
+
+
+def _remove(path: Path) -> None:
+    path.unlink(missing_ok=True)
+
+
+async def read(path: Path) -> bytes | None:
+    """Return a program's metrics, or None unless it sends all of them in time."""
+    try:
+        async with asyncio.timeout(READ_TIMEOUT_S):
+            reader, writer = await asyncio.open_unix_connection(str(path), limit=TEXT_BYTES_MAX)
+            with contextlib.closing(writer):
+                return (await reader.readuntil(_END)).removesuffix(_END)
+    except (OSError, asyncio.IncompleteReadError, asyncio.LimitOverrunError):
+        return None
