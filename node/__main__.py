@@ -23,6 +23,7 @@ from holdfast import import_hook
 from holdfast.api import host_ipv6, ip_families, logs, quantity
 from holdfast.api.errors import ApiError
 from holdfast.api.flags import PATH, SETTINGS, ProgramCommand
+from holdfast.api.metrics import kubelet
 from holdfast.api.network_defaults import CLUSTER_DNS_IP
 from holdfast.node import main
 from holdfast.node.config import SHUTDOWN_GRACE_S, NodeConfig
@@ -126,6 +127,13 @@ def _keep_one_heap() -> None:
 )
 @click.option(
     "--max-pods", default=110, show_default=True, help="Number of pods that can run on this node."
+)
+@click.option(
+    "--kubelet-port",
+    default=kubelet.PORT,
+    show_default=True,
+    metavar="PORT",
+    help="HTTPS port for scraping the node's metrics. 0 disables it.",
 )
 @click.option(
     "--image-gc-high-threshold",
@@ -348,6 +356,8 @@ def _build_config(options: SimpleNamespace) -> NodeConfig:
         raise ValueError("--pod-manifest-path cannot be used with --hollow")
     if options.pod_manifest_path is not None and options.pod_manifest_path.is_file():
         raise ValueError(f"--pod-manifest-path {options.pod_manifest_path}: it must be a directory")
+    if not 0 <= options.kubelet_port < 1 << 16:
+        raise ValueError(f"--kubelet-port {options.kubelet_port}: it must be from 0 to 65535")
     if options.shutdown_grace < 0:
         raise ValueError(f"--shutdown-grace {options.shutdown_grace}: it must not be negative")
     if not 1 <= options.restart_delay_max <= RESTART_DELAY_LIMIT_S:
@@ -376,6 +386,7 @@ def _build_config(options: SimpleNamespace) -> NodeConfig:
         capacity=_quantities(options.capacity, "--capacity"),
         reserved=_quantities(options.reserved, "--reserved"),
         max_pods=options.max_pods,
+        kubelet_port=options.kubelet_port,
         cluster_dns=tuple(options.cluster_dns) or (CLUSTER_DNS_IP,),
         cluster_domain=options.cluster_domain,
         cni=Path(options.cni_dir) if options.cni_dir else None,

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from holdfast.api.metrics import kubelet
 from holdfast.api.network_defaults import CLUSTER_DNS_IP
 from holdfast.node.eviction import thresholds
 from holdfast.node.images.gc_policy import ImageGcPolicy
@@ -72,3 +73,5 @@ class NodeConfig:
     """Whether an OOM kill hits only one process instead of the whole container."""
     restart_delay_s: float = CRASH_FIRST_S
     """The first CrashLoopBackOff delay."""
+    kubelet_port: int = kubelet.PORT
+    """The port on which a real node's metrics can be scraped. 0 disables it."""

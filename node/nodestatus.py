@@ -73,6 +73,8 @@ class NodeDescription:
     """The names and the size in bytes of each reported image."""
     additional_ips: tuple[str, ...] = ()
     """The node's address of the other IP family, in a dual-stack cluster."""
+    kubelet_port: int = 0
+    """The port on which the node's metrics can be scraped, or 0 if there is none."""
 
     def with_devices(self, devices: Mapping[str, tuple[int, int]]) -> NodeDescription:
         """Return a copy with device resources, each given as its total and healthy count."""
@@ -138,6 +140,8 @@ def build_status(node_info: NodeDescription, health: NodeHealth, now: float) -> 
     for address in (node_info.internal_ip, *node_info.additional_ips):
         node_status.addresses.add(type="InternalIP", address=address)
     node_status.addresses.add(type="Hostname", address=node_info.name)
+    if node_info.kubelet_port:
+        node_status.daemonEndpoints.kubeletEndpoint.Port = node_info.kubelet_port
     info = node_status.nodeInfo
     info.machineID = info.systemUUID = node_info.machine_id
     info.bootID = node_info.boot_id

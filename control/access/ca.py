@@ -138,6 +138,23 @@ class CertificateAuthority:
         )
         return _sign_to_pem(builder, self.key)
 
+    def issue_kubelet(
+        self, public_key: ec.EllipticCurvePublicKey, addresses: Iterable[str], lifetime_s: float
+    ) -> bytes:
+        """Issue a PEM serving certificate for a node's IP addresses.
+
+        Its key must never leave the control node, because the node chooses these addresses.
+        """
+        start = self.clock() - _CLOCK_SKEW_S
+        subject = _subject(Identity("holdfast-kubelet"))
+        builder = self._builder(subject, public_key, start, lifetime_s + _CLOCK_SKEW_S)
+        alt_names = [x509.IPAddress(ipaddress.ip_address(address)) for address in addresses]
+        builder = builder.add_extension(x509.SubjectAlternativeName(alt_names), critical=False)
+        builder = builder.add_extension(
+            x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False
+        )
+        return _sign_to_pem(builder, self.key)
+
     def issue_for_hosts(
         self, public_key: ec.EllipticCurvePublicKey, hosts: Iterable[str], lifetime_s: float
     ) -> bytes:

@@ -1,7 +1,7 @@
 """Serve the proxy subresource of a Node, which in Kubernetes reaches the kubelet.
 
-Holdfast's node agents have no network listener, so the control node answers for them: the node's
-health, its pods, their resource usage and their logs. Besides permission for `nodes/proxy`, the
+Holdfast's node agents serve no HTTP, so the control node answers for them: the node's health, its
+metrics, its pods, their resource usage and their logs. Besides permission for `nodes/proxy`, the
 caller needs permission to read the pods, usage or logs that it asks for.
 """
 
@@ -11,20 +11,38 @@ import dataclasses
 from collections.abc import Awaitable, Callable
 
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.metrics import exposition, kubelet
 from holdfast.api.objects import readiness
+from holdfast.api.rpc.v1.node_metrics_pb2 import NodeMetricsReply
+from holdfast.api.rpc.v1.sessions_pb2 import NodeMetricsRequest
+from holdfast.control.rest.leader_client import LeaderClient
 from holdfast.control.rest.messages import TEXT, RestRequest, RestResponse, UpgradeResponse
 from holdfast.control.rest.objects import ResourceRequest, not_allowed
 from holdfast.control.rest.streams.proxy_targets import ProxyTargets
 from holdfast.control.rest.views.metrics import MetricsApiHandler
+from holdfast.control.verbs import node_metrics
+from holdfast.control.verbs.streams import PodStreams
 
 Dispatch = Callable[[RestRequest], Awaitable[RestResponse | UpgradeResponse]]
-_SERVED_PATHS = "healthz, pods, stats/summary and containerLogs/NAMESPACE/POD/CONTAINER"
+_SERVED_PATHS = (
+    "healthz, pods, stats/summary, metrics, metrics/cadvisor, metrics/resource"
+    " and containerLogs/NAMESPACE/POD/CONTAINER"
+)
+_GET_METRICS = "/holdfast.api.rpc.v1.NodeMetrics/Get"
 
 
 class NodeProxyHandler:
     """Emulates the kubelet's HTTP endpoints."""
 
-    def __init__(self, targets: ProxyTargets, metrics: MetricsApiHandler) -> None:
+    def __init__(
+        self,
+        targets: ProxyTargets,
+        metrics: MetricsApiHandler,
+        streams: PodStreams,
+        leader: LeaderClient,
+    ) -> None:
+        self._streams = streams
+        self._leader = leader
         self._targets = targets
         self._metrics = metrics
 
@@ -52,6 +70,8 @@ class NodeProxyHandler:
                 return await dispatch(
                     dataclasses.replace(request, path="/api/v1/pods", query=node_query)
                 )
+            case _ if f"/{path}" in kubelet.PATHS:
+                return await self._scrape(asked, NodeMetricsRequest(node=name, path=f"/{path}"))
             case ["stats", "summary"]:
                 return await self._metrics.summary(asked, name)
             case ["containerLogs", namespace, pod, container]:
@@ -60,3 +80,17 @@ class NodeProxyHandler:
                 return await dispatch(dataclasses.replace(request, path=path, query=query))
         message = f"the node proxy serves {_SERVED_PATHS}, not {path[:80] or '/'}"
         raise ApiError(Reason.NOT_FOUND, message, "nodes", name)
+
+    async def _scrape(self, asked: ResourceRequest, request: NodeMetricsRequest) -> RestResponse:
+        """Return a node's metrics. A follower asks the leader, which has the node's session."""
+        if asked.release_seats is not None:
+            asked.release_seats()  # A slow node must not keep other requests waiting.
+        try:
+            gzipped = await node_metrics.fetch(self._streams, request, asked.identity)
+        except ApiError as error:
+            if error.reason is not Reason.NOT_LEADER:
+                raise
+            credentials = asked.request.credentials
+            reply = await self._leader.call(_GET_METRICS, request, NodeMetricsReply, credentials)
+            gzipped = reply.gzipped_text
+        return RestResponse(await node_metrics.decompress(gzipped), exposition.CONTENT_TYPE)

@@ -1,0 +1,75 @@
+"""The kubelet's metrics about pods: how many run, and how long they took to start.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+
+from holdfast.api.metrics.exposition import (
+    DurationHistogram,
+    MetricFamily,
+    MetricsText,
+    format_labels,
+)
+from holdfast.node.machine.containers import ContainerStage
+from holdfast.node.machine.pod import PodMachine
+from holdfast.node.machine.state import PodLifecycle, SandboxState
+
+_START_BOUNDS_S = (0.25, 0.5, 1, 2, 3, 4, 5, 6, 8, 10, 20, 30, 45, 60, 120, 300, 600, 1800, 3600)
+_NODE_NAME = MetricFamily("kubelet_node_name", "The node's name. The value is always 1.")
+_PODS = MetricFamily("kubelet_running_pods", "Pods that have a running sandbox.")
+_CONTAINERS = MetricFamily("kubelet_running_containers", "Containers, by state.")
+_VOLUMES = MetricFamily("volume_manager_total_volumes", "Volumes that pods need, and have.")
+_START_DURATION = MetricFamily(
+    "kubelet_pod_start_duration_seconds",
+    "Time from the agent's first sight of a pod until all its containers have started.",
+)
+
+
+def add_pod_counts(text: MetricsText, node: str, machines: Iterable[PodMachine]) -> None:
+    """Add the node's name and its numbers of pods, containers and volumes."""
+    pods = desired_volumes = mounted_volumes = 0
+    stages: Counter[ContainerStage] = Counter()
+    for machine in machines:
+        pods += machine.sandbox_state is SandboxState.READY and not machine.sandbox_stopped
+        stages.update(record.stage for record in machine.records())
+        if machine.lifecycle is PodLifecycle.LIVE:
+            desired_volumes += len(machine.pod.spec.volumes)
+            mounted_volumes += len(machine.pod.spec.volumes) if machine.volumes_ready else 0
+    text.add(_NODE_NAME, 1, format_labels(node=node))
+    text.add(_PODS, pods)
+    text.add(_CONTAINERS, stages[ContainerStage.STARTING], 'container_state="created"')
+    text.add(_CONTAINERS, stages[ContainerStage.RUNNING], 'container_state="running"')
+    text.add(_CONTAINERS, stages[ContainerStage.STOPPED], 'container_state="exited"')
+    text.add(_VOLUMES, desired_volumes, 'state="desired_state_of_world"')
+    text.add(_VOLUMES, mounted_volumes, 'state="actual_state_of_world"')
+
+
+class PodStartTimer:
+    """Times the starts of new pods. `machines` holds each pod's state machine by UID."""
+
+    def __init__(self, machines: Mapping[str, PodMachine]) -> None:
+        self._machines = machines
+        self._seen_at: dict[str, float] = {}  # By UID, for the pods that have yet to start.
+        self._durations = DurationHistogram(_START_BOUNDS_S)
+
+    def begin(self, uid: str, now: float) -> None:
+        """Record a pod that has no containers yet, and forget those that left without starting."""
+        for gone in self._seen_at.keys() - self._machines.keys():
+            del self._seen_at[gone]
+        self._seen_at[uid] = now
+
+    def observe(self, machine: PodMachine) -> None:
+        """Handle a change of a pod's status."""
+        if machine.uid not in self._seen_at:
+            return
+        start_times = [record.started_at for record in machine.containers]
+        if all(start_times):
+            self._durations.observe(max(0.0, max(start_times) - self._seen_at.pop(machine.uid)))
+
+    def collect(self, text: MetricsText) -> None:
+        """Add the histogram."""
+        text.add_histogram(_START_DURATION, self._durations)
