@@ -32,6 +32,7 @@ from holdfast.control import metrics
 from holdfast.control.access import Authenticator
 from holdfast.control.access.ca import open_ca
 from holdfast.control.access.join_tokens import JoinTokens
+from holdfast.control.access.kubelet_certificates import KubeletCertificates
 from holdfast.control.access.listeners import ServerCertificate
 from holdfast.control.access.oidc.authenticator import OidcAuthenticator
 from holdfast.control.access.revocations import Revocations
@@ -75,6 +76,7 @@ from holdfast.control.rest.streams.dialer import ControlNodeDialer
 from holdfast.control.rest.streams.proxy_targets import ProxyTargets
 from holdfast.control.rpc import members, services
 from holdfast.control.rpc.interceptors import context_authenticator, credentials_from_context
+from holdfast.control.rpc.kubelet_relay import KubeletAccess
 from holdfast.control.rpc.leader_gate import LeaderGate
 from holdfast.control.rpc.server import ControlGrpcServer, GrpcListener, ListenError, serve
 from holdfast.control.sessions.drivers import SessionCsiCaller
@@ -416,6 +418,7 @@ class ControlNode:
 
     async def _serve_grpc(self, core: _Core, verbs: ApiVerbs, readiness: ReadinessGate) -> None:
         config, certificate, ca = self.config, self._certificate, self._ca
+        kubelets = KubeletCertificates(ca, self.cache, core.sessions.get, config.rest)
         dependencies = services.ServiceDependencies(
             engine=self.engine,
             cache=self.cache,
@@ -430,6 +433,7 @@ class ControlNode:
             tokens=JoinTokens(self.engine, time.time, self._rng, ca.pem),
             revocations=self._revocations,
             authenticate=context_authenticator(readiness.authenticate),
+            kubelet_access=KubeletAccess(kubelets, readiness.authenticate, self._auditor),
             planner=core.planner,
             group=self._group,
             require=core.leadership.require,

@@ -30,6 +30,7 @@ from holdfast.api.rpc.v1.usage_pb2 import Follow, Followed, NodeUsage
 from holdfast.node.machine import adoption, events, instructions
 from holdfast.node.machine.instructions import Instruction
 from holdfast.node.machine.pod import PodMachine
+from holdfast.node.metrics import hollow as hollow_metrics
 from holdfast.node.nodestatus import NodeDescription
 from holdfast.node.pod_manager import PodManager
 from holdfast.node.stats import hollow_usage, subscriptions
@@ -174,6 +175,10 @@ class HollowNode:
 
     async def _connect_stream(self, ticket: sessions_pb2.Ticket, stream: dial.TicketStream) -> None:
         """Connect a ticket's stream to the simulated process or port that the ticket names."""
+        if ticket.HasField("metrics"):
+            node_info, now = self.uplink.node_info, self._timers.now()
+            await hollow_metrics.serve(ticket, stream, node_info, self.pods.machines, now)
+            return
         if ticket.HasField("image_import"):
             raise ApiError(Reason.NOT_BUILT, "a hollow node has no containerd to import into")
         if ticket.HasField("operation"):

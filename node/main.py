@@ -16,6 +16,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from socket import socket
 from typing import Any
 
 import structlog
@@ -37,6 +38,7 @@ from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.eviction.thresholds import EvictionSignal
 from holdfast.node.gateway_credentials import GatewayCredentialsKeeper
 from holdfast.node.hollow import HollowFleet
+from holdfast.node.metrics import relay
 from holdfast.node.object_cache import NodeObjectCache
 from holdfast.node.specs import node_allocatable
 from holdfast.node.specs.builder import NodeContext
@@ -78,8 +80,17 @@ async def _run_real(config: NodeConfig) -> None:
     endpoint = await _credentials(config) if config.manifests is None else None
     if endpoint is not None:
         ready.announce()  # netproxy on this host shares the certificate.
-    agent = await build(config)
-    agent_task = asyncio.create_task(_work(agent, config, endpoint))
+    config = replace(config, address=config.address or host.address())
+    with relay.listen(config.address.split(","), config.kubelet_port) as listeners:
+        agent = await build(config if listeners else replace(config, kubelet_port=0))
+        await _run_until_shutdown(agent, config, _work(agent, config, endpoint, listeners))
+
+
+async def _run_until_shutdown(
+    agent: NodeAgent, config: NodeConfig, work: Coroutine[Any, Any, None]
+) -> None:
+    """Run `work` until cancelled. If the host is shutting down, terminate the pods first."""
+    agent_task = asyncio.create_task(work)
     try:
         await asyncio.shield(agent_task)
     except asyncio.CancelledError:
@@ -92,11 +103,13 @@ async def _run_real(config: NodeConfig) -> None:
         await asyncio.gather(agent_task, return_exceptions=True)
 
 
-async def _work(agent: NodeAgent, config: NodeConfig, endpoint: Endpoint | None) -> None:
+async def _work(
+    agent: NodeAgent, config: NodeConfig, endpoint: Endpoint | None, listeners: Sequence[socket]
+) -> None:
     """Run the agent, its static pods and its connection to the control plane until cancelled.
 
     `endpoint` holds the node's credentials and the control nodes' addresses, or is None if the node
-    has yet to load them or to join.
+    has yet to load them or to join. `listeners` are the sockets of the kubelet port.
     """
     async with asyncio.TaskGroup() as group:
         group.create_task(agent.run())
@@ -111,7 +124,7 @@ async def _work(agent: NodeAgent, config: NodeConfig, endpoint: Endpoint | None)
             ready.announce()
         group.create_task(_announce([agent.milestones.registered]))
         while True:
-            endpoint = await _serve_until_renewal(agent, config, endpoint)
+            endpoint = await _serve_until_renewal(agent, config, endpoint, listeners)
 
 
 async def _run_static_pods(agent: NodeAgent, manifests: ManifestDirectory) -> None:
@@ -243,13 +256,15 @@ async def build(config: NodeConfig) -> NodeAgent:
         await _runtime_version(deps.runtime),
         version(),
     )
-    node_info = replace(node_info, additional_ips=deps.node_context.additional_ips)
+    node_info = replace(
+        node_info, additional_ips=deps.node_context.additional_ips, kubelet_port=config.kubelet_port
+    )
     plan = None
     if config.network:
         mtu = await asyncio.to_thread(cni.uplink_mtu, address)
         plan = cni.PodNetwork(config.cni, config.bridge, config.directory / "cni", mtu)
     images = partial(install.ensure, config.socket)
-    socket = credentials.proxies_socket(config.credentials)
+    proxies = credentials.proxies_socket(config.credentials)
     plugin_directories = (config.directory / "device-plugins", config.device_plugins)
     settings = AgentSettings(
         config.image_gc,
@@ -258,7 +273,7 @@ async def build(config: NodeConfig) -> NodeAgent:
         config.restart_delay_s,
         tuple(directory for directory in plugin_directories if directory is not None),
     )
-    return NodeAgent(deps, node_info, plan, TimerHeap(clock), socket, images, settings)
+    return NodeAgent(deps, node_info, plan, TimerHeap(clock), proxies, images, settings)
 
 
 async def cleanup(config: NodeConfig) -> None:
@@ -292,7 +307,7 @@ async def _runtime_version(runtime: Runtime) -> RuntimeVersion:
 
 
 async def _serve_until_renewal(
-    agent: NodeAgent, config: NodeConfig, endpoint: Endpoint
+    agent: NodeAgent, config: NodeConfig, endpoint: Endpoint, listeners: Sequence[socket]
 ) -> Endpoint:
     """Serve with one certificate until it is renewed, and return the new credentials."""
 
@@ -306,6 +321,7 @@ async def _serve_until_renewal(
     async def serve() -> None:
         async with asyncio.TaskGroup() as group:
             group.create_task(gateway.run())
+            group.create_task(relay.serve(listeners, client))
             await agent.serve(client, endpoint.ca_pem, gateway.on_node)
 
     client = Client.connect(endpoint, manager="holdfast-node")

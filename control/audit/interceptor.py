@@ -14,7 +14,7 @@ from holdfast.control.audit.recording import AuditContext
 Context = grpc.aio.ServicerContext[Any, Any]
 _NODE_STREAMS = tuple(
     f"/holdfast.api.rpc.v1.{name}/"
-    for name in ("Sessions", "Policies", "Gateways", "GatewayTraffic")
+    for name in ("Sessions", "Policies", "Gateways", "GatewayTraffic", "KubeletRelay")
 )
 """The services over which nodes keep their long-lived streams to the control node.
 

@@ -128,7 +128,9 @@ class ApiServerHandler:
         self._objects = ObjectHandler(deps.verbs, deps.leader, encoder, deps.alone, waiter)
         self._dialer = PodStreamDialer(deps.pods, deps.leader)
         self._metrics = MetricsApiHandler(deps.usage, deps.leader, deps.clock)
-        self._node_proxy_handler = NodeProxyHandler(deps.proxy_targets, self._metrics)
+        self._node_proxy_handler = NodeProxyHandler(
+            deps.proxy_targets, self._metrics, deps.pods, deps.leader
+        )
         self._watches = RestWatchHandler(deps.verbs, encoder, deps.authenticate)
         self._public = self._public_routes()
         self._paths = [(re.compile(r.pattern, re.DOTALL), r.handler) for r in self._path_routes()]
@@ -307,7 +309,7 @@ class ApiServerHandler:
         self, resource_request: ResourceRequest, reservation: SeatReservation
     ) -> RestResponse | UpgradeResponse:
         return await self._node_proxy_handler.handle(
-            resource_request,
+            resource_request._replace(release_seats=reservation.release),
             lambda request: self._dispatch(request, resource_request.identity, reservation),
         )
 

@@ -55,7 +55,7 @@ class ResourceRequest(NamedTuple):
     target: ResourceTarget
     identity: Identity
     release_seats: Callable[[], None] | None = None
-    """Set if the request has the `wait` option. It releases the flow control seats."""
+    """Set if the request may wait for a long time. It releases the flow control seats."""
 
 
 class ObjectHandler:

@@ -24,6 +24,8 @@ from holdfast.control.rpc import access, backups, cluster, members, resources
 from holdfast.control.rpc.control_join import ControlJoinHandler
 from holdfast.control.rpc.gateways import GatewaysService
 from holdfast.control.rpc.interceptors import Authenticate
+from holdfast.control.rpc.kubelet_relay import KubeletAccess, KubeletRelayService
+from holdfast.control.rpc.node_metrics import NodeMetricsService
 from holdfast.control.rpc.planning import PlanningService
 from holdfast.control.rpc.pods import ImagesService, PodsService
 from holdfast.control.rpc.policies import PoliciesService
@@ -49,6 +51,8 @@ NAMES = tuple(
         "Sessions",
         "Pods",
         "Images",
+        "NodeMetrics",
+        "KubeletRelay",
         "Usage",
         "Planning",
         "Policies",
@@ -83,6 +87,7 @@ class ServiceDependencies:
     revocations: Revocations
     planner: Planner
     authenticate: Authenticate
+    kubelet_access: KubeletAccess
     group: members.ControlMembership
     """The membership of the control nodes."""
     require: RequireLeader = always_leader
@@ -144,6 +149,8 @@ def build_handlers(
         ).handlers(),
         PodsService(streams, authenticate).handler(),
         ImagesService(streams, authenticate).handler(),
+        NodeMetricsService(streams, authenticate).handler(),
+        KubeletRelayService(streams, parts.kubelet_access, authenticate, require).handler(),
         UsageService(
             UsageHandler(cache, parts.sessions, require), authenticate, flow_control
         ).handler(),

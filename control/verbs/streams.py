@@ -15,8 +15,10 @@ from typing import Any
 from holdfast.api import codec, kinds
 from holdfast.api.errors import ApiError, Reason, not_found
 from holdfast.api.identity import MEMBERS, Identity
+from holdfast.api.metrics import kubelet
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.control.access import authorize
+from holdfast.control.access.authorization import decide
 from holdfast.control.admission.request import SUBRESOURCE_KINDS, AdmissionAttributes
 from holdfast.control.audit import policy, recording
 from holdfast.control.cache import Cache
@@ -79,6 +81,26 @@ class PodStreams:
         if self._cache.get("nodes", "", node) is None:
             raise not_found("nodes", node)
         return await self._dial(node, wire.Ticket(image_import=request), identity)
+
+    async def open_node_metrics(
+        self, request: wire.NodeMetricsRequest, identity: Identity
+    ) -> DialBackStream:
+        """Open a stream for a node's metrics, like `open`.
+
+        It requires get on nodes/metrics, or on nodes/proxy, whose holder can read them anyway.
+        """
+        node, cache = request.node, self._cache
+        recording.record_proxied(
+            policy.AuditAttributes("get", resource="nodes", name=node, subresource="metrics")
+        )
+        await self._require()
+        if not decide(identity, "get", "nodes", name=node, subresource="proxy", view=cache).allowed:
+            authorize(identity, "get", "nodes", name=node, subresource="metrics", view=cache)
+        if request.path not in kubelet.PATHS:
+            raise ApiError(Reason.BAD_REQUEST, f"path must be one of {', '.join(kubelet.PATHS)}")
+        if cache.get("nodes", "", node) is None:
+            raise not_found("nodes", node)
+        return await self._dial(node, wire.Ticket(metrics=request), identity)
 
     async def _dial(self, node: str, ticket: wire.Ticket, identity: Identity) -> DialBackStream:
         """Send a node the ticket, and return the stream that it opens in response."""

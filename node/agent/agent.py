@@ -47,6 +47,8 @@ from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S
 from holdfast.node.machine.instructions import RecordPodEvent
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle
+from holdfast.node.metrics.exporter import NodeExporter
+from holdfast.node.metrics.runtime_operations import InstrumentedRuntime
 from holdfast.node.nodestatus import NETWORK_UNAVAILABLE, PRESSURE_REASONS, NodeDescription
 from holdfast.node.operations.executor import OperationExecutor
 from holdfast.node.pod_manager import PodManager
@@ -116,7 +118,8 @@ class NodeAgent:
     ) -> None:
         settings = settings or AgentSettings()
         self._devices = self._device_manager(deps.node_context.data, settings.plugin_directories)
-        self._deps = deps = replace(deps, devices=self._devices)
+        runtime = InstrumentedRuntime(deps.runtime)
+        self._deps = deps = replace(deps, devices=self._devices, runtime=runtime.as_runtime())
         self._features = admission.NodeFeatures()
         self._node_info = node_info
         self._network = CniConfigurator(network_plan)
@@ -142,11 +145,19 @@ class NodeAgent:
             node_info.additional_ips,
         )
         self.pods = PodManager(
-            timers, self._execute, self.writer.changed, self._new_pod_machine, deps.allocatable
+            timers, self._execute, self._on_pod_changed, self._new_pod_machine, deps.allocatable
         )
         deliver = TerminationMessages(deps, timers, self.pods.machines, self.pods.deliver).deliver
         self.pleg = Pleg(
             deps, self.pods.machines, deliver, self._set_runtime_error, self._pods_synced
+        )
+        self._exporter = NodeExporter(
+            deps,
+            self.pods.machines,
+            runtime,
+            self.pleg.relist_durations,
+            proxies.parent,
+            timers.now,
         )
         self._fencing = self._fencing_manager(deps)
         self._policy_gate = PolicyGate(self._check_policies, timers.now)
@@ -264,7 +275,12 @@ class NodeAgent:
 
         self._deps.objects.connect(client, ca_pem)
         dialer = StreamDialer(
-            client, self._deps, self.pods.machines, self._images_imported, self._operations.serve
+            client,
+            self._deps,
+            self.pods.machines,
+            self._images_imported,
+            self._operations.serve,
+            metrics=self._exporter.serve,
         )
         hooks = SessionHooks(
             host.is_shutting_down,
@@ -354,6 +370,10 @@ class NodeAgent:
         """Renew the self-fencing lease, and return whether the control plane granted it."""
         return self.uplink is not None and await self.uplink.session.lease()
 
+    def _on_pod_changed(self, machine: PodMachine) -> None:
+        self._exporter.pod_starts.observe(machine)
+        self.writer.changed(machine)
+
     def _on_pod_gone(self, uid: str) -> None:
         self.pods.remove(uid)
 
@@ -372,6 +392,7 @@ class NodeAgent:
         if self._stopping and not machine.busy():
             machine.suspend()
         if not sandboxes:
+            self._exporter.pod_starts.begin(machine.uid, now)
             features, dns = self._features, self._deps.node_context.dns
             for instruction in admission.admit(
                 machine, features, dns, now, self.pods.machines.values()
@@ -386,6 +407,7 @@ class NodeAgent:
             try:
                 self._runtime_config = await self._deps.runtime.setup()
                 self._deps.apply_runtime_config(self._runtime_config)
+                self._exporter.sandbox_image = self._runtime_config.sandbox_image
                 await self._learn_runtime_version()
                 await self._enforce_allocatable()
                 self._features = host.detect_features(self._runtime_config)

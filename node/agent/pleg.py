@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 import structlog
 
+from holdfast.api.metrics.exposition import DurationHistogram
 from holdfast.node.agent import containers, sandboxes
 from holdfast.node.cgroups import ContainerCgroup
 from holdfast.node.dependencies import ContainerOwner, NodeDependencies
@@ -113,6 +114,7 @@ class Pleg:
         self._deliver = deliver
         self._on_runtime_error = on_runtime_error
         self._pods_synced = pods_synced
+        self.relist_durations = DurationHistogram()
         self._relist_now = asyncio.Event()
 
     async def run(self) -> None:
@@ -178,7 +180,9 @@ class Pleg:
             until_safe_s = cleanup_safe_at - time.monotonic()
             pause_s = until_safe_s if until_safe_s > 0 else RELIST_S
             try:
+                started_at = time.monotonic()
                 await self.relist()
+                self.relist_durations.observe(time.monotonic() - started_at)
                 self._on_runtime_error("")
                 retry.clear()
             except (ContainerRuntimeError, OSError) as error:

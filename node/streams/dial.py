@@ -1,6 +1,6 @@
 """Serve requests for logs, exec, attach, port forwarding, CSI calls, image imports and Operations.
 
-The agent has no open port, so the control plane sends it a ticket: the request and an ID. The agent
+The agent serves no port, so the control plane sends it a ticket: the request and an ID. The agent
 dials back with that ID and runs the request on the new gRPC stream.
 
 The stream is opened even if the request cannot be served, because it carries the error. The client
@@ -181,8 +181,10 @@ class StreamDialer:
         machines: Mapping[str, PodMachine],
         imported: Callable[[], None] = lambda: None,
         operate: Callable[[wire.OperationRequest], Awaitable[wire.OperationReply]] | None = None,
+        metrics: Perform | None = None,
     ) -> None:
         """`imported` is called after each image import. `operate` carries out Operations."""
+        self._metrics = metrics
         self._imported = imported
         self._operate = operate
         self._client = client
@@ -219,6 +221,8 @@ class StreamDialer:
                 await self._port_forward(ticket.port_forward, stream)
             elif ticket.HasField("driver"):
                 await self._driver(ticket.driver, stream)
+            elif ticket.HasField("metrics") and self._metrics is not None:
+                await self._metrics(ticket, stream)
             elif ticket.HasField("image_import"):
                 await self._import_image(stream)
             elif ticket.HasField("operation") and self._operate is not None:
