@@ -14,6 +14,8 @@ holdfast_ipv6_address: ""
 holdfast_labels: {}
 holdfast_taints: []
 holdfast_max_pods: 110
+# The port on which Prometheus and metrics-server scrape a node. 0 disables it.
+holdfast_kubelet_port: 10250
 # The node's price, such as "0.12$/h" or "40 EUR/month"; see docs/guides/cost.md. "" removes the
 # price, and null leaves it as it is.
 holdfast_cost: null
