@@ -3,7 +3,7 @@
 The checks cover the goals of the CIS Kubernetes Benchmark that apply to Holdfast: file permissions
 (`files`), certificate renewal (`certificates`), short-lived join tokens (`tokens`), few privileged
 pods (`pods`) and safe kernel settings (`kernel`). The benchmark's recommendations on component
-flags have no counterpart: there is no anonymous access, and node agents listen on no port.
+flags have no counterpart: there is no anonymous access, and node agents serve no API.
 
 Each entry gives a check's name, its description, the type of the data (the "fact") that it needs,
 and the function that evaluates that data.

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from holdfast.api import ip_families
+from holdfast.api.metrics import kubelet
 from holdfast.cli.cluster import network
 from holdfast.cli.cluster.settings import LocalClusterSettings
 from holdfast.cli.program_table import CONTROL, NODE, PROGRAMS, RUNTIME, MachineRole, ProgramSpec
@@ -147,7 +148,7 @@ def _containerd(settings: LocalClusterSettings, node: str) -> ProcessSpec:
 def _node(settings: LocalClusterSettings, node: str) -> ProcessSpec:
     directory = settings.node_dir(node)
     token = directory / "join-token"
-    node_ip_args = _node_ip_flags(settings, node)
+    node_ip_args, port = _node_ip_flags(settings, node), settings.kubelet_port
     return ProcessSpec(
         node,
         NODE.name,
@@ -158,6 +159,7 @@ def _node(settings: LocalClusterSettings, node: str) -> ProcessSpec:
             *("--cluster-dns", settings.dns),
             *("--cgroup-root", f"{cgroup_root(settings)}/{node}"),
             *("--eviction-hard", EVICTION),
+            *(() if port == kubelet.PORT else ("--kubelet-port", str(port))),
         ),
         _namespace(settings, node),
         after=("control", f"containerd-{node}"),

@@ -15,6 +15,7 @@ import click
 
 from holdfast.api import ip_families
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.metrics import kubelet
 from holdfast.api.network_defaults import POD_CIDR, SERVICE_CIDR
 
 DATA_DIR = Path("/var/lib/holdfast")
@@ -67,6 +68,8 @@ class LocalClusterSettings:
     service_cidr: str = SERVICE_CIDR
     proxy_mode: str = PROXY_MODES[0]
     """The packet filter for Services. With "auto", each netproxy keeps the one it used before."""
+    kubelet_port: int = kubelet.PORT
+    """The port on which each node can be scraped, or 0."""
 
     @property
     def pods(self) -> str:

@@ -16,6 +16,7 @@ from typing import Any
 import click
 
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.metrics import kubelet
 from holdfast.api.network_defaults import POD_CIDR, SERVICE_CIDR
 from holdfast.cli import programs
 from holdfast.cli.cluster import settings as settings_module
@@ -51,6 +52,12 @@ from holdfast.cli.cluster.settings import LocalClusterSettings
     " nftables for a new one.  [default: auto]",
 )
 @click.option(
+    "--kubelet-port",
+    type=click.IntRange(0, 65535),
+    metavar="PORT",
+    help=f"Port for scraping each node's metrics. 0 disables it.  [default: {kubelet.PORT}]",
+)
+@click.option(
     "--registries",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     help="YAML file that configures registry mirrors, plain HTTP and private CAs. It applies"
@@ -68,11 +75,13 @@ def command(
     SIGTERM, and resume it with `holdfast up`.
     """
     data_dir, registries = data_dir.absolute(), given.pop("registries", None)
-    proxy_mode = given.pop("proxy_mode", None)
+    proxy_mode, kubelet_port = given.pop("proxy_mode", None), given.pop("kubelet_port", None)
     saved = settings_module.load(data_dir)
     wanted = settings_module.merge_flags(saved, data_dir, **given)
     wanted = settings_module.with_ranges(wanted, saved, pod_cidr, service_cidr)
     wanted = replace(wanted, proxy_mode=proxy_mode or wanted.proxy_mode)
+    if kubelet_port is not None:
+        wanted = replace(wanted, kubelet_port=kubelet_port)
     if not wanted.hollow and os.geteuid() != 0:
         raise ApiError(
             Reason.FORBIDDEN,
