@@ -6,7 +6,7 @@ which nodes are lost, `reachability` asks other nodes to confirm that, and `node
 lifecycle controller.
 
 Sessions also carry fencing leases (`leases`), endpoint draining (`endpoint_draining`) and metrics
-(`pod_metrics`, `metric_subscriptions`). Nodes accept no connections. For logs, exec and CSI calls
+(`pod_metrics`, `metric_subscriptions`). Nodes serve no requests. For logs, exec and CSI calls
 (`drivers`), the leader therefore sends the node a single-use request, called a ticket, and the node
 opens a stream back to the leader (`tickets`, `streams`).
 """

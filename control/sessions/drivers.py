@@ -1,6 +1,6 @@
 """Calls CSI drivers on nodes, on behalf of the CSI controllers.
 
-Nodes accept no connections. Each call is therefore sent over the node's session with a one-time
+Nodes serve no requests. Each call is therefore sent over the node's session with a one-time
 ticket, and answered on a stream that the node opens to the leader with that ticket.
 """
 

@@ -1,6 +1,6 @@
 """Dial-back streams, which connect a client's logs, exec or similar call to the pod's node.
 
-Nodes accept no connections, so the node opens the stream. `StreamBroker.open` sends a one-time
+Nodes serve no requests, so the node opens the stream. `StreamBroker.open` sends a one-time
 ticket over the node's session and waits for the node to dial. `serve_dial` accepts that call and
 keeps it open while the client's call reads and writes it. Nothing is buffered: a frame is read from
 one side only after the other has taken the previous one, so flow control works end to end.

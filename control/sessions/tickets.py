@@ -1,6 +1,6 @@
 """Tickets, each of which lets a node open one stream to the leader, once, within ten seconds.
 
-Nodes accept no connections. For each request such as logs or exec, the leader therefore sends a
+Nodes serve no requests. For each request such as logs or exec, the leader therefore sends a
 ticket over the session (the long-lived gRPC stream) of the pod's node, and the node dials back with
 it. Only that node can redeem the ticket. A dialed stream therefore has no permissions of its own,
 and a client's bytes reach only the pod for which they were authorized. This keeps the promise that

@@ -3,7 +3,7 @@
 Each needs its own permission (get pods/log; create pods/exec, pods/attach or pods/portforward),
 which is checked before the node is contacted.
 
-Node agents accept no connections. Each keeps a session, a long-lived gRPC stream, to the leader, so
+Node agents serve no requests. Each keeps a session, a long-lived gRPC stream, to the leader, so
 only the leader can open streams. It sends a `Ticket` that describes the request over that session,
 and the agent "dials back": it opens a new stream to the leader that is valid for this one request.
 """

@@ -58,6 +58,16 @@ async def serve(listeners: Iterable[socket.socket], client: Client) -> None:
     """Relay the connections of these sockets over `client`, until cancelled."""
     loop = asyncio.get_running_loop()
     open_by_address: Counter[str] = Counter()
+    last_failure = ""
+
+    async def relay(connection: socket.socket, address: str) -> None:
+        nonlocal last_failure
+        try:
+            await _relay(connection, address, client)
+        except grpc.aio.AioRpcError as error:
+            if (failure := error.details() or "") != last_failure:
+                log.warning("the leader did not serve the kubelet port", why=failure)
+                last_failure = failure
 
     async def accept(listener: socket.socket) -> None:
         while True:
@@ -80,7 +90,7 @@ async def serve(listeners: Iterable[socket.socket], client: Client) -> None:
             open_by_address -= Counter((address,))  # This also drops a count of zero.
             connection.close()
 
-        group.create_task(_relay(connection, address, client)).add_done_callback(release)
+        group.create_task(relay(connection, address)).add_done_callback(release)
 
     async with asyncio.TaskGroup() as group:
         for listener in listeners:
@@ -88,7 +98,7 @@ async def serve(listeners: Iterable[socket.socket], client: Client) -> None:
 
 
 async def _relay(connection: socket.socket, address: str, client: Client) -> None:
-    """Copy bytes in both directions, until either side ends the connection."""
+    """Copy bytes both ways until either side ends the connection. Raises AioRpcError."""
     loop = asyncio.get_running_loop()
     try:
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -108,8 +118,6 @@ async def _relay(connection: socket.socket, address: str, client: Client) -> Non
                 if (message := await call.read()) is grpc.aio.EOF:
                     return
                 await loop.sock_sendall(connection, message.data)
-    except grpc.aio.AioRpcError as error:
-        log.debug("a connection to the kubelet port ended", client=address, why=error.details())
     except OSError:
         return
     finally:

@@ -1,6 +1,6 @@
 """Tests for logs and exec through the control node: tickets, relaying and failures.
 
-Nodes accept no connections. The control node therefore sends the node agent a one-time ticket, and
+Nodes serve no requests. The control node therefore sends the node agent a one-time ticket, and
 the agent dials back with it to open the stream. Each test plays both the client and the agent.
 
 A session is the long-lived gRPC stream between a node agent and the leading control node. The

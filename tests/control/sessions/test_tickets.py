@@ -1,6 +1,6 @@
 """Tests for stream tickets, each of which is valid for one node, one use and ten seconds.
 
-Nodes accept no connections. For logs or exec, the leader sends the pod's node a ticket, with which
+Nodes serve no requests. For logs or exec, the leader sends the pod's node a ticket, with which
 the node dials back to open the stream.
 """
 

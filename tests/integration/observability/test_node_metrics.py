@@ -116,3 +116,20 @@ def test_promtool_accepts_the_metrics_of_every_program() -> None:
                 text = scrape_until_complete(lab, url, path, flags)
                 lab.run("promtool", "check", "metrics", stdin=text)
         ca_file.unlink()
+
+
+def test_every_control_node_serves_the_node_proxy() -> None:
+    with cluster() as lab:
+        lab.holdfast("up", "--detach", "--runtime", "hollow", "--nodes", "1", "--control", "3")
+        admin = kubeconfig.load((lab.data_dir / "admin.kubeconfig",))
+        assert admin.certificate_pem and admin.key_pem
+        ca_file, client_file = lab.data_dir / "scraper-ca.pem", lab.data_dir / "scraper.pem"
+        ca_file.write_bytes(admin.ca_pem)
+        client_file.write_bytes(admin.certificate_pem + admin.key_pem)
+        flags = ("--cacert", str(ca_file), "--cert", str(client_file), "--retry", "20")
+        for port in (6443, 6453, 6463):
+            url = f"https://127.0.0.1:{port}/api/v1/nodes/node-0/proxy/metrics"
+            text = lab.run("curl", "-sSf", "--noproxy", "*", *flags, url)
+            assert 'kubelet_node_name{node="node-0"} 1' in text
+        ca_file.unlink()
+        client_file.unlink()
