@@ -39,6 +39,7 @@ from holdfast.node.eviction.thresholds import EvictionSignal
 from holdfast.node.gateway_credentials import GatewayCredentialsKeeper
 from holdfast.node.hollow import HollowFleet
 from holdfast.node.metrics import relay
+from holdfast.node.metrics.runtime_operations import instrument
 from holdfast.node.object_cache import NodeObjectCache
 from holdfast.node.specs import node_allocatable
 from holdfast.node.specs.builder import NodeContext
@@ -208,7 +209,7 @@ def build_dependencies(config: NodeConfig, clock: SteadyClock) -> NodeDependenci
         single_process_oom_kill=config.single_process_oom_kill,
     )
     allocatable = node_allocatable.allocatable(_capacity(config), _reserved_resources(config))
-    runtime = CriRuntime(config.socket, ip_families.family_of(host_ip))
+    runtime = instrument(CriRuntime(config.socket, ip_families.family_of(host_ip)))
     return NodeDependencies(runtime, node_context, NodeObjectCache(clock), cgroups, allocatable)
 
 

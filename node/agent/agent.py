@@ -48,7 +48,6 @@ from holdfast.node.machine.instructions import RecordPodEvent
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle
 from holdfast.node.metrics.exporter import NodeExporter
-from holdfast.node.metrics.runtime_operations import InstrumentedRuntime
 from holdfast.node.nodestatus import NETWORK_UNAVAILABLE, PRESSURE_REASONS, NodeDescription
 from holdfast.node.operations.executor import OperationExecutor
 from holdfast.node.pod_manager import PodManager
@@ -118,8 +117,7 @@ class NodeAgent:
     ) -> None:
         settings = settings or AgentSettings()
         self._devices = self._device_manager(deps.node_context.data, settings.plugin_directories)
-        runtime = InstrumentedRuntime(deps.runtime)
-        self._deps = deps = replace(deps, devices=self._devices, runtime=runtime.as_runtime())
+        self._deps = deps = replace(deps, devices=self._devices)
         self._features = admission.NodeFeatures()
         self._node_info = node_info
         self._network = CniConfigurator(network_plan)
@@ -151,14 +149,7 @@ class NodeAgent:
         self.pleg = Pleg(
             deps, self.pods.machines, deliver, self._set_runtime_error, self._pods_synced
         )
-        self._exporter = NodeExporter(
-            deps,
-            self.pods.machines,
-            runtime,
-            self.pleg.relist_durations,
-            proxies.parent,
-            timers.now,
-        )
+        self._exporter = NodeExporter(deps, self.pods.machines, self.pleg.relist_durations, proxies)
         self._fencing = self._fencing_manager(deps)
         self._policy_gate = PolicyGate(self._check_policies, timers.now)
         self.executor = InstructionExecutor(

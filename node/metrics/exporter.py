@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Callable, Mapping
+import time
+from collections.abc import Mapping
 from pathlib import Path
 
 from holdfast.api import gateway_files
@@ -40,28 +41,24 @@ _RELIST_DURATION = MetricFamily(
 class NodeExporter:
     """Serves /metrics, /metrics/cadvisor and /metrics/resource.
 
-    `machines` holds each pod's state machine by UID, and `credentials` is the directory that the
-    agent shares with netproxy. Set `sandbox_image` once the runtime has named it.
+    `machines` holds each pod's state machine by UID, and `proxies` is the socket on which netproxy
+    reports, next to which it serves its metrics. Set `sandbox_image` once the runtime has named it.
     """
 
     def __init__(
         self,
         deps: NodeDependencies,
         machines: Mapping[str, PodMachine],
-        runtime: InstrumentedRuntime,
         relist_durations: DurationHistogram,
-        credentials: Path,
-        clock: Callable[[], float],
+        proxies: Path,
     ) -> None:
         self.pod_starts = pods.PodStartTimer(machines)
         self.sandbox_image = "pause"
         self._deps = deps
         self._machines = machines
-        self._runtime = runtime
         self._relist_durations = relist_durations
-        self._netproxy_socket = credentials / unix_socket.NAME
+        self._netproxy_socket = proxies.with_name(unix_socket.NAME)
         self._has_netproxy = False
-        self._clock = clock
         self._volumes = VolumeStats()
         self._measuring = asyncio.Lock()
 
@@ -74,7 +71,7 @@ class NodeExporter:
             else:
                 sandbox_image = self.sandbox_image if path == kubelet.CADVISOR else ""
                 subjects = containers.subjects(self._machines.values(), sandbox_image)
-                text = await asyncio.to_thread(self._cgroup_text, path, subjects, self._clock())
+                text = await asyncio.to_thread(self._cgroup_text, path, subjects, time.time())
         await replies.send(stream, text)
 
     def _cgroup_text(
@@ -90,7 +87,9 @@ class NodeExporter:
         text, context = MetricsText(), self._deps.node_context
         pods.add_pod_counts(text, context.node_name, self._machines.values())
         self.pod_starts.collect(text)
-        self._runtime.collect(text)
+        runtime: object = self._deps.runtime
+        if isinstance(runtime, InstrumentedRuntime):
+            runtime.collect(text)
         text.add_histogram(_RELIST_DURATION, self._relist_durations)
         mounted = [
             (machine.pod, context.pod_directory(uid))

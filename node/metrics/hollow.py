@@ -35,7 +35,9 @@ async def serve(
     if path == kubelet.RESOURCE:
         text = await asyncio.to_thread(containers.resource_text, measured, now)
     else:
-        cores, memory = (quantity.to_int(node.capacity[name]) for name in ("cpu", "memory"))
+        cores, memory = (
+            quantity.to_int(node.capacity.get(name, "0")) for name in ("cpu", "memory")
+        )
         text = await asyncio.to_thread(containers.cadvisor_text, measured, cores, memory, now)
     await replies.send(stream, text)
 

@@ -51,10 +51,6 @@ class InstrumentedRuntime:
         self._durations: defaultdict[str, DurationHistogram] = defaultdict(DurationHistogram)
         self._errors: Counter[str] = Counter()
 
-    def as_runtime(self) -> Runtime:
-        """Return this object with the type that it stands in for."""
-        return cast(Runtime, self)
-
     def __getattr__(self, name: str) -> Any:
         attribute = getattr(self._runtime, name)
         operation_type = OPERATION_TYPES.get(name)
@@ -82,3 +78,8 @@ class InstrumentedRuntime:
                 self._durations[operation_type].observe(time.monotonic() - started_at)
 
         return call
+
+
+def instrument(runtime: Runtime) -> Runtime:
+    """Return an `InstrumentedRuntime`, with the type that it stands in for."""
+    return cast(Runtime, InstrumentedRuntime(runtime))
