@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from holdfast.api.metrics import kubelet
 from holdfast.api.network_defaults import CLUSTER_DNS_IP
 from holdfast.node.eviction import thresholds
 from holdfast.node.images.gc_policy import ImageGcPolicy
@@ -74,3 +75,5 @@ class NodeConfig:
     """The first CrashLoopBackOff delay."""
     usage_history: bool = True
     """Whether to keep the last day's resource usage."""
+    kubelet_port: int = kubelet.PORT
+    """The port on which a real node's metrics can be scraped. 0 disables it."""

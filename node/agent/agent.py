@@ -47,6 +47,7 @@ from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S
 from holdfast.node.machine.instructions import RecordPodEvent
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle
+from holdfast.node.metrics.exporter import NodeExporter
 from holdfast.node.nodestatus import NETWORK_UNAVAILABLE, PRESSURE_REASONS, NodeDescription
 from holdfast.node.operations.executor import OperationExecutor
 from holdfast.node.pod_manager import PodManager
@@ -145,12 +146,13 @@ class NodeAgent:
             node_info.additional_ips,
         )
         self.pods = PodManager(
-            timers, self._execute, self.writer.changed, self._new_pod_machine, deps.allocatable
+            timers, self._execute, self._on_pod_changed, self._new_pod_machine, deps.allocatable
         )
         deliver = TerminationMessages(deps, timers, self.pods.machines, self.pods.deliver).deliver
         self.pleg = Pleg(
             deps, self.pods.machines, deliver, self._set_runtime_error, self._pods_synced
         )
+        self._exporter = NodeExporter(deps, self.pods.machines, self.pleg.relist_durations, proxies)
         self._fencing = self._fencing_manager(deps)
         self._policy_gate = PolicyGate(self._check_policies, timers.now)
         self.executor = InstructionExecutor(
@@ -274,6 +276,7 @@ class NodeAgent:
             self._images_imported,
             self._operations.serve,
             self.stats.history,
+            metrics=self._exporter.serve,
         )
         hooks = SessionHooks(
             host.is_shutting_down,
@@ -363,6 +366,10 @@ class NodeAgent:
         """Renew the self-fencing lease, and return whether the control plane granted it."""
         return self.uplink is not None and await self.uplink.session.lease()
 
+    def _on_pod_changed(self, machine: PodMachine) -> None:
+        self._exporter.pod_starts.observe(machine)
+        self.writer.changed(machine)
+
     def _on_pod_gone(self, uid: str) -> None:
         self.pods.remove(uid)
 
@@ -381,6 +388,7 @@ class NodeAgent:
         if self._stopping and not machine.busy():
             machine.suspend()
         if not sandboxes:
+            self._exporter.pod_starts.begin(machine.uid, now)
             features, dns = self._features, self._deps.node_context.dns
             for instruction in admission.admit(
                 machine, features, dns, now, self.pods.machines.values()
@@ -395,6 +403,7 @@ class NodeAgent:
             try:
                 self._runtime_config = await self._deps.runtime.setup()
                 self._deps.apply_runtime_config(self._runtime_config)
+                self._exporter.sandbox_image = self._runtime_config.sandbox_image
                 await self._learn_runtime_version()
                 await self._enforce_allocatable()
                 self._features = host.detect_features(self._runtime_config)
