@@ -35,6 +35,7 @@ from holdfast.control.registry.drafts import Draft, RequestContext, probe, rejec
 from holdfast.control.registry.ids import IdGenerator
 from holdfast.control.registry.intents import CREATING, Intent, WriteResult
 from holdfast.control.registry.metadata import MANAGER_CHARACTERS_MAX
+from holdfast.control.registry.observers import CommitObserver, ObservedCommit
 from holdfast.control.registry.outcomes import ATTEMPTS_MAX, WriteOutcome
 from holdfast.control.registry.preparation import key_of, needs_own_commit
 from holdfast.control.registry.quotas.enforcement import QuotaEnforcer, QuotaTicket
@@ -75,6 +76,7 @@ class Registry:
         self.quotas = QuotaEnforcer(engine, cache, clock)
         self.admission = AdmissionChain(cache, ids.uid, webhooks)
         self.conversions = WebhookConverter(cache, ids.uid, webhooks)
+        self.observers: list[CommitObserver] = []
         self._engine = engine
         self._cache = cache
         self._clock = clock
@@ -369,7 +371,15 @@ class Registry:
             # write must not be committed in another leader's term.
             reserves_quota = ticket is not None and bool(ticket.flights)
             term = request.term or (self._engine.term if reserves_quota else 0)
-            return drafts, await submit(self._engine, drafts, request, commit_id, term)
+            floor, write_outcomes = self._cache.revision, None
+            try:
+                write_outcomes = await submit(self._engine, drafts, request, commit_id, term)
+            finally:
+                if self.observers and not request.dry_run:
+                    observed = ObservedCommit(request, positions, drafts, write_outcomes, floor)
+                    for observe in self.observers:
+                        observe(observed)
+            return drafts, write_outcomes
         except asyncio.CancelledError:
             if ticket is not None:
                 self.quotas.abandon(ticket)
