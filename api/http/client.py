@@ -1,4 +1,4 @@
-"""Send a GET request to a URL on a connection of its own, directly or through an HTTP proxy."""
+"""Send a request to a URL on a connection of its own, directly or through an HTTP proxy."""
 
 from __future__ import annotations
 
@@ -24,6 +24,7 @@ _URL_SAFE = "/%:@!$&'()*+,;=~?[]"
 _DEFAULT_PORTS = {"http": 80, "https": 443}
 
 Header = tuple[str, str]
+Exchange = contextlib.AbstractAsyncContextManager[tuple[ResponseHead, HttpConnection]]
 
 
 def default_headers(url: str) -> list[Header]:
@@ -47,22 +48,34 @@ def proxy_from_environment(url: str) -> str:
     return "" if not proxy or proxy_bypass(_host_and_port(parts)) else proxy
 
 
-@contextlib.asynccontextmanager
-async def get(
+def get(
     url: str,
     headers: Sequence[Header],
     tls: ssl.SSLContext,
     *,
     proxy: str = "",
     race_addresses: bool = True,
-) -> AsyncIterator[tuple[ResponseHead, HttpConnection]]:
+) -> Exchange:
     """Send a GET request, and yield the response headers and the connection to read the body from.
 
     `headers` must include Host. `tls` is used for https only. If `race_addresses` is false, the
     addresses of a host are tried one after another. Redirects are not followed and there is no
     time limit. Raises OSError, ValueError and h11.ProtocolError.
     """
-    parts = urlsplit(url)
+    return _exchange(HttpRequest("GET", url, headers), tls, proxy, race_addresses)
+
+
+def post(url: str, headers: Sequence[Header], body: bytes, tls: ssl.SSLContext) -> Exchange:
+    """Like `get`, for a POST request that uses no proxy."""
+    return _exchange(HttpRequest("POST", url, headers, body), tls, "", race_addresses=True)
+
+
+@contextlib.asynccontextmanager
+async def _exchange(
+    request: HttpRequest, tls: ssl.SSLContext, proxy: str, race_addresses: bool
+) -> AsyncIterator[tuple[ResponseHead, HttpConnection]]:
+    """Send a request whose target is a whole URL."""
+    parts, headers = urlsplit(request.target), request.headers
     target = quote(parts.path or "/", _URL_SAFE)
     if parts.query:
         target += "?" + quote(parts.query, _URL_SAFE)
@@ -71,7 +84,7 @@ async def get(
     if proxy and not uses_tunnel:
         target = f"http://{_host_and_port(parts)}{target}"
         headers = [*headers, *_proxy_credentials(peer)]
-    request = HttpRequest("GET", target, headers)
+    request = request._replace(target=target, headers=headers)
     request.head()  # reject an invalid request before connecting
     peer_tls = tls if peer.scheme == "https" and not uses_tunnel else None
     reader, writer = await _connect(*_address(peer), peer_tls, race_addresses)
