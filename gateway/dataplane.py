@@ -10,6 +10,9 @@ TLS connection, and otherwise "CODE:TERMINATION:STREAM". TERMINATION is HAProxy'
 of two characters. If the response is a stream, STREAM is a sum of milliseconds such as "0+1+12":
 the time until its headers arrived. A worker that an older agent has started sends only CODE.
 
+For a traced request, TRACE_ID is "TRACE_ID+SPAN_IDS+START+SCHEME". SPAN_IDS is the ID of its span,
+followed by the caller's, if there is one, and START is in Unix microseconds.
+
 When the first request begins to wait for a backend without endpoints, the proxy sends the line
 "hold BACKEND_KEY". After its buffer was full, it sends "COUNT events dropped".
 
@@ -63,6 +66,16 @@ class DataPlane(Protocol):
 
     async def apply(self, update: RoutingUpdate) -> None:
         """Apply a whole update (never a `continued` part), and return when it is being served."""
+
+    async def set_trace_ratio(self, ratio: float | None) -> None:
+        """Trace the requests with a sampled `traceparent`, and a share of the others.
+
+        None ends tracing. The setting outlives the agent.
+        """
+
+    @property
+    def is_tracing(self) -> bool:
+        """Return whether log lines may describe spans."""
 
     @property
     def status(self) -> DataPlaneStatus:

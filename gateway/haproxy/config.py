@@ -34,6 +34,8 @@ SHORTCUTS_FILE = "shortcuts.map"
 """An empty file, which names the map that shortcuts.lua fills."""
 _REWRITE_BYTES = 4096
 _DESCRIPTORS_MAX = 65536
+_DRAWS = 1_000_000
+"""The resolution of the share of requests that are traced."""
 
 
 class FrontendPort(NamedTuple):
@@ -68,8 +70,9 @@ def render(
     frontends: Iterable[FrontendPort],
     sizes: Mapping[str, int],
     servers: Iterable[PoolServer],
+    trace_ratio: float | None = None,
 ) -> str:
-    """Return the configuration."""
+    """Return the configuration. `DataPlane.set_trace_ratio` explains `trace_ratio`."""
     frontends = sorted(frontends)
     spare_descriptors = 200 + 8 * len(frontends)
     connections = max((min(host.descriptor_limit, _DESCRIPTORS_MAX) - spare_descriptors) // 2, 30)
@@ -83,7 +86,7 @@ def render(
             # The later stages need connections too.
             sections.append(_tls_stages(frontend.port, binds, private, connections // 3))
             binds = _tls_bind("https", frontend.port, private) + " alpn h2,http/1.1\n"
-        sections.append(_http_frontend(frontend, binds, private))
+        sections.append(_http_frontend(frontend, binds, private, trace_ratio))
     sections.append(_pool(sizes, servers))
     return "\n".join(sections)
 
@@ -241,7 +244,29 @@ frontend decrypted{port} from tcp_frontend
 {_TCP_ROUTING}"""
 
 
-def _http_frontend(frontend: FrontendPort, binds: str, private: str) -> str:
+def _span_rules(ratio: float | None, scheme: str) -> str:
+    """Return the rules that give a traced request a span, and add it to the logged trace ID."""
+    if ratio is None:
+        return ""
+    header, trace = "req.fhdr(traceparent,-1)", "%[var(txn.trace)]"
+    span_ids = f"%[{_RANDOM_ID}]%[{header},field(3,-)]"
+    return f"""\
+    acl has_parent {header} -m reg '^00-(?!0{{32}})[0-9a-f]{{32}}-(?!0{{16}})[0-9a-f]{{16}}-..$'
+    acl is_sampled {header} -m reg '[13579bdf]$'
+    acl is_drawn rand({_DRAWS}) -m int lt {round(ratio * _DRAWS)}
+    acl has_span var(txn.span) -m found
+    http-request set-var-fmt(txn.span) {span_ids} if !new_trace is_sampled has_parent
+    http-request set-var-fmt(txn.span) {span_ids} if !new_trace !is_sampled is_drawn has_parent
+    http-request set-var(txn.span) var(txn.trace),bytes(16) if new_trace is_drawn
+    http-request unset-var(txn.span) if has_span {{ {_SLOT} -m beg relay }}
+    http-request set-header traceparent 00-{trace}-%[var(txn.span),bytes(0,16)]-01 if has_span
+    http-request set-var-fmt(txn.trace) {trace}+%[var(txn.span)]+%[date(0,us)]+{scheme} if has_span
+"""
+
+
+def _http_frontend(
+    frontend: FrontendPort, binds: str, private: str, trace_ratio: float | None
+) -> str:
     port = frontend.port
     summary = (
         str(port),
@@ -282,6 +307,7 @@ frontend http{port} from http_frontend
     http-request set-header x-forwarded-port {frontend.public_port}
     http-request add-header traceparent 00-{trace}-{span}-01 if new_trace
     http-request add-header b3 {trace}-{span} if new_trace
+{_span_rules(trace_ratio, "https" if frontend.tls else "http")}\
     http-request lua.serve if {{ {_SLOT} -m str serve }}
     http-request track-sc0 {_TARGET} table in_flight
     http-request set-pathq %[var(txn.new_target)] if {{ var(txn.new_target) -m found }}

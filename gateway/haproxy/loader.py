@@ -22,13 +22,15 @@ if TYPE_CHECKING:
     from holdfast.gateway.haproxy.table import ProxyTable
 
 _LAYOUT_FILE = "layout.json"
+_TRACE_RATIO_FILE = "trace-ratio"
+"""Exists while the worker traces requests, so that the next agent adopts it without a reload."""
 
 
 class ProxyLayout(NamedTuple):
     """What only a reload can change."""
 
     code: str
-    """A digest of the router and of the configuration's template."""
+    """A digest of the router and of the configuration's template, and any trace ratio."""
     frontends: frozenset[FrontendPort]
     sizes: dict[str, int]
 
@@ -52,6 +54,7 @@ class ProxyLoader:
         template = config.render(self._host, 0, samples, {"h": 1, "t": 1}, ())
         self._code = digest(template, *self._router.values())
         self._load = 0
+        self.trace_ratio: float | None = None
         self.layout: ProxyLayout | None = None
         """The layout of the running worker, or None if there is none."""
         self.port_problems: list[str] = []
@@ -67,6 +70,8 @@ class ProxyLoader:
         if self._host.account:
             os.chown(self._directory, -1, self._host.account[1])
         self._directory.chmod(0o710 if self._host.account else 0o700)
+        with contextlib.suppress(FileNotFoundError, ValueError):
+            self.trace_ratio = float((self._directory / _TRACE_RATIO_FILE).read_text())
         with contextlib.suppress(FileNotFoundError, ValueError, TypeError):
             self._load, code, ports, sizes = json.loads(
                 (self._directory / _LAYOUT_FILE).read_text()
@@ -78,7 +83,8 @@ class ProxyLoader:
     def wanted_layout(self, table: ProxyTable) -> ProxyLayout:
         """Return the layout for a table, without the ports that something else has bound."""
         frontends = self._bindable(table.frontends.values())
-        return ProxyLayout(self._code, frontends, dict(table.pool.sizes))
+        code = self._code if self.trace_ratio is None else f"{self._code} {self.trace_ratio}"
+        return ProxyLayout(code, frontends, dict(table.pool.sizes))
 
     async def load(
         self, layout: ProxyLayout, table: ProxyTable, certificates: CertificateStore
@@ -92,8 +98,12 @@ class ProxyLoader:
         files["table.data"] = "\n".join(table.records.values())
         files[config.SHORTCUTS_FILE] = ""
         files[process.CONFIG_FILE] = config.render(
-            self._host, load, layout.frontends, layout.sizes, table.all_servers()
+            self._host, load, layout.frontends, layout.sizes, table.all_servers(), self.trace_ratio
         )
+        if self.trace_ratio is None:
+            (self._directory / _TRACE_RATIO_FILE).unlink(missing_ok=True)
+        else:
+            files[_TRACE_RATIO_FILE] = str(self.trace_ratio)
         for name, text in files.items():
             write_private(self._directory / name, text.encode())
         certificates.write_lists(layout.tls_ports)

@@ -96,6 +96,17 @@ class HaproxyDataPlane:
                     self._disk_problem = f"cannot save the routing table: {error}"
             await self._sync(self._table.apply(changes))
 
+    async def set_trace_ratio(self, ratio: float | None) -> None:
+        """Change which requests are traced. The next maintenance reloads HAProxy if necessary."""
+        async with self._lock:
+            await self._open()
+            self._loader.trace_ratio = ratio
+
+    @property
+    def is_tracing(self) -> bool:
+        """Return whether log lines may describe spans."""
+        return self._loader.trace_ratio is not None
+
     @property
     def status(self) -> DataPlaneStatus:
         """Return what HAProxy serves now."""

@@ -71,6 +71,7 @@ def _format(line: bytes, target_of: Callable[[bytes], RequestTarget]) -> str:
     fields = rest.decode("latin-1").split(" ", 7)
     status, duration, size, client, method, host, trace, path = (*fields, *"-" * 8)[:8]
     status = status.partition(":")[0]
+    trace = trace.partition("+")[0]
     _, backend, endpoint = target_of(token)
     service = backend.service if backend else "-"
     pod = (endpoint.pod or endpoint.address) if endpoint else "-"

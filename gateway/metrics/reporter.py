@@ -18,6 +18,7 @@ from holdfast.gateway.leader import follow_leader
 from holdfast.gateway.metrics.access_log import AccessLog
 from holdfast.gateway.metrics.aggregator import RequestAggregator
 from holdfast.gateway.metrics.receiver import LineReceiver, receive_lines
+from holdfast.gateway.metrics.spans import RequestSpans
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -39,6 +40,7 @@ class TrafficReporter:
         self._log_socket = log_socket
         self._log = AccessLog(plane.target_of)
         self._aggregator = RequestAggregator(plane.target_of, self._log)
+        self._spans = RequestSpans(plane.target_of)
         self._time_us = 0
         self._report_due = asyncio.Event()
         self._outbox: asyncio.Queue[TrafficMessage] | None = None  # None without a stream
@@ -60,6 +62,8 @@ class TrafficReporter:
                 if (is_busy or was_busy) and self._outbox is not None and not self._outbox.full():
                     self._outbox.put_nowait(TrafficMessage(report=report))
                     was_busy = is_busy
+                else:
+                    self._spans.dropped += len(report.spans) + report.dropped_spans
 
     async def serve(self, client: Client) -> None:
         """Send the reports over this client, until cancelled."""
@@ -70,13 +74,17 @@ class TrafficReporter:
         held = await self._plane.held()
         in_flight = await self._plane.in_flight()
         receiver.drain()
-        return self._aggregator.take_report(in_flight, held)
+        report = self._aggregator.take_report(in_flight, held)
+        self._spans.move_to(report)
+        return report
 
     def _on_lines(self, lines: list[bytes]) -> None:
         # The time always increases, because it is the position from which a log is followed.
         self._time_us = max(self._time_us + 1, time.time_ns() // 1000)
         if self._aggregator.add(lines, self._time_us):
             self._report_due.set()
+        if self._plane.is_tracing:
+            self._spans.add(lines)
 
     async def _run_stream(self, client: Client) -> None:
         stub: Any = traffic_pb2_grpc.GatewayTrafficStub(client.channel)
@@ -86,7 +94,11 @@ class TrafficReporter:
         sender = asyncio.create_task(_send(outbox, stream))
         try:
             while (query := await stream.read()) is not grpc.aio.EOF:
-                await outbox.put(TrafficMessage(page=self._log.read(query)))
+                if query.HasField("tracing"):
+                    is_on = query.tracing.HasField("ratio")
+                    await self._plane.set_trace_ratio(query.tracing.ratio if is_on else None)
+                else:
+                    await outbox.put(TrafficMessage(page=self._log.read(query)))
         finally:
             self._outbox = None
             sender.cancel()

@@ -13,7 +13,12 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import readiness
-from holdfast.api.rpc.v1.traffic_pb2 import AccessLogPage, AccessLogQuery, TrafficMessage
+from holdfast.api.rpc.v1.traffic_pb2 import (
+    AccessLogPage,
+    AccessLogQuery,
+    GatewayTracing,
+    TrafficMessage,
+)
 from holdfast.control.controllers.gateway.inventory import is_gateway_node
 from holdfast.control.gateway.metrics import exposition
 from holdfast.control.gateway.metrics.finished import finished_requests
@@ -21,6 +26,7 @@ from holdfast.control.gateway.metrics.histograms import HistogramCollector
 from holdfast.control.gateway.metrics.series import REPORT_DELAY_S, SERIES_MAX, SeriesTable
 from holdfast.control.sessions.request_metrics import WINDOW_S, RequestLoad, SeriesLabels
 from holdfast.control.taskgroup import run_together
+from holdfast.control.tracing.exporter import SpanExporter, SpanSource
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
@@ -65,6 +71,11 @@ class _TrafficStream:
             self.answer(query_id, None)
 
 
+async def _set_tracing(stream: _TrafficStream, tracing: GatewayTracing) -> None:
+    async with stream.write_lock:
+        await stream.call.write(AccessLogQuery(tracing=tracing))
+
+
 class TrafficMonitor:
     """The leader's `RequestMetrics`. It outlives terms, and accepts streams only during one."""
 
@@ -74,8 +85,10 @@ class TrafficMonitor:
         routing: RoutingDistributor,
         clock: Callable[[], float],
         not_leader_error: Callable[[], ApiError],
+        exporter: SpanExporter | None = None,
     ) -> None:
-        """`clock` returns Unix seconds."""
+        """`clock` returns Unix seconds. `exporter` gets the gateways' spans, if there is one."""
+        self._exporter = exporter
         self.table = SeriesTable()
         self._has_histograms = asyncio.Event()
         self._histograms = HistogramCollector(self._has_histograms.set)
@@ -243,6 +256,8 @@ class TrafficMonitor:
             )
 
     async def _read(self, node: str, stream: _TrafficStream) -> None:
+        if self._exporter is not None:
+            await _set_tracing(stream, GatewayTracing(ratio=self._exporter.settings.gateway_ratio))
         while isinstance(message := await stream.call.read(), TrafficMessage):
             if stream.ended.done():
                 return
@@ -251,6 +266,11 @@ class TrafficMonitor:
                 stream.answer(message.page.id, message.page)
             elif message.HasField("report"):
                 self._on_report(node, message.report)
+                if self._exporter is not None:
+                    self._exporter.add(SpanSource("holdfast-gateway", node), message.report.spans)
+                    self._exporter.dropped += message.report.dropped_spans
+                elif message.report.spans:
+                    await _set_tracing(stream, GatewayTracing())
 
     def _on_report(self, node: str, report: TrafficReport) -> None:
         assert self._on_held is not None, "streams end with the term"
