@@ -120,6 +120,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "taint": ("holdfast.cli.commands.taint", "Set or remove taints of nodes."),
     "token": ("holdfast.cli.commands.token", "Create, list and revoke join tokens."),
     "top": ("holdfast.cli.commands.top", "Display the resource usage of nodes and pods."),
+    "trace": ("holdfast.cli.commands.trace", "Show how long each step of a change took."),
     "uncordon": ("holdfast.cli.commands.cordon:uncordon", "Mark a node as schedulable again."),
     "up": ("holdfast.cli.commands.up", "Start a cluster on this machine."),
     "version": ("holdfast.cli.commands.version", "Print the client and server versions."),

@@ -152,7 +152,7 @@ def run(
 
     `manager` is the field manager of the writes, such as "kubectl-edit".
     """
-    from holdfast.api import kubeconfig
+    from holdfast.api import kubeconfig, traceparent
     from holdfast.api.client import Client
 
     # Silence gRPC's own logging: errors are reported as one message.
@@ -160,7 +160,9 @@ def run(
 
     async def connected() -> None:
         endpoint = kubeconfig.load(target.files, target.context)
-        async with Client.connect(endpoint, manager, target.impersonation) as client:
+        parent = traceparent.parse(os.environ.get("TRACEPARENT", ""))
+        metadata = (*target.impersonation, parent.header) if parent else target.impersonation
+        async with Client.connect(endpoint, manager, metadata) as client:
             client.warned = WarningPrinter().warn
             waiting = asyncio.create_task(show_connecting(client))
             try:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import resource
 import signal
 import sys
@@ -25,6 +26,7 @@ from holdfast.control.registry import AddressRanges
 from holdfast.control.rpc.server import ListenError
 from holdfast.control.store.engine import StoreError
 from holdfast.control.store.etcd.target import EtcdUrlError, parse
+from holdfast.control.tracing import settings as tracing_settings
 
 TOLERATION_S_MAX = 365 * 24 * 3600
 DNS_OFFSET = 10
@@ -143,6 +145,7 @@ DNS_OFFSET = 10
     help="How long a pod without its own toleration stays on a node that reports NotReady.",
 )
 @flags.add_flags
+@tracing_settings.add_flags
 @click.option(
     "--log-level", default="info", show_default=True, help="One of debug, info, warning and error."
 )
@@ -192,6 +195,7 @@ def _config(
     if packs and others["moves_per_minute"]:
         raise ValueError("--rebalance fills nodes evenly, --placement pack does not: use one")
     config_fields = flags.pop_config_fields(others)
+    config_fields["collector"] = tracing_settings.pop_collector(others, os.environ)
     config = ControlConfig(
         ranges=ranges, join=join, store=store, packs=packs, **config_fields, **others
     )

@@ -13,6 +13,7 @@ from holdfast.api.objects import unreachable
 from holdfast.control.access.oidc.settings import OidcIssuer
 from holdfast.control.audit.settings import AuditConfig
 from holdfast.control.registry.addresses.ranges import AddressRanges
+from holdfast.control.tracing.settings import CollectorSettings
 
 PORT = 6444
 DEFAULT_NAME = "control-1"
@@ -86,6 +87,10 @@ class ControlConfig:
     """How long a pod without its own toleration stays on a node that reports NotReady."""
     unreachable_toleration_s: float = unreachable.TOLERATION_S
     """How long a pod without its own toleration stays on an unreachable node."""
+    tracing: bool = True
+    """Whether the leader records the steps of changes."""
+    collector: CollectorSettings | None = None
+    """The OpenTelemetry collector that receives spans, or None."""
 
     @property
     def endpoints(self) -> tuple[str, ...]:

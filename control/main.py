@@ -83,6 +83,8 @@ from holdfast.control.sessions.streams import StreamBroker
 from holdfast.control.store.encryption.cipher import SALT_BYTES, Cipher, derive_root_key
 from holdfast.control.store.encryption.engine import EncryptingEngine
 from holdfast.control.store.encryption.rotation import DataKeyManager
+from holdfast.control.tracing.exporter import SpanExporter
+from holdfast.control.tracing.tracer import ChangeTracer
 from holdfast.control.verbs.flowcontrol.controller import FlowController
 from holdfast.control.verbs.streams import PodStreams
 from holdfast.control.verbs.usage import UsageHandler
@@ -207,6 +209,8 @@ class ControlNode:
             config.not_ready_toleration_s, config.unreachable_toleration_s
         )
         self._grpc: ControlGrpcServer | None = None
+        self._spans = SpanExporter(config.collector, random.random) if config.collector else None
+        self._tracer: ChangeTracer | None = None
 
     async def start(self) -> None:
         """Start all components.
@@ -219,6 +223,7 @@ class ControlNode:
         await self._manager.add(*self._storage_components())
         core = self._build_core()
         leader = await self._build_leader(core)
+        await self._manager.add(*self._tracing_components(core))
         await self._manager.add(*leader.components(), *self._core_components(core))
         await self._manager.add(
             *self._serving_components(core, leader),
@@ -245,6 +250,17 @@ class ControlNode:
             Component("loop-lag", start=self._lag.start, stop=self._lag.stop),
             Component("peer-server", start=lambda: store.listen(self._certificate)),
         ]
+
+    def _tracing_components(self, core: _Core) -> list[Component]:
+        spans, sessions = self._spans, core.sessions
+        components = [Component("span-exporter", run=lambda _: spans.run())] if spans else []
+        if self.config.tracing:
+            tracer = self._tracer = sessions.progress = ChangeTracer(
+                self.cache, time.time, random.getrandbits, sessions.proxies_revision, spans
+            )
+            core.registry.observers.append(tracer.on_commit)
+            components.append(Component("tracer", run=tracer.lead, needs_leadership=True))
+        return components
 
     def _core_components(self, core: _Core) -> list[Component]:
         elector = LeaderElector(self._manager.lead)
@@ -342,7 +358,9 @@ class ControlNode:
                 cache, registry, sessions, time.time, leadership.not_leader_error
             ),
             routing=routing,
-            traffic=TrafficMonitor(cache, routing, time.time, leadership.not_leader_error),
+            traffic=TrafficMonitor(
+                cache, routing, time.time, leadership.not_leader_error, self._spans
+            ),
             event_budget=EventBudget(lambda: cache.changes, time.monotonic),
             member_list=member_list,
             streams=streams,
@@ -435,6 +453,7 @@ class ControlNode:
             require=core.leadership.require,
             encryption=self._encryption,
             peers=self._store.replicates,
+            tracer=self._tracer,
             waiter=ReadinessWaiter(verbs, time.time, core.sessions.proxies_revision, core.routing),
         )
         # Each listener has its own TLS context, which gets the newest certificate per handshake.
@@ -581,6 +600,16 @@ class ControlNode:
                 counter=True,
             ),
             *self._audit_metrics(),
+            *self._span_metrics(),
+        ]
+
+    def _span_metrics(self) -> list[metrics.MetricDefinition]:
+        if (spans := self._spans) is None:
+            return []
+        counter = partial(metrics.MetricDefinition, counter=True)
+        return [
+            counter("spans_exported", "Spans that the collector accepted.", lambda: spans.exported),
+            counter("spans_dropped", "Spans that were not exported.", lambda: spans.dropped),
         ]
 
     def _audit_metrics(self) -> list[metrics.MetricDefinition]:

@@ -21,6 +21,7 @@ from holdfast.api.identity import Identity, for_member
 from holdfast.api.tls import assertion, certificates, keys
 from holdfast.control.access.ca import CertificateAuthority
 from holdfast.control.access.request_credentials import RequestCredentials
+from holdfast.control.tracing.context import caller_trace
 
 DELEGATION_S = 300
 """The lifetime of a delegated credential. It is renewed after half of that."""
@@ -67,11 +68,11 @@ class LeaderClient:
         return await self.as_caller(credentials).unary(path, request, reply.FromString)
 
     def as_caller(self, credentials: RequestCredentials) -> Client:
-        """Return a client that authenticates as the caller."""
-        header = credentials.authorization
+        """Return a client that authenticates as the caller, and continues the caller's trace."""
+        header, parent = credentials.authorization, caller_trace()
         return self._get_client().acting_as(
             lambda: header or self._delegation_header(credentials.certificate or b""),
-            credentials.impersonation,
+            (*credentials.impersonation, parent.header) if parent else credentials.impersonation,
         )
 
     def as_member(self, member: int) -> Client:

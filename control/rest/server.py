@@ -19,6 +19,7 @@ from urllib.parse import parse_qs, unquote
 
 from multidict import CIMultiDict
 
+from holdfast.api import traceparent
 from holdfast.api.errors import ApiError, Reason
 from holdfast.control.access.impersonation import PREFIX
 from holdfast.control.access.request_credentials import RequestCredentials, canonical_authorization
@@ -31,6 +32,7 @@ from holdfast.control.rest.http.parser import IncomingRequest
 from holdfast.control.rest.http.sender import send
 from holdfast.control.rest.http.upgrades import upgrade
 from holdfast.control.rest.messages import RestRequest, RestResponse, UpgradeResponse
+from holdfast.control.tracing.context import continue_trace
 from holdfast.control.verbs.errors import to_api_error
 
 BACKLOG = 4096
@@ -194,6 +196,9 @@ class RestServer:
             if incoming.body or not incoming.is_complete
             else empty_body
         )
+        if traceparent.HEADER in request.headers:
+            with continue_trace(request.headers[traceparent.HEADER]):
+                return await self._handler.handle(request, read_body)
         return await self._handler.handle(request, read_body)
 
 

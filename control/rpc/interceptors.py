@@ -14,13 +14,14 @@ from typing import Any, NoReturn, TypeVar
 import grpc
 from google.protobuf.message import DecodeError, Message
 
-from holdfast.api import grpc_status
+from holdfast.api import grpc_status, traceparent
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
 from holdfast.api.tls.assertion import METADATA_KEY
 from holdfast.control.access import RequestCredentials
 from holdfast.control.access.impersonation import PREFIX
 from holdfast.control.audit import recording
+from holdfast.control.tracing.context import continue_trace
 from holdfast.control.verbs.errors import to_api_error
 from holdfast.control.verbs.flowcontrol.controller import (
     AttributesFunction,
@@ -76,8 +77,12 @@ def unary(
 
     async def handle(data: bytes, context: Context) -> bytes:
         try:
-            reply = await method(decode(data), await authenticate(context))
-            return reply.SerializeToString()
+            request, identity = decode(data), await authenticate(context)
+            for key, value in context.invocation_metadata() or ():
+                if key == traceparent.HEADER:
+                    with continue_trace(str(value)):
+                        return (await method(request, identity)).SerializeToString()
+            return (await method(request, identity)).SerializeToString()
         except grpc.aio.AbortError:
             raise
         except Exception as error:

@@ -28,6 +28,7 @@ from holdfast.control.rpc.planning import PlanningService
 from holdfast.control.rpc.pods import ImagesService, PodsService
 from holdfast.control.rpc.policies import PoliciesService
 from holdfast.control.rpc.sessions import SessionsService
+from holdfast.control.rpc.traces import TracesService
 from holdfast.control.rpc.traffic import TrafficServices
 from holdfast.control.rpc.usage import UsageService
 from holdfast.control.sessions.sessions import NodeSessions
@@ -35,6 +36,7 @@ from holdfast.control.sessions.streams import StreamBroker
 from holdfast.control.store import formats
 from holdfast.control.store.encryption.rotation import DataKeyManager
 from holdfast.control.store.engine import Engine
+from holdfast.control.tracing.tracer import ChangeTracer
 from holdfast.control.verbs.streams import PodStreams
 from holdfast.control.verbs.usage import UsageHandler
 from holdfast.control.verbs.verbs import ApiVerbs, RequireLeader, always_leader
@@ -55,6 +57,7 @@ NAMES = tuple(
         "Gateways",
         "GatewayTraffic",
         "Routes",
+        "Traces",
     )
 )
 """The full service names, for health checks and reflection."""
@@ -93,6 +96,8 @@ class ServiceDependencies:
     """Manages encryption at rest, or None if there is none."""
     waiter: ReadinessWaiter | None = None
     """Waits until objects are ready."""
+    tracer: ChangeTracer | None = None
+    """Keeps the traces of changes, or None if tracing is switched off."""
 
 
 def build_handlers(
@@ -142,6 +147,7 @@ def build_handlers(
         *TrafficServices(
             parts.traffic, cache, authenticate, require, flow_control, clock
         ).handlers(),
+        TracesService(parts.tracer, cache, authenticate, require, flow_control).handler(),
         PodsService(streams, authenticate).handler(),
         ImagesService(streams, authenticate).handler(),
         UsageService(

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from typing import Any, Protocol
 
 import structlog
@@ -60,6 +60,16 @@ class DuplexStream(Protocol):
     async def write(self, message: Any, /) -> None: ...
 
 
+class ProgressObserver(Protocol):
+    """Learns how far the nodes have got with starting pods and applying endpoints."""
+
+    def steps_reported(self, node: str, steps: Iterable[wire.PodStep]) -> None:
+        """Handle a node's report on the starts of its pods."""
+
+    def proxy_applied(self, proxy: str, revision: int, ago_s: float) -> None:
+        """Note the EndpointSlice revision of a node's proxies or gateway, or 0 if it has left."""
+
+
 class NodeSession:
     """A stream whose Hello has been accepted.
 
@@ -88,6 +98,7 @@ class NodeSession:
         "metrics",
         "node",
         "opened_at",
+        "progress",
         "proxy_running_since",
         "shutting_down",
         "subscription",
@@ -130,6 +141,7 @@ class NodeSession:
         self.shutting_down = False
         """Whether the agent has announced that its machine is shutting down."""
         self.metrics = NodeMetricsCache()
+        self.progress: ProgressObserver | None = None
         self.subscription = self._sent_subscription = NOTHING
         """The node's metric subscription. A change is sent in reply to the agent's next message."""
 
@@ -233,6 +245,8 @@ class NodeSession:
             case "followed":
                 self.metrics.set_subscribed(message.followed)
                 self._on_pod_metrics(self.node, message.followed)
+            case "pod_steps" if self.progress is not None:
+                self.progress.steps_reported(self.node, message.pod_steps.steps)
             case "farewell":
                 self.shutting_down = True
             case "probe_result":

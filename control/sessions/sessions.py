@@ -44,6 +44,7 @@ from holdfast.control.sessions.session import (
     DuplexStream,
     NodeSession,
     PolicyChecker,
+    ProgressObserver,
     WriteCommitter,
     never_wait,
     read_hello,
@@ -133,6 +134,8 @@ class NodeSessions:
         self._interval_s = liveness.interval_s(0)
         self._suspended = False
         self._pod_metrics_observer: PodMetricsObserver = ignore_report
+        self.progress: ProgressObserver | None = None
+        """Set it before the first session opens."""
         self._reset(0, 0.0)
 
     def get(self, node: str) -> NodeSession | None:
@@ -202,7 +205,12 @@ class NodeSessions:
 
         Endpoint draining waits for a gateway as it does for a node's proxies.
         """
-        _send_acks(self._draining.applied(f"gateway/{node}", revision))
+        self._proxy_applied(f"gateway/{node}", revision)
+
+    def _proxy_applied(self, proxy: str, revision: int, ago_us: int = 0) -> None:
+        _send_acks(self._draining.applied(proxy, revision))
+        if self.progress is not None:
+            self.progress.proxy_applied(proxy, revision, max(ago_us, 0) / 1e6)
 
     def proxies_revision(self) -> float:
         """Return the EndpointSlice revision that all proxies have applied, or 0 if unknown."""
@@ -322,6 +330,7 @@ class NodeSessions:
         if hello_message.probes_peers:
             self._probing[node] = session
         self._interval_s = liveness.interval_s(len(self._open))
+        session.progress = self.progress
         session.interval_s = self._interval_s
         session.endpoints = self._endpoints
         self._on_heartbeat(session, wire.Beat())
@@ -342,7 +351,7 @@ class NodeSessions:
             elif not session.ended_here:
                 self._liveness.closed(session.node)
             self._interval_s = liveness.interval_s(len(self._open))
-            _send_acks(self._draining.applied(session.node, 0))
+            self._proxy_applied(session.node, 0)
 
     def _on_heartbeat(self, session: NodeSession, heartbeat: wire.Beat) -> float:
         """Handle a heartbeat, and return the interval in seconds at which the node must send them.
@@ -356,7 +365,7 @@ class NodeSessions:
         """
         now = asyncio.get_running_loop().time()
         if heartbeat.sequence:
-            _send_acks(self._draining.applied(session.node, heartbeat.applied))
+            self._proxy_applied(session.node, heartbeat.applied, heartbeat.applied_ago_us)
         if heartbeat.leaving and not self._draining.serves(heartbeat.leaving):
             session.ack(heartbeat.sequence, served=False)
         elif heartbeat.leaving:

@@ -17,6 +17,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.identity import Identity
 from holdfast.control.audit import recording
 from holdfast.control.registry import Intent, IntentVerb, Registry, WriteResult
+from holdfast.control.tracing.context import caller_trace
 
 CommitResults = list[WriteResult | ApiError]
 _GroupKey = tuple[Identity | None, str]
@@ -47,11 +48,11 @@ class GroupCommitter:
         Intents that would delay the other requests in the commit must be committed alone. That is
         true of a batch that contains a delete, because it may need two commits. Audited requests
         are committed alone too, because admission adds its annotations to the audit event of the
-        task that commits.
+        task that commits. So are traced requests, whose trace context is that task's.
         """
         if len(intents) > 1 and any(intent.verb is IntentVerb.DELETE for intent in intents):
             return False
-        return not recording.is_open() and self._registry.are_quick(intents)
+        return not (recording.is_open() or caller_trace()) and self._registry.are_quick(intents)
 
     def add(
         self, intents: Sequence[Intent], identity: Identity, manager: str

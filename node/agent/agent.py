@@ -291,6 +291,7 @@ class NodeAgent:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self.uplink.run())
                 group.create_task(own_node.run())
+                group.create_task(self.executor.steps.run(self.uplink.session.report))
                 group.create_task(self._sync_csinode(client))
                 await self.uplink.watch.synced.wait()
                 self.pleg.request_relist()  # Remove what is left of pods that no longer exist.

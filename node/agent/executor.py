@@ -20,6 +20,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.objects.pods.bandwidth import requested_limits as requested_bandwidth
 from holdfast.node.agent import bandwidth, containers, resize, sandboxes
 from holdfast.node.agent.policy_gate import PolicyGate
+from holdfast.node.agent.step_reporter import StepReporter
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.images import ImagePuller, image_volumes
 from holdfast.node.machine import events, instructions, restarts
@@ -83,6 +84,7 @@ class InstructionExecutor:
         self.images = ImagePuller(
             deps.runtime, deps.objects, deps.node_context.data / "image-pulls.json"
         )
+        self.steps = StepReporter()
         self._starting_once = 0  # The starts in progress of containers that may run only once.
         self._tasks: set[asyncio.Task[None]] = set()
         self._semaphores: dict[type, asyncio.Semaphore] = {
@@ -145,6 +147,7 @@ class InstructionExecutor:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _perform(self, machine: PodMachine, instruction: Instruction) -> None:
+        started_at = self.steps.begin(machine, instruction)
         semaphore = self._semaphores.get(type(instruction))
         if semaphore is None:
             event = await self._handlers[type(instruction)](machine, instruction)
@@ -152,6 +155,7 @@ class InstructionExecutor:
             async with semaphore:
                 event = await self._handlers[type(instruction)](machine, instruction)
         if event is not None:
+            self.steps.end(machine, instruction, event, started_at)
             self._deliver(machine.uid, event)
             if isinstance(event, events.ContainerStarted):
                 for held_event in self._deps.owners.started(event.id):

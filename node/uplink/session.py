@@ -18,6 +18,7 @@ import asyncio
 import contextlib
 import math
 import random
+import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -124,6 +125,7 @@ class UplinkSession:
         self._sequence = 0  # The sequence number of the last heartbeat.
         self._interval_s = 0.0
         self._applied_revision = 0
+        self._applied_at = 0.0  # When the proxies reported it, on the monotonic clock.
         self._reported_revision = 0  # The applied revision in the last heartbeat.
         self._heartbeat_sent_at = 0.0
         self._applied_sent_at = 0.0
@@ -291,7 +293,8 @@ class UplinkSession:
         revision, and an urgent change triggers an extra heartbeat. Any other waits for at most one
         interval, so that it does not use up the extra heartbeats that endpoint draining needs.
         """
-        self._applied_revision = revision
+        if revision != self._applied_revision:
+            self._applied_revision, self._applied_at = revision, time.monotonic()
         is_due = is_urgent and revision != self._reported_revision
         if is_due and self.connected and self._applied_sender is None:
             self._applied_sender = asyncio.create_task(self._send_applied())
@@ -313,6 +316,8 @@ class UplinkSession:
         heartbeat = sessions_pb2.Beat(
             sequence=sequence, applied=self._applied_revision, leaving=draining_uid, lease=lease
         )
+        if self._applied_revision:
+            heartbeat.applied_ago_us = round((time.monotonic() - self._applied_at) * 1e6)
         await self._send(sessions_pb2.NodeMessage(beat=heartbeat))
 
     def _resolve_ack(self, sequence: int, ack: sessions_pb2.Echo) -> None:

@@ -12,6 +12,7 @@ from holdfast.api.rpc.v1.resources_pb2 import KindsReply, KindsRequest
 from holdfast.api.tls import keys
 from holdfast.control.access.request_credentials import RequestCredentials
 from holdfast.control.rest.leader_client import DELEGATION_S, LeaderClient
+from holdfast.control.tracing.context import continue_trace
 from tests.control.access.server import AccessServer, Clock, access_server
 
 NODE = for_node("n1")
@@ -56,6 +57,16 @@ async def test_leader_sees_the_original_caller(tmp_path: Path) -> None:
         with pytest.raises(ApiError) as refused:
             await _forward_whoami(leader, RequestCredentials(authorization="Bearer a.b.c"))
         assert refused.value.reason is Reason.UNAUTHORIZED
+        await leader.close()
+
+
+async def test_the_callers_trace_context_is_forwarded(tmp_path: Path) -> None:
+    header = f"00-{'a' * 32}-{'b' * 16}-01"
+    async with access_server(tmp_path, Clock()) as server:
+        leader = _leader_client(server)
+        with continue_trace(header):
+            metadata = leader.as_caller(_node_credentials(server)).metadata()
+        assert ("traceparent", header) in (metadata or ())
         await leader.close()
 
 

@@ -59,6 +59,15 @@ holdfast_placement: spread
 # How many pods per minute may be moved to emptier nodes, for example after a node joins. 0 disables
 # rebalancing.
 holdfast_rebalance: 0
+# Whether the leader records the steps of changes for `holdfast trace`.
+holdfast_tracing: true
+# The URL of an OpenTelemetry collector for traces, and its protocol: http/protobuf or grpc.
+holdfast_otlp_endpoint: ""
+holdfast_otlp_protocol: http/protobuf
+# A file on each control node with a NAME=VALUE header for the collector on each line.
+holdfast_otlp_headers_file: ""
+# The share of requests without a sampled traceparent that the gateway traces for the collector.
+holdfast_gateway_trace_ratio: 0.01
 # Seconds without a heartbeat before a node becomes NotReady and its replicas are replaced.
 holdfast_node_monitor_grace_period: 2
 # Seconds for which a pod without its own toleration stays on an unreachable node, and on a node that
