@@ -20,7 +20,7 @@ from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.rpc.interceptors import Authenticate, flow_controlled, leader_only, unary
 from holdfast.control.store.commands import Key
 from holdfast.control.timeslice import Slices
-from holdfast.control.tracing.records import KINDS, PODS, REPLICA_SETS, ChangeRecord, PodRecord
+from holdfast.control.tracing.records import KINDS, PODS, REPLICA_SETS, PodRecord, TraceRecord
 from holdfast.control.tracing.spans import TraceScope, build_trace
 from holdfast.control.tracing.tracer import ChangeTracer
 from holdfast.control.tracing.tracker import CHANGES_PER_OBJECT_MAX
@@ -88,7 +88,7 @@ class TracesService:
             )
         return reply
 
-    def _scope(self, change: ChangeRecord, key: Key, identity: Identity) -> TraceScope:
+    def _scope(self, change: TraceRecord, key: Key, identity: Identity) -> TraceScope:
         def may(verb: str, resource: str, name: str = "") -> bool:
             return decide(
                 identity, verb, resource, namespace=key.namespace, name=name, view=self._cache

@@ -137,7 +137,7 @@ class PodRecord:
 
 
 @dataclass(slots=True, eq=False)
-class ChangeRecord:
+class TraceRecord:
     """One change to a workload, or the creation of a pod that belongs to no such change."""
 
     key: Key

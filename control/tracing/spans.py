@@ -17,7 +17,7 @@ from holdfast.api.objects import dependencies
 from holdfast.api.otlp_spans import ExportedSpan
 from holdfast.api.rpc.v1.sessions_pb2 import PodStep
 from holdfast.api.rpc.v1.traces_pb2 import ChangeTrace
-from holdfast.control.tracing.records import DEPLOYMENTS, KINDS, PODS, ChangeRecord, PodRecord
+from holdfast.control.tracing.records import DEPLOYMENTS, KINDS, PODS, PodRecord, TraceRecord
 
 API_WRITE = "API write"
 IMPERCEPTIBLE_S = 0.001
@@ -61,7 +61,7 @@ class _Step:
 
 
 def build_trace(
-    change: ChangeRecord, scope: TraceScope, lagging: LaggingProxies, now: float
+    change: TraceRecord, scope: TraceScope, lagging: LaggingProxies, now: float
 ) -> ChangeTrace:
     """Return the trace of a change."""
     pods = [_pod_step(change, pod, scope, lagging) for pod in scope.pods]
@@ -100,7 +100,7 @@ def build_trace(
     return trace
 
 
-def exported_spans(change: ChangeRecord, trace: ChangeTrace) -> Iterator[ExportedSpan]:
+def exported_spans(change: TraceRecord, trace: ChangeTrace) -> Iterator[ExportedSpan]:
     """Yield the spans of a closed change for a collector, below the caller's span if it has one."""
     for span in trace.spans:
         kind, _, name = span.object.partition("/")
@@ -118,7 +118,7 @@ def exported_spans(change: ChangeRecord, trace: ChangeTrace) -> Iterator[Exporte
         )
 
 
-def _change_step(change: ChangeRecord, pods: list[_Step], scope: TraceScope) -> _Step:
+def _change_step(change: TraceRecord, pods: list[_Step], scope: TraceScope) -> _Step:
     resource, committed_at = change.key.resource, change.committed_at
     kind = KINDS[resource]
     subject, controller = f"{kind.lower()}/{change.key.name}", f"{kind} controller"
@@ -170,7 +170,7 @@ def _group(name: str, subject: str, steps: list[_Step], exists_at: float) -> _St
 
 
 def _pod_step(
-    change: ChangeRecord, pod: PodRecord, scope: TraceScope, lagging: LaggingProxies
+    change: TraceRecord, pod: PodRecord, scope: TraceScope, lagging: LaggingProxies
 ) -> _Step:
     subject, steps = f"pod/{pod.key.name}", []
     if pod.requested_at:

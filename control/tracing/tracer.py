@@ -17,7 +17,7 @@ from holdfast.control.timeslice import Slices
 from holdfast.control.tracing import spans
 from holdfast.control.tracing.context import caller_trace
 from holdfast.control.tracing.exporter import SpanExporter, SpanSource
-from holdfast.control.tracing.records import KINDS, PODS, TEXT_CHARACTERS_MAX, ChangeRecord
+from holdfast.control.tracing.records import KINDS, PODS, TEXT_CHARACTERS_MAX, TraceRecord
 from holdfast.control.tracing.tracker import ChangeTracker
 
 if TYPE_CHECKING:
@@ -121,7 +121,7 @@ class ChangeTracer:
             for owner in intent.message.metadata.ownerReferences:
                 self.tracker.creation_rejected(owner.uid, error.message)
 
-    async def _export(self, changes: Sequence[ChangeRecord]) -> None:
+    async def _export(self, changes: Sequence[TraceRecord]) -> None:
         if self._exporter is None:
             return
         slices = Slices()

@@ -17,9 +17,9 @@ from holdfast.control.tracing.records import (
     PODS,
     REPLICA_SETS,
     TEXT_CHARACTERS_MAX,
-    ChangeRecord,
     PodRecord,
     ScalingStep,
+    TraceRecord,
 )
 
 if TYPE_CHECKING:
@@ -48,20 +48,20 @@ class ChangeTracker:
         """`proxies` returns the revision that all proxies have applied, or infinity without any."""
         self._random_bits = random_bits
         self._proxies_revision = proxies
-        self.open: dict[ChangeRecord, None] = {}
-        self.unattributed: dict[int, ChangeRecord] = {}
+        self.open: dict[TraceRecord, None] = {}
+        self.unattributed: dict[int, TraceRecord] = {}
         """The changes whose write has not returned yet, by revision."""
-        self._workload_changes: dict[ChangeRecord, None] = {}  # the oldest first
-        self._pod_changes: dict[ChangeRecord, None] = {}  # likewise
-        self._by_object: dict[Key, list[ChangeRecord]] = {}  # likewise
-        self._displaced: list[ChangeRecord] = []  # closed early, until `close_finished`
-        self._unsettled: dict[str, ChangeRecord] = {}  # by the UID of a workload or its ReplicaSet
+        self._workload_changes: dict[TraceRecord, None] = {}  # the oldest first
+        self._pod_changes: dict[TraceRecord, None] = {}  # likewise
+        self._by_object: dict[Key, list[TraceRecord]] = {}  # likewise
+        self._displaced: list[TraceRecord] = []  # closed early, until `close_finished`
+        self._unsettled: dict[str, TraceRecord] = {}  # by the UID of a workload or its ReplicaSet
         self._followed: dict[tuple[str, str, str], PodRecord] = {}
         self._unlisted: dict[str, dict[str, PodRecord]] = {}  # ready pods by namespace and UID
         self._unapplied: dict[PodRecord, None] = {}
         self._applied: dict[str, int] = {}  # revisions by proxy
 
-    def changes_of(self, key: Key) -> list[ChangeRecord]:
+    def changes_of(self, key: Key) -> list[TraceRecord]:
         """Return the changes that concern an object, the newest first."""
         changes = list(self._by_object.get(key, ()))
         if key.resource in (PODS, REPLICA_SETS):
@@ -143,7 +143,7 @@ class ChangeTracker:
         """Return the proxies that have not applied a revision."""
         return [proxy for proxy, applied in self._applied.items() if applied < revision]
 
-    def close_finished(self, now: float) -> list[ChangeRecord]:
+    def close_finished(self, now: float) -> list[TraceRecord]:
         """Close the changes that have finished or timed out, and return all newly closed ones."""
         self._release_applied(now)
         for unlisted in list(self._unlisted.values()):
@@ -161,9 +161,9 @@ class ChangeTracker:
         displaced, self._displaced = self._displaced, []
         return displaced + finished
 
-    def _begin(self, entry: CacheEntry, action: str, now: float) -> ChangeRecord:
+    def _begin(self, entry: CacheEntry, action: str, now: float) -> TraceRecord:
         key, uid, seed = entry.key, entry.message.metadata.uid, self._random_bits(128)
-        change = ChangeRecord(key, uid, action, entry.revision, seed, now, now)
+        change = TraceRecord(key, uid, action, entry.revision, seed, now, now)
         is_pod = key.resource == PODS
         changes = self._pod_changes if is_pod else self._workload_changes
         of_object = self._by_object.setdefault(key, [])
@@ -176,7 +176,7 @@ class ChangeTracker:
             self._forget(next(iter(changes)), changes, now)
         return change
 
-    def _forget(self, change: ChangeRecord, changes: dict[ChangeRecord, None], now: float) -> None:
+    def _forget(self, change: TraceRecord, changes: dict[TraceRecord, None], now: float) -> None:
         if not change.closed_at:
             self._close(change, now)
             self._displaced.append(change)
@@ -185,17 +185,17 @@ class ChangeTracker:
         if not self._by_object[change.key]:
             del self._by_object[change.key]
 
-    def _settle(self, change: ChangeRecord | None, now: float) -> None:
+    def _settle(self, change: TraceRecord | None, now: float) -> None:
         if change is not None:
             change.settled_at = now
             self._detach(change)
 
-    def _detach(self, change: ChangeRecord) -> None:
+    def _detach(self, change: TraceRecord) -> None:
         for uid in (change.uid, *change.replica_sets):
             if self._unsettled.get(uid) is change:
                 del self._unsettled[uid]
 
-    def _close(self, change: ChangeRecord, now: float) -> None:
+    def _close(self, change: TraceRecord, now: float) -> None:
         change.closed_at = now
         del self.open[change]
         self.unattributed.pop(change.revision, None)
@@ -276,13 +276,13 @@ def _has_deployment(replica_set: CacheEntry) -> bool:
     return any(owner.controller and owner.kind == "Deployment" for owner in owners)
 
 
-def _includes(change: ChangeRecord, key: Key) -> bool:
+def _includes(change: TraceRecord, key: Key) -> bool:
     if key.resource == PODS:
         return any(pod.key == key for pod in change.pods)
     return any(name == key.name for name, _ in change.replica_sets.values())
 
 
-def _action(old: CacheEntry | None, new: CacheEntry, unsettled: ChangeRecord | None) -> str:
+def _action(old: CacheEntry | None, new: CacheEntry, unsettled: TraceRecord | None) -> str:
     """Return the kind of change that an update of a workload begins, or "" if it begins none."""
     if old is None:
         return "create"
