@@ -56,7 +56,7 @@ class ScalingStep(NamedTuple):
     replica_set: str
     replicas: int
     started_at: float
-    """When the Deployment or one of its ReplicaSets last changed before this write."""
+    """The latest of the change, the previous such write, and a pod becoming available."""
     ended_at: float
 
 

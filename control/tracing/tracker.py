@@ -215,7 +215,9 @@ class ChangeTracker:
             if len(change.scalings) < SCALINGS_MAX:
                 step = ScalingStep(new.key.name, replicas, change.triggered_at, now)
                 change.scalings.append(step)
-        change.triggered_at = now
+            change.triggered_at = now
+        elif new.message.status.availableReplicas > old.message.status.availableReplicas:
+            change.triggered_at = now
 
     def _pod_created(self, entry: CacheEntry, now: float) -> None:
         change = self._unsettled.get(entry.owner)
