@@ -64,6 +64,7 @@ nav:
   - Observing:
       - guides/usage.md
       - guides/changes.md
+      - guides/traces.md
   - Security:
       - guides/security.md
       - guides/admission.md

@@ -13,6 +13,7 @@ from holdfast.api.objects import unreachable
 from holdfast.control.access.oidc.settings import OidcIssuer
 from holdfast.control.audit.settings import AuditConfig
 from holdfast.control.registry.addresses.ranges import AddressRanges
+from holdfast.control.tracing.settings import CollectorSettings
 
 PORT = 6444
 DEFAULT_NAME = "control-1"
@@ -98,6 +99,10 @@ class ControlConfig:
     """How long changes to objects are kept, or 0 to record none."""
     change_history_mib: int = CHANGE_HISTORY_MIB
     """The size limit of the change history in the store."""
+    tracing: bool = True
+    """Whether the leader records the steps of changes."""
+    collector: CollectorSettings | None = None
+    """The OpenTelemetry collector that receives spans, or None."""
 
     @property
     def endpoints(self) -> tuple[str, ...]:

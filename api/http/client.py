@@ -24,6 +24,7 @@ _URL_SAFE = "/%:@!$&'()*+,;=~?[]"
 _DEFAULT_PORTS = {"http": 80, "https": 443}
 
 Header = tuple[str, str]
+Exchange = contextlib.AbstractAsyncContextManager[tuple[ResponseHead, HttpConnection]]
 
 
 def default_headers(url: str) -> list[Header]:
@@ -54,29 +55,27 @@ def get(
     *,
     proxy: str = "",
     race_addresses: bool = True,
-) -> contextlib.AbstractAsyncContextManager[tuple[ResponseHead, HttpConnection]]:
-    """Send a GET request. See `request`."""
-    return request("GET", url, headers, tls, proxy=proxy, race_addresses=race_addresses)
-
-
-@contextlib.asynccontextmanager
-async def request(
-    method: str,
-    url: str,
-    headers: Sequence[Header],
-    tls: ssl.SSLContext,
-    body: bytes = b"",
-    *,
-    proxy: str = "",
-    race_addresses: bool = True,
-) -> AsyncIterator[tuple[ResponseHead, HttpConnection]]:
-    """Send a request, and yield the response headers and the connection to read the body from.
+) -> Exchange:
+    """Send a GET request, and yield the response headers and the connection to read the body from.
 
     `headers` must include Host. `tls` is used for https only. If `race_addresses` is false, the
     addresses of a host are tried one after another. Redirects are not followed and there is no
     time limit. Raises OSError, ValueError and h11.ProtocolError.
     """
-    parts = urlsplit(url)
+    return _exchange(HttpRequest("GET", url, headers), tls, proxy, race_addresses)
+
+
+def post(url: str, headers: Sequence[Header], body: bytes, tls: ssl.SSLContext) -> Exchange:
+    """Like `get`, for a POST request that uses no proxy."""
+    return _exchange(HttpRequest("POST", url, headers, body), tls, "", race_addresses=True)
+
+
+@contextlib.asynccontextmanager
+async def _exchange(
+    request: HttpRequest, tls: ssl.SSLContext, proxy: str, race_addresses: bool
+) -> AsyncIterator[tuple[ResponseHead, HttpConnection]]:
+    """Send a request whose target is a whole URL."""
+    parts, headers = urlsplit(request.target), request.headers
     target = quote(parts.path or "/", _URL_SAFE)
     if parts.query:
         target += "?" + quote(parts.query, _URL_SAFE)
@@ -85,8 +84,8 @@ async def request(
     if proxy and not uses_tunnel:
         target = f"http://{_host_and_port(parts)}{target}"
         headers = [*headers, *_proxy_credentials(peer)]
-    message = HttpRequest(method, target, headers, body)
-    message.head()  # reject an invalid request before connecting
+    request = request._replace(target=target, headers=headers)
+    request.head()  # reject an invalid request before connecting
     peer_tls = tls if peer.scheme == "https" and not uses_tunnel else None
     reader, writer = await _connect(*_address(peer), peer_tls, race_addresses)
     connection = HttpConnection(reader, writer, HEAD_BYTES_MAX)
@@ -94,7 +93,7 @@ async def request(
         if uses_tunnel:
             await _open_tunnel(HttpConnection(reader, writer), peer, parts)
             await writer.start_tls(tls, server_hostname=parts.hostname)
-        yield await connection.send(message), connection
+        yield await connection.send(request), connection
     finally:
         connection.close()
 

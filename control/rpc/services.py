@@ -34,6 +34,7 @@ from holdfast.control.rpc.planning import PlanningService
 from holdfast.control.rpc.pods import ImagesService, PodsService
 from holdfast.control.rpc.policies import PoliciesService
 from holdfast.control.rpc.sessions import SessionsService
+from holdfast.control.rpc.traces import TracesService
 from holdfast.control.rpc.traffic import TrafficServices
 from holdfast.control.rpc.usage import UsageService
 from holdfast.control.sessions.sessions import NodeSessions
@@ -44,6 +45,7 @@ from holdfast.control.store.engine import Engine
 from holdfast.control.usage.ledger import UsageLedger
 from holdfast.control.usage.node_queries import ask_by_ticket
 from holdfast.control.usage.queries import UsageHistoryHandler
+from holdfast.control.tracing.tracer import ChangeTracer
 from holdfast.control.verbs.streams import PodStreams
 from holdfast.control.verbs.usage import UsageHandler
 from holdfast.control.verbs.verbs import ApiVerbs, RequireLeader, always_leader
@@ -69,6 +71,7 @@ NAMES = tuple(
         "Gateways",
         "GatewayTraffic",
         "Routes",
+        "Traces",
     )
 )
 """The full service names, for health checks and reflection."""
@@ -114,6 +117,8 @@ class ServiceDependencies:
     """Waits until objects are ready."""
     usage_ledger: UsageLedger | None = None
     """What this control node keeps of the usage history, or None if that is switched off."""
+    tracer: ChangeTracer | None = None
+    """Keeps the traces of changes, or None if tracing is switched off."""
 
 
 def build_handlers(
@@ -168,6 +173,7 @@ def build_handlers(
         *TrafficServices(
             parts.traffic, cache, authenticate, require, flow_control, clock
         ).handlers(),
+        TracesService(parts.tracer, cache, authenticate, require, flow_control).handler(),
         PodsService(streams, authenticate).handler(),
         ImagesService(streams, authenticate).handler(),
         NodeMetricsService(streams, authenticate).handler(),
