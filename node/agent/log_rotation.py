@@ -1,4 +1,4 @@
-"""Rotate container logs that have grown too large, and delete the oldest files.
+"""Rotate container logs that have grown too large, and archive the oldest files.
 
 A log is renamed, and then the runtime reopens it (ReopenContainerLog). Lines written in between go
 to the renamed file, so none is lost. Readers find the next file by its name. This module also
@@ -10,12 +10,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Iterable
+from collections.abc import Collection
 from pathlib import Path
 
 import structlog
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.node.logs.archive import LogArchive, describe_pod
+from holdfast.node.logs.retention import LogRetention
 from holdfast.node.machine.containers import ContainerStage
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.specs import builder, logpaths
@@ -32,13 +34,19 @@ log = structlog.get_logger()
 
 
 async def rotate_all(
-    runtime: Runtime, node_context: NodeContext, machines: Iterable[PodMachine]
+    runtime: Runtime,
+    node_context: NodeContext,
+    machines: Collection[PodMachine],
+    archive: LogArchive | None = None,
 ) -> int:
     """Rotate every log that is too large, and return how many were rotated.
 
     `machines` are the state machines of the node's pods, which have one record per container.
+    Without an `archive`, the oldest files are deleted.
     """
     count = 0
+    archive = archive or LogArchive(node_context.data, LogRetention(0, 0))
+    await asyncio.to_thread(archive.register, [describe_pod(machine.pod) for machine in machines])
     for machine in machines:
         for record in list(machine.records()):
             if record.stage is not ContainerStage.RUNNING:
@@ -46,12 +54,13 @@ async def rotate_all(
             directory = node_context.log_directory(machine.pod)
             path = directory / builder.log_name(record.name, record.restarts)
             try:
-                if await asyncio.to_thread(_rename, path):
+                if await asyncio.to_thread(_rename, path, archive):
                     await runtime.reopen_log(record.id)
                     count += 1
+                if record.restarts > 1:
+                    await asyncio.to_thread(drop_old_runs, path.parent, record.restarts, archive)
             except (OSError, ContainerRuntimeError) as error:
                 log.warning("log not rotated", path=str(path), why=str(error))
-            drop_old_runs(path.parent, record.restarts)
             # A container that an older Holdfast release started has no symlink yet.
             create_log_symlink(node_context, machine.pod, record.name, record.restarts, record.id)
     await asyncio.to_thread(_drop_stale_links, node_context.data)
@@ -80,33 +89,35 @@ def _drop_stale_links(data_dir: Path) -> None:
                 path.unlink()
 
 
-def _rename(path: Path) -> bool:
+def _rename(path: Path, archive: LogArchive) -> bool:
     """Rename the log if it is too large, and return whether it was renamed.
 
     The newest rotated file has the suffix ".1".
     """
     if not path.exists() or path.stat().st_size < LOG_BYTES_MAX:
         return False
-    for number in range(FILES_MAX - 1, 0, -1):
-        old = path.with_name(f"{path.name}.{number}")
-        if not old.exists():
-            continue
-        if number == FILES_MAX - 1:
-            old.unlink()
-        else:
-            old.rename(path.with_name(f"{path.name}.{number + 1}"))
-    path.rename(path.with_name(f"{path.name}.1"))
+    archive.keep(path.with_name(f"{path.name}.{FILES_MAX - 1}"))
+    with archive.lock:
+        for number in range(FILES_MAX - 2, 0, -1):
+            old = path.with_name(f"{path.name}.{number}")
+            if old.exists():
+                old.rename(path.with_name(f"{path.name}.{number + 1}"))
+        path.rename(path.with_name(f"{path.name}.1"))
     return True
 
 
-def drop_old_runs(directory: Path, restarts: int) -> None:
-    """Delete a container's logs, except those of the current and the previous run.
+def drop_old_runs(directory: Path, restarts: int, archive: LogArchive | None = None) -> None:
+    """Archive a container's logs, except those of the current and the previous run.
 
     `restarts` is the container's restart count, which is also the number of the current run.
+    Without an `archive`, the logs are deleted.
     """
     if not directory.is_dir():
         return
     for path in directory.iterdir():
         run = path.name.partition(".")[0]
         if run.isdigit() and int(run) < restarts - 1:
-            path.unlink(missing_ok=True)
+            if archive is None:
+                path.unlink(missing_ok=True)
+            else:
+                archive.keep(path)

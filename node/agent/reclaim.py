@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Collection
 
 import structlog
@@ -23,7 +24,7 @@ async def reclaim_disk(
     images: ImageGarbageCollector,
     sandbox: str,
 ) -> None:
-    """Remove unused images, and the containers and logs of finished pods.
+    """Remove archived logs, the containers and logs of finished pods, and unused images.
 
     `machines` is a live view of the state machines of this node's pods. `sandbox` names the sandbox
     (pause) image, which is kept.
@@ -34,9 +35,11 @@ async def reclaim_disk(
         return [machine.pod for machine in machines if machine.lifecycle is not PodLifecycle.OVER]
 
     try:
+        await asyncio.to_thread(deps.log_archive.clear)
         for machine in list(machines):
             if machine.lifecycle is PodLifecycle.OVER:
                 await sandboxes.clean(deps, machine.uid)
+        await asyncio.to_thread(deps.log_archive.clear)  # Cleaning archived those pods' logs.
         # `every` ignores the disk usage thresholds. `current` protects the images of pods that
         # arrive during the collection.
         await images.collect(live_pods(), sandbox, every=True, current=live_pods)

@@ -14,6 +14,8 @@ from holdfast.node import host, nodestatus
 from holdfast.node.__main__ import parse_config
 from holdfast.node.agent import cni, log_rotation
 from holdfast.node.cgroups import CgroupManager, shares_to_weight
+from holdfast.node.logs.archive import LogArchive
+from holdfast.node.logs.retention import LogRetention
 from holdfast.node.nodestatus import NodeDescription, NodeHealth, NodeTaint
 from holdfast.node.prober import probes
 from holdfast.node.specs import slices
@@ -154,17 +156,18 @@ def test_cgroup_v2(tmp_path):
 
 def test_logs_rotate_and_old_runs_are_removed(tmp_path, monkeypatch):
     monkeypatch.setattr(log_rotation, "LOG_BYTES_MAX", 10)
+    archive = LogArchive(tmp_path, LogRetention(0, 0))
     path = tmp_path / "2.log"
     for number in range(6):
         path.write_bytes(b"x" * 10 + str(number).encode())
-        assert log_rotation._rename(path)
-    assert not log_rotation._rename(path)
+        assert log_rotation._rename(path, archive)
+    assert not log_rotation._rename(path, archive)
     remaining = sorted(entry.name for entry in tmp_path.iterdir())
     assert remaining == ["2.log.1", "2.log.2", "2.log.3"]
     assert (tmp_path / "2.log.1").read_bytes().endswith(b"5")
     for name in ("0.log", "0.log.1", "1.log"):
         (tmp_path / name).touch()
-    log_rotation.drop_old_runs(tmp_path, 2)
+    log_rotation.drop_old_runs(tmp_path, 2, archive)
     assert sorted(entry.name for entry in tmp_path.iterdir()) == ["1.log", *remaining]
 
 

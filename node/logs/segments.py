@@ -1,0 +1,167 @@
+"""Read and compress segments, the files that make up a container's log.
+
+A segment is renamed when it is rotated or archived, and is compressed later. Through all of this it
+keeps its key and its offsets, so a reader that remembers both neither skips nor repeats a line.
+
+    RUN.log, RUN.log.N         in the pod's log directory
+    RUN.FIRST_NS.log           in the archive, not compressed yet
+    RUN.FIRST_NS.SIZE.zst      in the archive; SIZE is the uncompressed size
+
+A compressed segment is an ordinary zstd file with one frame per block of whole records. A skippable
+frame before each block holds its time range and sizes.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import struct
+from collections.abc import Callable
+from pathlib import Path
+from typing import BinaryIO, NamedTuple
+
+from holdfast.node.logs.matching import LINE_BYTES_MAX, find_time_ns
+
+BLOCK_BYTES = 128 << 10
+DISORDER_NS = 10**9
+"""How far records may be out of order. Each stream takes its timestamp before it writes."""
+END_OF_TIME_NS = (1 << 63) - 1
+TEMPORARY_SUFFIX = ".tmp"
+
+_HEAD_BYTES = 256
+_HEADER = struct.Struct("<IIqqII")
+_SKIPPABLE_MAGIC = 0x184D2A50
+_LIVE_NAME = re.compile(r"(\d+)\.log(?:\.\d+)?")
+_ARCHIVED_NAME = re.compile(r"(\d+)\.(\d+)\.(?:log|(\d+)\.zst)")
+
+
+class SegmentKey(NamedTuple):
+    """Identifies a segment within a container's log, and orders the segments."""
+
+    run: int
+    """The container's restart count."""
+    first_ns: int
+    """The time of the first record."""
+
+
+class LogSegment(NamedTuple):
+    """A segment as it was when its directory was listed."""
+
+    key: SegmentKey
+    path: Path
+    size_bytes: int
+    """The uncompressed size."""
+    written_ns: int
+
+
+class LogBlock(NamedTuple):
+    """A range of whole records in a segment."""
+
+    offset: int
+    size_bytes: int
+    first_ns: int
+    last_ns: int
+    frame: tuple[int, int] | None = None
+    """The position and size of the zstd frame, if the segment is compressed."""
+
+
+def describe(path: Path) -> LogSegment | None:
+    """Return the segment in a file, or None if it is empty or not a log. Raises OSError."""
+    if archived := _ARCHIVED_NAME.fullmatch(path.name):
+        status = path.stat()
+        key = SegmentKey(int(archived[1]), int(archived[2]))
+        return LogSegment(key, path, int(archived[3] or status.st_size), status.st_mtime_ns)
+    if (live := _LIVE_NAME.fullmatch(path.name)) and path.is_file() and not path.is_symlink():
+        with path.open("rb") as file:
+            first_ns, status = find_time_ns(file.read(_HEAD_BYTES)), os.fstat(file.fileno())
+        if first_ns is not None:
+            key = SegmentKey(int(live[1]), first_ns)
+            return LogSegment(key, path, status.st_size, status.st_mtime_ns)
+    return None
+
+
+def list_blocks(file: BinaryIO, segment: LogSegment, start: int, end: int) -> list[LogBlock]:
+    """Return the blocks that overlap a range of offsets. Raises OSError."""
+    if segment.path.suffix == ".zst":
+        return _compressed_blocks(file, start, end)
+    blocks = []
+    file.seek(start)
+    first_ns = find_time_ns(file.read(_HEAD_BYTES))
+    while start < end:
+        file.seek(start + BLOCK_BYTES)
+        boundary = min(end, start + BLOCK_BYTES + len(file.readline(LINE_BYTES_MAX)))
+        next_ns = find_time_ns(file.read(_HEAD_BYTES)) if boundary < end else None
+        blocks.append(LogBlock(start, boundary - start, first_ns or 0, next_ns or END_OF_TIME_NS))
+        start, first_ns = boundary, next_ns
+    return blocks
+
+
+def _compressed_blocks(file: BinaryIO, start: int, end: int) -> list[LogBlock]:
+    blocks = []
+    offset = position = 0
+    while offset < end:
+        header = os.pread(file.fileno(), _HEADER.size, position).ljust(_HEADER.size, b"\0")
+        magic, _, first_ns, last_ns, size_bytes, frame_bytes = _HEADER.unpack(header)
+        if magic != _SKIPPABLE_MAGIC or max(size_bytes, frame_bytes) > 2 * LINE_BYTES_MAX:
+            raise OSError("the file is damaged")
+        position += _HEADER.size
+        if offset + size_bytes > start:
+            blocks.append(LogBlock(offset, size_bytes, first_ns, last_ns, (position, frame_bytes)))
+        offset, position = offset + size_bytes, position + frame_bytes
+    return blocks
+
+
+class BlockReader:
+    """Reads blocks, with one decompressor for all of them. Use it in one thread at a time."""
+
+    def __init__(self) -> None:
+        import zstandard  # An agent that never searches or archives does not load it.
+
+        self._decompress = zstandard.ZstdDecompressor().decompress
+        self._zstd_error = zstandard.ZstdError
+
+    def read(self, file: BinaryIO, block: LogBlock) -> bytes:
+        """Return a block's records. Raises OSError."""
+        if block.frame is None:
+            return os.pread(file.fileno(), block.size_bytes, block.offset)
+        position, frame_bytes = block.frame
+        try:
+            return self._decompress(os.pread(file.fileno(), frame_bytes, position))
+        except self._zstd_error:
+            raise OSError("the file is damaged") from None
+
+
+def compress(segment: LogSegment, should_stop: Callable[[], bool]) -> None:
+    """Durably write a compressed copy beside a segment. Raises OSError, such as InterruptedError.
+
+    The caller removes the original.
+    """
+    import zstandard
+
+    compressor = zstandard.ZstdCompressor(level=3, write_checksum=True)
+    target = segment.path.with_suffix(f".{segment.size_bytes}.zst")
+    temporary = target.with_suffix(TEMPORARY_SUFFIX)
+    try:
+        with segment.path.open("rb") as source, temporary.open("wb") as output:
+            os.fchmod(output.fileno(), 0o600)
+            for block in list_blocks(source, segment, 0, segment.size_bytes):
+                if should_stop():
+                    raise InterruptedError
+                records = os.pread(source.fileno(), block.size_bytes, block.offset)
+                frame = compressor.compress(records)
+                last_record = records[records.rfind(b"\n", 0, -1) + 1 :]
+                times = block.first_ns, find_time_ns(last_record) or END_OF_TIME_NS
+                sizes = len(records), len(frame)
+                output.write(_HEADER.pack(_SKIPPABLE_MAGIC, _HEADER.size - 8, *times, *sizes))
+                output.write(frame)
+            output.flush()
+            os.utime(output.fileno(), ns=(segment.written_ns, segment.written_ns))
+            os.fsync(output.fileno())
+        temporary.rename(target)
+    finally:
+        temporary.unlink(missing_ok=True)
+    directory = os.open(target.parent, os.O_RDONLY)
+    try:
+        os.fsync(directory)
+    finally:
+        os.close(directory)
