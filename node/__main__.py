@@ -28,6 +28,7 @@ from holdfast.node import main
 from holdfast.node.config import SHUTDOWN_GRACE_S, NodeConfig
 from holdfast.node.eviction import thresholds
 from holdfast.node.images.gc_policy import ImageGcPolicy
+from holdfast.node.logs.retention import LogRetention
 from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S
 from holdfast.node.nodestatus import NodeTaint
 from holdfast.runtime.hollow import HollowTimings
@@ -140,6 +141,21 @@ def _keep_one_heap() -> None:
     show_default=True,
     metavar="PERCENT",
     help="Disk usage at which image garbage collection stops.",
+)
+@click.option(
+    "--log-archive-size",
+    default="1Gi",
+    show_default=True,
+    metavar="QUANTITY",
+    help="Disk space for the compressed logs of deleted pods, old container runs and rotated"
+    " files. 0 disables the archive.",
+)
+@click.option(
+    "--log-archive-age",
+    default="168h",
+    show_default=True,
+    metavar="DURATION",
+    help="Time for which archived logs are kept. 0 disables the archive.",
 )
 @click.option(
     "--eviction-hard",
@@ -280,6 +296,19 @@ def _eviction_settings(options: SimpleNamespace) -> thresholds.EvictionSettings:
     )
 
 
+def _log_retention(options: SimpleNamespace) -> LogRetention:
+    """Return the budget of the log archive from the --log-archive-* flags."""
+    size, age = options.log_archive_size, options.log_archive_age
+    try:
+        size_bytes = quantity.to_int(size)
+    except (ValueError, ApiError):
+        size_bytes = -1
+    if size_bytes < 0:
+        raise ValueError(f'--log-archive-size: "{size}" is not a size such as 1Gi')
+    age_s = 0.0 if age == "0" else thresholds.parse_duration_s(age, "--log-archive-age")
+    return LogRetention(size_bytes, age_s)
+
+
 def _pairs(texts: Sequence[str], flag: str) -> dict[str, str]:
     pairs = {}
     for text in texts:
@@ -390,6 +419,7 @@ def _build_config(options: SimpleNamespace) -> NodeConfig:
         restart_delay_s=options.restart_delay,
         restart_delay_max_s=options.restart_delay_max,
         image_gc=ImageGcPolicy(options.image_gc_high_threshold, options.image_gc_low_threshold),
+        log_retention=_log_retention(options),
     )
     config.image_gc.check()
     return config

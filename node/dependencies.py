@@ -9,6 +9,8 @@ from holdfast.node.cgroups import CgroupManager
 from holdfast.node.csi.publisher import CsiPublisher
 from holdfast.node.csi.registry import CsiDriverRegistry
 from holdfast.node.deviceplugins.manager import DeviceManager
+from holdfast.node.logs.archive import LogArchive
+from holdfast.node.logs.retention import LogRetention
 from holdfast.node.object_cache import NodeObjectCache
 from holdfast.node.specs.builder import NodeContext
 from holdfast.node.volumemanager.mounter import VolumeSources
@@ -84,12 +86,16 @@ class NodeDependencies:
     owners: ContainerOwners = field(default_factory=ContainerOwners)
     devices: DeviceManager | None = None
     """The device manager, or None if device plugins are not served."""
+    log_retention: LogRetention = field(default_factory=lambda: LogRetention(0, 0))
+    """The budget of the log archive. By default nothing is archived."""
+    log_archive: LogArchive = field(init=False)
     drivers: CsiPublisher = field(init=False)
     """Mounts and unmounts volumes through the node's CSI drivers."""
 
     def __post_init__(self) -> None:
-        """Create the CSI publisher for the drivers in the agent's directory."""
+        """Create the log archive and the CSI publisher in the agent's directory."""
         data = self.node_context.data
+        self.log_archive = LogArchive(data, self.log_retention)
         self.drivers = CsiPublisher(
             CsiDriverRegistry(data), self.objects, self.node_context.node_name, data
         )

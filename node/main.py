@@ -196,7 +196,10 @@ def build_dependencies(config: NodeConfig, clock: SteadyClock) -> NodeDependenci
     )
     allocatable = node_allocatable.allocatable(_capacity(config), _reserved_resources(config))
     runtime = CriRuntime(config.socket, ip_families.family_of(host_ip))
-    return NodeDependencies(runtime, node_context, NodeObjectCache(clock), cgroups, allocatable)
+    objects = NodeObjectCache(clock)
+    return NodeDependencies(
+        runtime, node_context, objects, cgroups, allocatable, log_retention=config.log_retention
+    )
 
 
 def _reserved_resources(config: NodeConfig) -> dict[str, str]:

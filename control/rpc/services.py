@@ -24,6 +24,7 @@ from holdfast.control.rpc import access, backups, cluster, members, resources
 from holdfast.control.rpc.control_join import ControlJoinHandler
 from holdfast.control.rpc.gateways import GatewaysService
 from holdfast.control.rpc.interceptors import Authenticate
+from holdfast.control.rpc.log_search import LogSearchService
 from holdfast.control.rpc.planning import PlanningService
 from holdfast.control.rpc.pods import ImagesService, PodsService
 from holdfast.control.rpc.policies import PoliciesService
@@ -35,6 +36,7 @@ from holdfast.control.sessions.streams import StreamBroker
 from holdfast.control.store import formats
 from holdfast.control.store.encryption.rotation import DataKeyManager
 from holdfast.control.store.engine import Engine
+from holdfast.control.verbs.log_search.handler import ClusterLogNodes, LogSearchHandler
 from holdfast.control.verbs.streams import PodStreams
 from holdfast.control.verbs.usage import UsageHandler
 from holdfast.control.verbs.verbs import ApiVerbs, RequireLeader, always_leader
@@ -49,6 +51,7 @@ NAMES = tuple(
         "Sessions",
         "Pods",
         "Images",
+        "LogSearch",
         "Usage",
         "Planning",
         "Policies",
@@ -127,6 +130,7 @@ def build_handlers(
     engine, cache = parts.engine, parts.cache
     backup_engine = parts.encryption.stored if parts.encryption else engine
     streams = PodStreams(cache, parts.streams, require, flow_control, parts.registry.admission)
+    log_nodes = ClusterLogNodes(cache, parts.sessions, parts.streams)
     return [
         resources.ResourcesService(verbs, authenticate, parts.waiter).handler(),
         cluster.ClusterService(
@@ -144,6 +148,9 @@ def build_handlers(
         ).handlers(),
         PodsService(streams, authenticate).handler(),
         ImagesService(streams, authenticate).handler(),
+        LogSearchService(
+            LogSearchHandler(cache, log_nodes, require, flow_control), authenticate
+        ).handler(),
         UsageService(
             UsageHandler(cache, parts.sessions, require), authenticate, flow_control
         ).handler(),

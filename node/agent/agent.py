@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
@@ -42,6 +43,7 @@ from holdfast.node.fencing.manager import FencingManager
 from holdfast.node.images import image_gc
 from holdfast.node.images.gc_policy import ImageGcPolicy
 from holdfast.node.images.image_gc import ImageGarbageCollector
+from holdfast.node.logs import archive
 from holdfast.node.machine import adoption, events
 from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S
 from holdfast.node.machine.instructions import RecordPodEvent
@@ -241,10 +243,12 @@ class NodeAgent:
                 group.create_task(self._devices.run())
                 group.create_task(self._run_periodically(REFRESH_EVERY_S, self._refresh_volumes))
                 group.create_task(self._run_periodically(log_rotation.EVERY_S, self._rotate_logs))
+                group.create_task(self._run_periodically(archive.EVERY_S, self._maintain_logs))
                 group.create_task(self._run_periodically(image_gc.EVERY_S, self._collect_images))
                 group.create_task(self._run_periodically(HEALTH_EVERY_S, self._report_images))
         finally:
             self._timers.stop()
+            self._deps.log_archive.stop()
             await self._operations.stop()
             await self.executor.stop()
             await self.writer.stop()
@@ -271,6 +275,7 @@ class NodeAgent:
             self._subscriptions.subscribe,
             peers.is_reachable,
             self._policy_gate.set_status,
+            searches_logs=True,
         )
         handlers = UplinkHandlers(dialer.serve_ticket, hooks, self._remove_volume)
         self.uplink = Uplink(
@@ -537,8 +542,12 @@ class NodeAgent:
         await asyncio.to_thread(pvc.remove_volume_data, volume, data)
 
     async def _rotate_logs(self) -> None:
-        machines = list(self.pods.machines.values())
-        await log_rotation.rotate_all(self._deps.runtime, self._deps.node_context, machines)
+        deps, machines = self._deps, list(self.pods.machines.values())
+        await log_rotation.rotate_all(deps.runtime, deps.node_context, machines, deps.log_archive)
+
+    async def _maintain_logs(self) -> None:
+        if self._deps.log_archive.is_due(now := time.time()):
+            await asyncio.to_thread(self._deps.log_archive.maintain, now)
 
     async def _report_images(self) -> None:
         """Update the Node's image list, which the scheduler uses, after pulls and image GC."""

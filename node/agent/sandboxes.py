@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import shutil
 from collections.abc import Iterable
 
 import structlog
@@ -13,6 +12,7 @@ from holdfast.node import userns
 from holdfast.node.dependencies import ContainerOwner, NodeDependencies
 from holdfast.node.directories import PRIVATE_MODE
 from holdfast.node.images import image_volumes
+from holdfast.node.logs.archive import describe_pod
 from holdfast.node.specs import builder, limits
 from holdfast.node.specs.environment import ContainerConfigError
 from holdfast.node.volumes import mountpoints
@@ -61,6 +61,7 @@ async def _remove_earlier(deps: NodeDependencies, uid: str) -> None:
 def _prepare(deps: NodeDependencies, pod: core.Pod) -> None:
     uid = pod.metadata.uid
     deps.node_context.log_directory(pod).mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
+    deps.log_archive.register([describe_pod(pod)])
     deps.cgroups.prepare(uid, limits.pod_limits(pod))
     # A new sandbox has a new address, so its first container rewrites the hosts file.
     (deps.node_context.pod_directory(uid) / "etc-hosts").unlink(missing_ok=True)
@@ -74,7 +75,7 @@ async def remove(deps: NodeDependencies, sandbox_id: str) -> None:
 
 
 async def clean(deps: NodeDependencies, uid: str) -> None:
-    """Remove a pod's sandboxes, containers, volumes, logs and cgroup, if they exist.
+    """Remove a pod's sandboxes, containers, volumes and cgroup, and archive its logs.
 
     Raises ContainerRuntimeError or OSError.
     """
@@ -105,5 +106,5 @@ def pod_uids_on_node(deps: NodeDependencies, listed: Iterable[Sandbox]) -> set[s
 def _remove_files(deps: NodeDependencies, uid: str) -> None:
     # Remove the logs first, because `pod_uids_on_node` finds a pod by its directory.
     for logs in (deps.node_context.data / "logs").glob(f"*_{uid}"):
-        shutil.rmtree(logs)
+        deps.log_archive.keep_pod(logs)
     mountpoints.unmount_and_remove(deps.node_context.pod_directory(uid))

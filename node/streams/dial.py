@@ -30,6 +30,7 @@ from holdfast.node.machine.state import SandboxState
 from holdfast.node.specs import builder
 from holdfast.node.streams import exec as commands
 from holdfast.node.streams import logs, portforward
+from holdfast.node.streams.log_search import LogSearchServer
 from holdfast.node.streams.logs import LogOptions, LogReader
 from holdfast.runtime.interface import AttachOptions, ContainerRuntimeError
 
@@ -188,6 +189,7 @@ class StreamDialer:
         self._client = client
         self._deps = deps
         self._machines = machines
+        self._log_searches = LogSearchServer(machines)
         self._tasks: set[asyncio.Task[None]] = set()
 
     def serve_ticket(self, ticket: wire.Ticket) -> None:
@@ -206,11 +208,16 @@ class StreamDialer:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
+        self._log_searches.close()
 
     async def _perform(self, ticket: wire.Ticket, stream: TicketStream) -> None:
         try:
             if ticket.HasField("logs"):
                 await self._logs(ticket.logs, stream)
+            elif ticket.HasField("log_search"):
+                await self._log_searches.serve(
+                    self._deps.log_archive, ticket.log_search, stream.write
+                )
             elif ticket.HasField("exec"):
                 await self._exec(ticket.exec, stream)
             elif ticket.HasField("attach"):

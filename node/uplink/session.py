@@ -93,6 +93,8 @@ class SessionHooks:
     """Probes another node's pods. None on a simulated node, which has no network."""
     policies: Callable[[sessions_pb2.PolicyStatus], None] | None = None
     """Called when the leader reports whether NetworkPolicies exist. None on a simulated node."""
+    searches_logs: bool = False
+    """Whether the node serves log searches. Only a simulated node does not."""
 
 
 class UplinkSession:
@@ -357,6 +359,8 @@ class UplinkSession:
                 opened_ms=int(loop.time() * 1000),
                 probes_peers=self._hooks.probe is not None,
                 waits_for_policies=self._hooks.policies is not None,
+                searches_logs=self._hooks.searches_logs,
+                is_hollow=not self._hooks.searches_logs,
             )
             self._sent_at = loop.time()
             await stream.write(sessions_pb2.NodeMessage(hello=hello))

@@ -14,6 +14,10 @@ holdfast_ipv6_address: ""
 holdfast_labels: {}
 holdfast_taints: []
 holdfast_max_pods: 110
+# How much space the logs of deleted pods may take on a node, such as 5Gi, and for how long they are
+# kept, such as 24h. 0 disables the archive, and null means 1Gi and 168h. See docs/guides/logs.md.
+holdfast_log_archive_size: null
+holdfast_log_archive_age: null
 # The node's price, such as "0.12$/h" or "40 EUR/month"; see docs/guides/cost.md. "" removes the
 # price, and null leaves it as it is.
 holdfast_cost: null
