@@ -1,4 +1,4 @@
-"""`holdfast logs`: print or follow the logs of one or more containers."""
+"""`holdfast logs`: print, follow or search the logs of one or more containers."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ SELECTOR_TAIL = 10
     "--tail",
     type=int,
     help="Number of recent lines to print, or -1 for all. Defaults to all, or to 10 with a"
-    " selector.",
+    " selector outside a search.",
 )
 @click.option("--timestamps", is_flag=True, help="Include a timestamp on each line.")
 @click.option("--limit-bytes", type=click.IntRange(min=1), help="Print at most this many bytes.")
@@ -82,6 +82,17 @@ SELECTOR_TAIL = 10
     help=f"Maximum number of logs to follow concurrently. Defaults to {STREAMS_MAX}.",
 )
 @click.option("--prefix", is_flag=True, help="Prefix each line with the pod and container name.")
+@click.option(
+    "--search",
+    is_flag=True,
+    help="Merge by time the logs of all selected pods, including deleted pods and previous runs.",
+)
+@click.option(
+    "--grep",
+    metavar="PATTERN",
+    help="Print only the lines that match this regular expression (RE2). Implies --search.",
+)
+@click.option("-i", "--ignore-case", is_flag=True, help="Ignore case in the pattern of --grep.")
 def command(target: ClusterTarget, word: str, container_word: str, **opts: Any) -> None:
     """Print the logs of a container in POD, in deployment/NAME, or in the pods of -l SELECTOR.
 
@@ -89,8 +100,16 @@ def command(target: ClusterTarget, word: str, container_word: str, **opts: Any) 
 
     For ingress/NAME, httproute/NAME, grpcroute/NAME and tlsroute/NAME, print the recent requests
     from all gateways.
+
+    With --grep or --search, search all nodes for the logs of POD, TYPE/NAME, -l SELECTOR or else
+    the whole namespace. Each line is prefixed with its pod, and -f also follows new pods.
     """
-    if bool(word) == bool(opts["selector"]):
+    is_search = opts["search"] or opts["grep"] is not None
+    if opts["ignore_case"] and opts["grep"] is None:
+        raise click.UsageError("--ignore-case needs --grep")
+    if is_search and opts["previous"]:
+        raise click.UsageError("--previous cannot be used in a search, which includes all runs")
+    if not is_search and bool(word) == bool(opts["selector"]):
         raise click.UsageError("name a pod (or deployment/NAME) or give -l SELECTOR")
     if opts["all_containers"] and (opts["container"] or container_word):
         raise click.UsageError("--all-containers and -c cannot be used together")
@@ -99,10 +118,18 @@ def command(target: ClusterTarget, word: str, container_word: str, **opts: Any) 
     opts["since_time"] = _parse_time(opts["since_time"]) if opts["since_time"] else None
     opts["container"] = opts["container"] or container_word
     tail = opts["tail"]
-    if tail is None and opts["selector"]:
+    if tail is None and opts["selector"] and not is_search:
         tail = SELECTOR_TAIL
     opts["tail"] = None if tail is None or tail < 0 else tail
-    session.run(target, lambda client: _show(client, target, word, opts))
+    show = _search if is_search else _show
+    session.run(target, lambda client: show(client, target, word, opts))
+
+
+async def _search(client: Client, target: ClusterTarget, word: str, opts: dict[str, Any]) -> None:
+    from holdfast.cli import log_search
+
+    request = log_search.build_request(word, target.namespace, opts)
+    await log_search.print_matches(client, request, opts)
 
 
 async def _show(
