@@ -61,6 +61,8 @@ nav:
       - guides/ingress.md
       - guides/gateway-api.md
       - guides/certificates.md
+  - Observing:
+      - guides/logs.md
   - Security:
       - guides/security.md
       - guides/admission.md
