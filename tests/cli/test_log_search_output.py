@@ -1,0 +1,19 @@
+"""Test how `holdfast logs` prints the lines of a search."""
+
+from __future__ import annotations
+
+from holdfast.api.rpc.v1.log_search_pb2 import LogLine
+from holdfast.cli import log_search
+
+
+def test_a_line_has_its_pod_and_time():
+    line = LogLine(time_ns=10**9 + 5, pod="web", container="main", text=b"caf\xe9")
+    printed = log_search.format_lines([line], color=False, timestamps=True)
+    assert printed == b"[pod/web/main] 1970-01-01T00:00:01.000000005Z caf\xe9\n"
+    assert log_search.format_lines([line], color=True, timestamps=False).startswith(b"\x1b[")
+
+
+def test_escape_sequences_in_names_stay_text():
+    line = LogLine(pod="\x1b[2Jweb", container="a\nb", text=b"x")
+    printed = log_search.format_lines([line], color=False, timestamps=False)
+    assert printed == b"[pod/ [2Jweb/a b] x\n"
