@@ -28,7 +28,7 @@ from holdfast.node import main
 from holdfast.node.config import SHUTDOWN_GRACE_S, NodeConfig
 from holdfast.node.eviction import thresholds
 from holdfast.node.images.gc_policy import ImageGcPolicy
-from holdfast.node.logs.retention import LogRetention
+from holdfast.node.logs.retention import ArchiveBudget
 from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S
 from holdfast.node.nodestatus import NodeTaint
 from holdfast.runtime.hollow import HollowTimings
@@ -296,7 +296,7 @@ def _eviction_settings(options: SimpleNamespace) -> thresholds.EvictionSettings:
     )
 
 
-def _log_retention(options: SimpleNamespace) -> LogRetention:
+def _log_retention(options: SimpleNamespace) -> ArchiveBudget:
     """Return the budget of the log archive from the --log-archive-* flags."""
     size, age = options.log_archive_size, options.log_archive_age
     try:
@@ -306,7 +306,7 @@ def _log_retention(options: SimpleNamespace) -> LogRetention:
     if size_bytes < 0:
         raise ValueError(f'--log-archive-size: "{size}" is not a size such as 1Gi')
     age_s = 0.0 if age == "0" else thresholds.parse_duration_s(age, "--log-archive-age")
-    return LogRetention(size_bytes, age_s)
+    return ArchiveBudget(size_bytes, age_s)
 
 
 def _pairs(texts: Sequence[str], flag: str) -> dict[str, str]:

@@ -9,7 +9,7 @@ from pathlib import Path
 from holdfast.api.network_defaults import CLUSTER_DNS_IP
 from holdfast.node.eviction import thresholds
 from holdfast.node.images.gc_policy import ImageGcPolicy
-from holdfast.node.logs.retention import LogRetention
+from holdfast.node.logs.retention import ArchiveBudget
 from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S
 from holdfast.node.nodestatus import NodeTaint
 from holdfast.runtime.hollow import HollowTimings
@@ -73,5 +73,5 @@ class NodeConfig:
     """Whether an OOM kill hits only one process instead of the whole container."""
     restart_delay_s: float = CRASH_FIRST_S
     """The first CrashLoopBackOff delay."""
-    log_retention: LogRetention = field(default_factory=LogRetention)
+    log_retention: ArchiveBudget = field(default_factory=ArchiveBudget)
     """The budget for the logs of deleted pods, old container runs and rotated files."""

@@ -10,7 +10,7 @@ from holdfast.node.csi.publisher import CsiPublisher
 from holdfast.node.csi.registry import CsiDriverRegistry
 from holdfast.node.deviceplugins.manager import DeviceManager
 from holdfast.node.logs.archive import LogArchive
-from holdfast.node.logs.retention import LogRetention
+from holdfast.node.logs.retention import ArchiveBudget
 from holdfast.node.object_cache import NodeObjectCache
 from holdfast.node.specs.builder import NodeContext
 from holdfast.node.volumemanager.mounter import VolumeSources
@@ -86,7 +86,7 @@ class NodeDependencies:
     owners: ContainerOwners = field(default_factory=ContainerOwners)
     devices: DeviceManager | None = None
     """The device manager, or None if device plugins are not served."""
-    log_retention: LogRetention = field(default_factory=lambda: LogRetention(0, 0))
+    log_retention: ArchiveBudget = field(default_factory=lambda: ArchiveBudget(0, 0))
     """The budget of the log archive. By default nothing is archived."""
     log_archive: LogArchive = field(init=False)
     drivers: CsiPublisher = field(init=False)

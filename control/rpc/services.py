@@ -149,7 +149,7 @@ def build_handlers(
         PodsService(streams, authenticate).handler(),
         ImagesService(streams, authenticate).handler(),
         LogSearchService(
-            LogSearchHandler(cache, log_nodes, require, flow_control), authenticate
+            LogSearchHandler(cache, log_nodes, require, flow_control, clock), authenticate
         ).handler(),
         UsageService(
             UsageHandler(cache, parts.sessions, require), authenticate, flow_control

@@ -17,7 +17,7 @@ import structlog
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.node.logs.archive import LogArchive, describe_pod
-from holdfast.node.logs.retention import LogRetention
+from holdfast.node.logs.retention import ArchiveBudget
 from holdfast.node.machine.containers import ContainerStage
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.specs import builder, logpaths
@@ -45,7 +45,7 @@ async def rotate_all(
     Without an `archive`, the oldest files are deleted.
     """
     count = 0
-    archive = archive or LogArchive(node_context.data, LogRetention(0, 0))
+    archive = archive or LogArchive(node_context.data, ArchiveBudget(0, 0))
     await asyncio.to_thread(archive.register, [describe_pod(machine.pod) for machine in machines])
     for machine in machines:
         for record in list(machine.records()):

@@ -25,7 +25,7 @@ import structlog
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.node.directories import PRIVATE_MODE
 from holdfast.node.logs import retention, segments
-from holdfast.node.logs.retention import ArchivedFile, LogRetention
+from holdfast.node.logs.retention import ArchiveBudget, ArchivedFile
 from holdfast.node.logs.segments import LogSegment, SegmentKey
 
 EVERY_S = 10.0
@@ -88,7 +88,7 @@ def describe_pod(pod: core.Pod) -> LoggedPod:
 class LogArchive:
     """The archive in `data`, the agent's directory. Its methods block, and are thread-safe."""
 
-    def __init__(self, data: Path, budget: LogRetention) -> None:
+    def __init__(self, data: Path, budget: ArchiveBudget) -> None:
         self.lock = threading.RLock()
         """Held while log files are renamed or listed, so that a listing misses none."""
         self._live = data / "logs"

@@ -15,7 +15,7 @@ FILE_BYTES_MIN = 64 << 10
 """The least that a file counts for. It covers its directories, and limits the number of files."""
 
 
-class LogRetention(NamedTuple):
+class ArchiveBudget(NamedTuple):
     """The budget of a node's log archive. If either limit is 0, nothing is archived."""
 
     size_bytes: int = 1 << 30
@@ -44,7 +44,9 @@ class ArchivedFile(NamedTuple):
         return max(self.size_bytes, FILE_BYTES_MIN)
 
 
-def select_excess(files: Iterable[ArchivedFile], retention: LogRetention, now: float) -> list[Path]:
+def select_excess(
+    files: Iterable[ArchivedFile], retention: ArchiveBudget, now: float
+) -> list[Path]:
     """Return the files that are too old, and those that do not fit.
 
     Room is made in the namespace that uses the most, by deleting the oldest file of its largest

@@ -62,8 +62,10 @@ class LogSearchServer:
             )
             try:
                 while batch := await loop.run_in_executor(self._thread, next, batches, None):
-                    has_news = batch.lines or batch.progress_ns or batch.caught_up or batch.problem
-                    if has_news or loop.time() >= sent_at + HEARTBEAT_S:
+                    has_update = (
+                        batch.lines or batch.progress_ns or batch.caught_up or batch.problem
+                    )
+                    if has_update or loop.time() >= sent_at + HEARTBEAT_S:
                         await _send(batch, write)
                         sent_at = loop.time()
             finally:

@@ -81,8 +81,13 @@ class LogSearchHandler:
         nodes: ClusterLogNodes,
         require: RequireLeader,
         flow_control: FlowController,
+        clock: Callable[[], float],
     ) -> None:
-        """`require` raises ApiError unless this control node is the leader."""
+        """`require` raises ApiError unless this control node is the leader.
+
+        `clock` returns Unix seconds.
+        """
+        self._clock = clock
         self._cache = cache
         self._nodes = nodes
         self._require = require
@@ -109,7 +114,7 @@ class LogSearchHandler:
         namespace_uid = self._authorize(request, identity)
         request.resource = _BY_PLURAL.get(request.resource, request.resource)
         _validate(request)
-        merge = LogMerge(self._nodes, self._build_query(request, identity))
+        merge = LogMerge(self._nodes, self._build_query(request, identity), self._clock())
         clock = asyncio.get_running_loop().time
         authenticated_at, is_complete = clock(), True
         with self._reserve(identity):

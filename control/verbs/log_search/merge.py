@@ -11,7 +11,6 @@ import bisect
 import contextlib
 import heapq
 import math
-import time
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator
 from operator import attrgetter
@@ -49,11 +48,14 @@ class LogNodes(Protocol):
 class LogMerge:
     """One search across all nodes."""
 
-    def __init__(self, nodes: LogNodes, query: wire.NodeLogSearch, hold_s: float = HOLD_S) -> None:
+    def __init__(
+        self, nodes: LogNodes, query: wire.NodeLogSearch, now: float, hold_s: float = HOLD_S
+    ) -> None:
+        """`now` is in Unix seconds."""
         self._nodes = nodes
         self._query = query
         self._hold_s = hold_s
-        self._started_at = time.time()
+        self._started_at = now
         self._feeds: dict[str, NodeFeed] = {}
         self._tasks: list[asyncio.Task[None]] = []
         self._changed = asyncio.Event()

@@ -49,7 +49,7 @@ class ScriptedNodes(dict):
 
 async def events(nodes, hold_s=600, **fields):
     query = wire.NodeLogSearch(request=wire.LogSearchRequest(**fields))
-    async with contextlib.aclosing(LogMerge(nodes, query, hold_s).replies()) as replies:
+    async with contextlib.aclosing(LogMerge(nodes, query, 0, hold_s).replies()) as replies:
         async for reply in replies:
             for event in (*reply.warnings, *(line.time_ns for line in reply.lines)):
                 yield event

@@ -15,7 +15,7 @@ from holdfast.node.__main__ import parse_config
 from holdfast.node.agent import cni, log_rotation
 from holdfast.node.cgroups import CgroupManager, shares_to_weight
 from holdfast.node.logs.archive import LogArchive
-from holdfast.node.logs.retention import LogRetention
+from holdfast.node.logs.retention import ArchiveBudget
 from holdfast.node.nodestatus import NodeDescription, NodeHealth, NodeTaint
 from holdfast.node.prober import probes
 from holdfast.node.specs import slices
@@ -156,7 +156,7 @@ def test_cgroup_v2(tmp_path):
 
 def test_logs_rotate_and_old_runs_are_removed(tmp_path, monkeypatch):
     monkeypatch.setattr(log_rotation, "LOG_BYTES_MAX", 10)
-    archive = LogArchive(tmp_path, LogRetention(0, 0))
+    archive = LogArchive(tmp_path, ArchiveBudget(0, 0))
     path = tmp_path / "2.log"
     for number in range(6):
         path.write_bytes(b"x" * 10 + str(number).encode())

@@ -14,7 +14,7 @@ from holdfast.api.rpc.v1 import log_search_pb2 as wire
 from holdfast.node.logs import retention, segments
 from holdfast.node.logs.archive import LogArchive, LoggedPod
 from holdfast.node.logs.matching import LineMatcher
-from holdfast.node.logs.retention import ArchivedFile, LogRetention
+from holdfast.node.logs.retention import ArchiveBudget, ArchivedFile
 from holdfast.node.logs.search import NodeSearch
 
 START_S = 1_700_000_000
@@ -30,7 +30,7 @@ def record(second: int, text: str, tag: str = "stdout F") -> bytes:
 class Node:
     def __init__(self, data: Path) -> None:
         self.data = data
-        self.archive = LogArchive(data, LogRetention())
+        self.archive = LogArchive(data, ArchiveBudget())
 
     def write(self, pod: LoggedPod, *records: bytes, name: str = "0.log") -> Path:
         path = self.data / "logs" / pod.directory / "main" / name
@@ -84,7 +84,7 @@ def test_deleted_pods_are_found_after_a_restart(node):
     original = node.write(WEB, record(1, "one"), record(3, "three")).read_bytes()
     node.write(DB, record(2, "two"))
     node.delete(WEB)
-    node.archive = LogArchive(node.data, LogRetention())
+    node.archive = LogArchive(node.data, ArchiveBudget())
     assert texts(node.search()) == ["one", "two", "three"]
     node.archive.maintain(time.time())
     (path,) = node.data.glob("log-archive/*/main/*")
@@ -180,11 +180,11 @@ def test_nothing_remains_of_dropped_logs(node, cause):
     node.write(WEB, record(1, "a"))
     node.delete(WEB)
     if cause == "age":
-        node.archive.maintain(time.time() + LogRetention().age_s + 60)
+        node.archive.maintain(time.time() + ArchiveBudget().age_s + 60)
     elif cause == "disk pressure":
         node.archive.clear()
     else:
-        LogArchive(node.data, LogRetention(0)).maintain(time.time())
+        LogArchive(node.data, ArchiveBudget(0)).maintain(time.time())
     assert not list(node.data.glob("log-archive/*"))
 
 
@@ -194,5 +194,5 @@ def test_a_chatty_workload_displaces_only_its_own_logs():
 
     quiet = [file(1, "a", "quiet"), file(2, "b", "other")]
     chatty = [file(written_at, "a", "chatty") for written_at in range(10, 20)]
-    excess = retention.select_excess(quiet + chatty, LogRetention(5 << 20), 20)
+    excess = retention.select_excess(quiet + chatty, ArchiveBudget(5 << 20), 20)
     assert excess == [entry.path for entry in chatty[:7]]
