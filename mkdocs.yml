@@ -65,6 +65,7 @@ nav:
       - guides/usage.md
       - guides/changes.md
       - guides/traces.md
+      - guides/logs.md
   - Security:
       - guides/security.md
       - guides/admission.md

@@ -10,6 +10,7 @@ from holdfast.api.metrics import kubelet
 from holdfast.api.network_defaults import CLUSTER_DNS_IP
 from holdfast.node.eviction import thresholds
 from holdfast.node.images.gc_policy import ImageGcPolicy
+from holdfast.node.logs.retention import ArchiveBudget
 from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S
 from holdfast.node.nodestatus import NodeTaint
 from holdfast.runtime.hollow import HollowTimings
@@ -77,3 +78,5 @@ class NodeConfig:
     """Whether to keep the last day's resource usage."""
     kubelet_port: int = kubelet.PORT
     """The port on which a real node's metrics can be scraped. 0 disables it."""
+    log_retention: ArchiveBudget = field(default_factory=ArchiveBudget)
+    """The budget for the logs of deleted pods, old container runs and rotated files."""

@@ -30,6 +30,7 @@ from holdfast.control.rpc.gateways import GatewaysService
 from holdfast.control.rpc.interceptors import Authenticate
 from holdfast.control.rpc.kubelet_relay import KubeletAccess, KubeletRelayService
 from holdfast.control.rpc.node_metrics import NodeMetricsService
+from holdfast.control.rpc.log_search import LogSearchService
 from holdfast.control.rpc.planning import PlanningService
 from holdfast.control.rpc.pods import ImagesService, PodsService
 from holdfast.control.rpc.policies import PoliciesService
@@ -46,6 +47,7 @@ from holdfast.control.usage.ledger import UsageLedger
 from holdfast.control.usage.node_queries import ask_by_ticket
 from holdfast.control.usage.queries import UsageHistoryHandler
 from holdfast.control.tracing.tracer import ChangeTracer
+from holdfast.control.verbs.log_search.handler import ClusterLogNodes, LogSearchHandler
 from holdfast.control.verbs.streams import PodStreams
 from holdfast.control.verbs.usage import UsageHandler
 from holdfast.control.verbs.verbs import ApiVerbs, RequireLeader, always_leader
@@ -63,6 +65,7 @@ NAMES = tuple(
         "Images",
         "NodeMetrics",
         "KubeletRelay",
+        "LogSearch",
         "Usage",
         "UsageHistory",
         "Planning",
@@ -156,6 +159,7 @@ def build_handlers(
     ask_node = partial(ask_by_ticket, parts.streams)
     past_usage = UsageHistoryHandler(cache, parts.usage_ledger, ask_node, clock, require)
     changes = parts.changes or ChangeRecorder(cache, clock, age_s_max=0, bytes_max=0)
+    log_nodes = ClusterLogNodes(cache, parts.sessions, parts.streams)
     return [
         resources.ResourcesService(verbs, authenticate, parts.waiter).handler(),
         cluster.ClusterService(
@@ -178,6 +182,9 @@ def build_handlers(
         ImagesService(streams, authenticate).handler(),
         NodeMetricsService(streams, authenticate).handler(),
         KubeletRelayService(streams, parts.kubelet_access, authenticate, require).handler(),
+        LogSearchService(
+            LogSearchHandler(cache, log_nodes, require, flow_control, clock), authenticate
+        ).handler(),
         UsageService(
             UsageHandler(cache, parts.sessions, require), authenticate, flow_control
         ).handler(),
