@@ -148,14 +148,9 @@ async def _request(tls: ssl.SSLContext, url: str, form: bytes = b"") -> bytes:
     headers = client.default_headers(url)
     if form:
         headers.append(("Content-Type", "application/x-www-form-urlencoded"))
+    exchange = client.post(url, headers, form, tls) if form else client.get(url, headers, tls)
     try:
-        async with (
-            asyncio.timeout(FETCH_S),
-            client.request("POST" if form else "GET", url, headers, tls, form) as (
-                head,
-                connection,
-            ),
-        ):
+        async with asyncio.timeout(FETCH_S), exchange as (head, connection):
             if head.status_code not in ((200, 400, 401) if form else (200,)):
                 raise ValueError(f"{url} returned {head.status_code}")
             body = await connection.read_up_to(BYTES_MAX + 1)
