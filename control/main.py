@@ -59,6 +59,7 @@ from holdfast.control.gateway.distributor import RoutingDistributor
 from holdfast.control.gateway.metrics.monitor import TrafficMonitor
 from holdfast.control.loop_lag import LoopLag
 from holdfast.control.manager import Component, ComponentManager, Hook
+from holdfast.control.monitoring.collector import MetricSources, create_collector
 from holdfast.control.networkpolicy.distributor import PolicyDistributor
 from holdfast.control.operations.agents import OperationAgents
 from holdfast.control.planning.planner import Planner
@@ -83,7 +84,6 @@ from holdfast.control.sessions.streams import StreamBroker
 from holdfast.control.store.encryption.cipher import SALT_BYTES, Cipher, derive_root_key
 from holdfast.control.store.encryption.engine import EncryptingEngine
 from holdfast.control.store.encryption.rotation import DataKeyManager
-from holdfast.control.verbs.flowcontrol.controller import FlowController
 from holdfast.control.verbs.streams import PodStreams
 from holdfast.control.verbs.usage import UsageHandler
 from holdfast.control.verbs.verbs import ApiVerbs, TokenIssuers
@@ -508,12 +508,17 @@ class ControlNode:
     def _collector(
         self, core: _Core, verbs: ApiVerbs, leader: LeaderComponents
     ) -> metrics.ControlCollector:
-        definitions = self._metrics(core.sessions, leader, core.event_budget, verbs.flow_control)
-        return metrics.ControlCollector(
-            self._lag,
-            definitions,
-            lambda: core.traffic.metric_families() + leader.objective_metrics(),
+        sources = MetricSources(
+            engine=self.engine,
+            lag=self._lag,
+            verbs=verbs,
+            sessions=core.sessions,
+            traffic=core.traffic,
+            event_budget=core.event_budget,
+            leader=leader,
+            audit_log=self._audit[1] if self._audit else None,
         )
+        return create_collector(sources)
 
     def _maintain_kubeconfig(self, member_list: MemberList) -> None:
         if self.config.kubeconfig is not None:
@@ -536,60 +541,6 @@ class ControlNode:
             kubeconfig.update(path, kubeconfig.ours(admin, server))
         except (ApiError, OSError) as error:
             log.warning("kubeconfig not written", path=str(path), error=str(error))
-
-    def _metrics(
-        self,
-        sessions: NodeSessions,
-        leader: LeaderComponents,
-        event_budget: EventBudget,
-        flow_control: FlowController,
-    ) -> list[metrics.MetricDefinition]:
-        metric, status = metrics.MetricDefinition, self.engine.status
-        return [
-            metric("store_revision", "Revision of the store.", lambda: status().revision),
-            metric("store_objects", "Objects in the store.", lambda: status().objects),
-            metric(
-                "store_database_bytes", "Size of the database.", lambda: status().database_bytes
-            ),
-            metric("leads", "Whether this control node leads.", lambda: int(status().leader)),
-            metric("sessions", "Open node sessions.", sessions.connected),
-            metric("events_waiting", "Events not written yet.", lambda: leader.events_waiting),
-            metric(
-                "events_dropped", "Events dropped.", lambda: leader.events_dropped, counter=True
-            ),
-            metric(
-                "events_refused",
-                "Events from nodes that were rejected.",
-                lambda: event_budget.rejected,
-                counter=True,
-            ),
-            metric("seats_taken", "Flow control seats in use.", lambda: flow_control.taken),
-            metric(
-                "requests_waiting",
-                "Requests waiting in flow control queues.",
-                lambda: flow_control.waiting,
-            ),
-            metric(
-                "watches_open",
-                "Open watches and streams of users.",
-                lambda: flow_control.long_running,
-            ),
-            metric(
-                "requests_refused",
-                "Requests rejected by flow control.",
-                lambda: flow_control.rejected,
-                counter=True,
-            ),
-            *self._audit_metrics(),
-        ]
-
-    def _audit_metrics(self) -> list[metrics.MetricDefinition]:
-        if self._audit is None:
-            return []
-        audit_log, text = self._audit[1], "Lines of the audit log that were lost."
-        return [
-            metrics.MetricDefinition("audit_events_dropped", text, lambda: audit_log.dropped, True)
-        ]
 
 
 def _on_removed(hub: WatchHub, readiness: ReadinessGate) -> None:
