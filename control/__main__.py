@@ -53,6 +53,12 @@ DNS_OFFSET = 10
 )
 @click.option("--metrics-port", default=0, help="The port of /metrics on loopback. 0 disables it.")
 @click.option(
+    "--state-metrics/--no-state-metrics",
+    default=True,
+    show_default=True,
+    help="Serve the metrics of kube-state-metrics at /metrics/state of the REST API.",
+)
+@click.option(
     "--kubeconfig", type=click.Path(path_type=Path), help="Where to write the admin's kubeconfig."
 )
 @click.option(

@@ -49,6 +49,8 @@ class ControlConfig:
     """
     metrics_port: int = 0
     """The port of /metrics on loopback, or 0 for none."""
+    state_metrics: bool = True
+    """Whether the REST API serves /metrics/state."""
     kubeconfig: Path | None = None
     """Where to write the administrator's kubeconfig, or None to write none."""
     name: str = ""

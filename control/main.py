@@ -60,6 +60,8 @@ from holdfast.control.gateway.metrics.monitor import TrafficMonitor
 from holdfast.control.loop_lag import LoopLag
 from holdfast.control.manager import Component, ComponentManager, Hook
 from holdfast.control.monitoring.collector import MetricSources, create_collector
+from holdfast.control.monitoring.raft_metrics import RaftMetrics
+from holdfast.control.monitoring.state.endpoint import StateEndpoint
 from holdfast.control.networkpolicy.distributor import PolicyDistributor
 from holdfast.control.operations.agents import OperationAgents
 from holdfast.control.planning.planner import Planner
@@ -71,12 +73,14 @@ from holdfast.control.registry import DerivedRandomness, IdGenerator, Registry
 from holdfast.control.rest.aggregated.proxy import AggregatorProxy
 from holdfast.control.rest.handler import ApiServerHandler, HandlerDependencies
 from holdfast.control.rest.leader_client import LeaderClient
+from holdfast.control.rest.request_meter import RestRequestMeter
 from holdfast.control.rest.server import RestServer
 from holdfast.control.rest.streams.dialer import ControlNodeDialer
 from holdfast.control.rest.streams.proxy_targets import ProxyTargets
 from holdfast.control.rpc import members, services
 from holdfast.control.rpc.interceptors import context_authenticator, credentials_from_context
 from holdfast.control.rpc.leader_gate import LeaderGate
+from holdfast.control.rpc.request_meter import with_metrics
 from holdfast.control.rpc.server import ControlGrpcServer, GrpcListener, ListenError, serve
 from holdfast.control.sessions.drivers import SessionCsiCaller
 from holdfast.control.sessions.sessions import NodeSessions
@@ -84,6 +88,7 @@ from holdfast.control.sessions.streams import StreamBroker
 from holdfast.control.store.encryption.cipher import SALT_BYTES, Cipher, derive_root_key
 from holdfast.control.store.encryption.engine import EncryptingEngine
 from holdfast.control.store.encryption.rotation import DataKeyManager
+from holdfast.control.store.raft_engine import RaftEngine
 from holdfast.control.verbs.streams import PodStreams
 from holdfast.control.verbs.usage import UsageHandler
 from holdfast.control.verbs.verbs import ApiVerbs, TokenIssuers
@@ -443,6 +448,7 @@ class ControlNode:
         handlers = with_auditing(
             services.build_handlers(dependencies, time.time, self._rng), self._auditor
         )
+        handlers = with_metrics(handlers, verbs, time.monotonic)
         server = self._grpc = await serve(listeners, handlers, services.NAMES)
         self._revocations.listen(lambda _: server.expel(self._check_revoked))
 
@@ -470,6 +476,7 @@ class ControlNode:
         config, cache, require = self.config, self.cache, core.leadership.require
         if not config.rest:
             return None
+        state = StateEndpoint(cache, lambda: self._group.view.leads)
         dependencies = HandlerDependencies(
             verbs=verbs,
             pods=PodStreams(
@@ -485,8 +492,10 @@ class ControlNode:
             aggregated=AggregatorProxy(cache, core.catalog, verbs.flow_control),
             alone=self._store.alone,
             metrics=partial(metrics.render, self._collector(core, verbs, leader)),
+            state_metrics=state.respond if config.state_metrics else None,
         )
-        server = RestServer(ApiServerHandler(dependencies), self._auditor)
+        meter = RestRequestMeter(verbs.request_stats, verbs.find_custom_kind, time.monotonic)
+        server = RestServer(ApiServerHandler(dependencies), self._auditor, meter)
         try:
             addresses = [(host, config.rest) for host in config.listen]
             floating = (config.floating_address, config.rest) if config.floating_address else None
@@ -508,15 +517,23 @@ class ControlNode:
     def _collector(
         self, core: _Core, verbs: ApiVerbs, leader: LeaderComponents
     ) -> metrics.ControlCollector:
+        raft = self._store.engine
         sources = MetricSources(
             engine=self.engine,
             lag=self._lag,
             verbs=verbs,
             sessions=core.sessions,
+            routing=core.routing,
             traffic=core.traffic,
             event_budget=core.event_budget,
             leader=leader,
             audit_log=self._audit[1] if self._audit else None,
+            raft=RaftMetrics(raft) if isinstance(raft, RaftEngine) else None,
+            member_list=core.member_list,
+            authenticator=self._authenticator,
+            ca=self._ca,
+            data_dir=self.config.data_dir,
+            clock=time.time,
         )
         return create_collector(sources)
 

@@ -38,6 +38,8 @@ The storage format is a cluster-wide version number that rises only after an upg
 control node would run the request as the caller, who may have more permissions.
 """
 
+SHORT_LIVED_S = 30 * 86400
+"""A certificate with at most this lifetime is assumed to be renewed automatically."""
 BEARER = "Bearer "
 """The prefix of a token in the `authorization` header."""
 
@@ -140,6 +142,20 @@ class Authenticator:
         except ApiError:
             return None  # the call was rejected, or needs no credentials
         return self._revocation_error(caller)
+
+    def first_user_expiry(self) -> float | None:
+        """Return when the first of the users' client certificates that were seen here expires.
+
+        Only each user's newest certificate counts, and only while it is valid. Certificates that
+        are short-lived by design, such as those of nodes, do not. Any thread may call this.
+        """
+        expiries: dict[str, float] = {}
+        for credential, caller in list(self._cache.items()):
+            name, lifetime_s = caller.identity.name, caller.valid_until - caller.issued_at_ms / 1000
+            if isinstance(credential, bytes) and lifetime_s > SHORT_LIVED_S:
+                expiries[name] = max(caller.valid_until, expiries.get(name, 0))
+        now = self._clock()
+        return min((expiry for expiry in expiries.values() if expiry > now), default=None)
 
     def _revocation_error(self, caller: _VerifiedCaller) -> ApiError | None:
         """Return an error if the certificate is revoked. A gateway's is revoked with its node's."""

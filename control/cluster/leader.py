@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from holdfast.control.cluster.floating_address import FloatingAddress
     from holdfast.control.cluster.member_list import MemberList
     from holdfast.control.config import ControlConfig
+    from holdfast.control.controllers.workqueue import WorkQueue
     from holdfast.control.gateway.distributor import RoutingDistributor
     from holdfast.control.gateway.metrics.monitor import TrafficMonitor
     from holdfast.control.networkpolicy.distributor import PolicyDistributor
@@ -119,6 +120,8 @@ class LeaderComponents:
         self._node_table: NodeTable | None = None
         self._runner: ControllerRunner | None = None
         self._hpa: HpaController | None = None
+        self.scheduler: SchedulerLoop | None = None
+        """The scheduler of the latest term that this control node led, for /metrics."""
 
     def components(self) -> list[Component]:
         """Return the components in the order in which they start.
@@ -161,6 +164,11 @@ class LeaderComponents:
     def events_dropped(self) -> int:
         """The number of Events dropped in this term, for /metrics."""
         return self._recorder.dropped
+
+    @property
+    def workqueues(self) -> dict[str, WorkQueue]:
+        """The workqueues of the latest term by controller name, for /metrics."""
+        return self._runner.queues if self._runner else {}
 
     def objective_metrics(self) -> list[Metric]:
         """Return the metrics of the ServiceLevelObjectives, which only the leader has."""
@@ -233,7 +241,7 @@ class LeaderComponents:
 
     def _run_scheduler(self, term: int) -> Coroutine[Any, Any, None]:
         deps = self._deps
-        scheduler = SchedulerLoop(
+        scheduler = self.scheduler = SchedulerLoop(
             deps.cache,
             deps.registry,
             self._recorder,

@@ -72,6 +72,8 @@ class MemberList:
         self._local_member = local_member
         self._listeners: list[AddressListener] = []
         self._published: tuple[str, ...] = ()
+        self.size = len(group.members())
+        """The number of control nodes. Any thread may read it."""
         self._changed = asyncio.Event()  # wakes `lead` when an entry changes
         rows.subscribe(RESOURCE, self._rows_changed)
         group.watch(self._on_leadership_change)
@@ -151,6 +153,7 @@ class MemberList:
 
     def _publish(self) -> None:
         self._changed.set()
+        self.size = len(self._group.members())
         current = self._addresses()
         if current != self._published:
             self._published = current

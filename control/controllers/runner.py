@@ -144,6 +144,11 @@ class ControllerRunner:
         return {worker.controller.name: worker.counters for worker in self._workers}
 
     @property
+    def queues(self) -> dict[str, WorkQueue]:
+        """Return the workqueues by controller name."""
+        return {worker.controller.name: worker.queue for worker in self._workers}
+
+    @property
     def queue_depths(self) -> dict[str, int]:
         """Return the number of keys that are queued or in progress, by controller name."""
         return {
@@ -246,7 +251,7 @@ class ControllerRunner:
                 decisions.append((key, decision))
                 writes += len(decision.actions)
             else:
-                worker.queue.finish(key, ReconcileResult.DONE, now, decision.requeue_at)
+                worker.queue.finish(key, ReconcileResult.DONE, self._clock(), decision.requeue_at)
         if decisions:
             self._start_commit(worker, decisions)
         return reconciled > 0

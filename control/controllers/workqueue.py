@@ -16,9 +16,11 @@ import heapq
 from enum import StrEnum
 
 from holdfast.control.controllers.reconcile import ReconcileKey
+from holdfast.control.histogram import BucketCounts
 
 BACKOFF_BASE_S = 0.01
 BACKOFF_MAX_S = 30.0
+DURATION_BOUNDS_S = (1e-8, 1e-7, 1e-6, 1e-5, 1e-4, 0.001, 0.01, 0.1, 1.0, 10.0)
 
 
 class ReconcileResult(StrEnum):
@@ -34,7 +36,9 @@ class WorkQueue:
 
     def __init__(self, interval_s: float = 0.0) -> None:
         self._interval_s = interval_s
-        self._ready: dict[ReconcileKey, None] = {}  # keys that can be taken, oldest first
+        # The keys that can be taken, oldest first, and since when.
+        self._ready: dict[ReconcileKey, float] = {}
+        self._taken_at: dict[ReconcileKey, float] = {}  # when each key in progress was taken
         # The keys in progress. The value is True if the key was added again after it was taken.
         self._busy: dict[ReconcileKey, bool] = {}
         self._due: dict[ReconcileKey, float] = {}  # when each delayed key becomes ready
@@ -44,6 +48,13 @@ class WorkQueue:
         self._rate_limited_until: dict[ReconcileKey, float] = {}
         self._backoff_until: dict[ReconcileKey, float] = {}  # when each key's backoff ends
         self._failures: dict[ReconcileKey, int] = {}
+        self.adds = 0
+        """How often a key has become ready."""
+        self.retries = 0
+        self.queue_durations_s = BucketCounts(DURATION_BOUNDS_S)
+        """How long keys were ready before they were taken."""
+        self.work_durations_s = BucketCounts(DURATION_BOUNDS_S)
+        """How long keys were in progress, including their commits."""
 
     def __len__(self) -> int:
         return len(self._ready)
@@ -58,6 +69,11 @@ class WorkQueue:
         """Return the number of keys whose writes are in flight."""
         return len(self._busy)
 
+    @property
+    def taken_times(self) -> list[float]:
+        """Return when each key in progress was taken. Any thread may read this."""
+        return list(self._taken_at.values())
+
     def add(self, key: ReconcileKey, now: float) -> None:
         """Queue the key, or schedule it for the end of its interval or backoff."""
         if key in self._busy:
@@ -67,7 +83,7 @@ class WorkQueue:
                 self._rate_limited_until.get(key, 0.0), self._backoff_until.get(key, 0.0)
             )
             if wait_until <= now:
-                self._ready[key] = None
+                self._make_ready(key, now)
             else:
                 self._add_at(key, wait_until)
 
@@ -77,7 +93,8 @@ class WorkQueue:
         if not self._ready:
             return None
         key = next(iter(self._ready))
-        del self._ready[key]
+        self.queue_durations_s.observe(now - self._ready.pop(key))
+        self._taken_at[key] = now
         self._due.pop(key, None)
         self._backoff_until.pop(key, None)
         self._busy[key] = False
@@ -99,12 +116,13 @@ class WorkQueue:
         is ignored unless the result is DONE, because a failed key is always retried.
         """
         dirty = self._busy.pop(key)
+        self.work_durations_s.observe(now - self._taken_at.pop(key))
         if result is not ReconcileResult.DONE:
             self._back_off(key, result, now)
             return
         self._failures.pop(key, None)
         if requeue_at is not None and requeue_at <= now:
-            self._ready[key] = None
+            self._make_ready(key, now)
             return
         if requeue_at is not None:
             self._add_at(key, requeue_at)
@@ -117,6 +135,10 @@ class WorkQueue:
             heapq.heappop(self._heap)
         return self._heap[0][0] if self._heap else None
 
+    def _make_ready(self, key: ReconcileKey, now: float) -> None:
+        self._ready[key] = now
+        self.adds += 1
+
     def _add_at(self, key: ReconcileKey, when: float) -> None:
         due = self._due.get(key)
         if due is None or when < due:
@@ -128,8 +150,8 @@ class WorkQueue:
             when, key = heapq.heappop(self._heap)
             if self._due.get(key) == when:
                 del self._due[key]
-                if key not in self._busy:
-                    self._ready[key] = None
+                if key not in self._busy and key not in self._ready:
+                    self._make_ready(key, when)
         while self._rate_limited_until:
             key, until = next(iter(self._rate_limited_until.items()))
             if until > now:
@@ -137,10 +159,11 @@ class WorkQueue:
             del self._rate_limited_until[key]
 
     def _back_off(self, key: ReconcileKey, result: ReconcileResult, now: float) -> None:
+        self.retries += 1
         failures = self._failures.get(key, 0)
         self._failures[key] = failures + 1
         if result is ReconcileResult.CONFLICT and failures == 0:
-            self._ready[key] = None
+            self._make_ready(key, now)
             return
         self._backoff_until[key] = now + min(
             BACKOFF_MAX_S, BACKOFF_BASE_S * 2.0 ** min(failures, 20)

@@ -100,6 +100,10 @@ class RoutingTerm:
         """The last report of each gateway that has connected in this term, by node."""
         return self._states
 
+    def gateway_health(self) -> dict[str, bool]:
+        """See GatewayEndpointsController.health."""
+        return self._endpoints.health()
+
     def routed_services(self, namespace: str) -> Collection[str]:
         """Return the names of a namespace's Services to which the table refers."""
         return self._resolver.services(namespace)

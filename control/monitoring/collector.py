@@ -2,15 +2,30 @@
 
 from __future__ import annotations
 
+import shutil
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from prometheus_client.process_collector import ProcessCollector
+
 from holdfast.control.metrics import ControlCollector, MetricDefinition
+from holdfast.control.monitoring import apiserver, leader_metrics, raft_metrics
+from holdfast.control.monitoring.families import gauge
 
 if TYPE_CHECKING:
-    from holdfast.control.audit.log_backend import AuditLog
+    from collections.abc import Callable
+    from pathlib import Path
+
+    from prometheus_client.metrics_core import Metric
+
+    from holdfast.control.access import Authenticator
+    from holdfast.control.access.ca import CertificateAuthority
+    from holdfast.control.audit.log_backend import AuditLogBackend
     from holdfast.control.cluster.leader import LeaderComponents
+    from holdfast.control.cluster.member_list import MemberList
     from holdfast.control.event_budget import EventBudget
+    from holdfast.control.gateway.distributor import RoutingDistributor
     from holdfast.control.gateway.metrics.monitor import TrafficMonitor
     from holdfast.control.loop_lag import LoopLag
     from holdfast.control.sessions.sessions import NodeSessions
@@ -26,20 +41,49 @@ class MetricSources:
     lag: LoopLag
     verbs: ApiVerbs
     sessions: NodeSessions
+    routing: RoutingDistributor
     traffic: TrafficMonitor
     event_budget: EventBudget
     leader: LeaderComponents
-    audit_log: AuditLog | None
+    audit_log: AuditLogBackend | None
     """None if auditing is disabled."""
+    raft: raft_metrics.RaftMetrics | None
+    """None if the state is in etcd, which has metrics of its own."""
+    member_list: MemberList
+    authenticator: Authenticator
+    ca: CertificateAuthority
+    data_dir: Path
+    clock: Callable[[], float]
+    """Returns Unix seconds."""
 
 
 def create_collector(sources: MetricSources) -> ControlCollector:
     """Return the collector of /metrics."""
+    process = ProcessCollector(registry=None)
     return ControlCollector(
-        sources.lag,
-        _definitions(sources),
-        lambda: sources.traffic.metric_families() + sources.leader.objective_metrics(),
+        sources.lag, _definitions(sources), lambda: [*_families(sources), *process.collect()]
     )
+
+
+def _families(sources: MetricSources) -> Iterator[Metric]:
+    """Yield the metrics that have labels or standard names."""
+    leader, status = sources.leader, sources.engine.status()
+    yield from sources.traffic.metric_families()
+    yield from leader.objective_metrics()
+    yield from apiserver.families(sources.verbs)
+    if sources.raft is not None:
+        yield from sources.raft.families(status.database_bytes)
+    if (expiry := sources.authenticator.first_user_expiry()) is not None:
+        text = "When the first long-lived client certificate of a user expires."
+        yield gauge("holdfast_user_certificate_expiration_timestamp_seconds", text, (), {(): expiry})
+    if (routing := sources.routing.term) is not None:
+        health = {(node,): is_up for node, is_up in routing.gateway_health().items()}
+        text = "Whether a node's gateway is connected and reports no problem."
+        yield gauge("holdfast_gateway_healthy", text, ("node",), health)
+    if status.leader:
+        yield from leader_metrics.workqueue_families(leader.workqueues, sources.clock())
+        if leader.scheduler is not None:
+            yield from leader_metrics.scheduler_families(leader.scheduler)
 
 
 def _definitions(sources: MetricSources) -> list[MetricDefinition]:
@@ -51,6 +95,24 @@ def _definitions(sources: MetricSources) -> list[MetricDefinition]:
         metric("store_objects", "Objects in the store.", lambda: status().objects),
         metric("store_database_bytes", "Size of the database.", lambda: status().database_bytes),
         metric("leads", "Whether this control node leads.", lambda: int(status().leader)),
+        metric(
+            "store_disk_available_bytes",
+            "Free space on the file system of the data directory.",
+            lambda: shutil.disk_usage(sources.data_dir).free,
+        ),
+        metric(
+            "store_disk_capacity_bytes",
+            "Size of the file system of the data directory.",
+            lambda: shutil.disk_usage(sources.data_dir).total,
+        ),
+        metric(
+            "ca_expiration_timestamp_seconds",
+            "When the certificate of the cluster's CA expires.",
+            lambda: sources.ca.certificate.x509.not_valid_after_utc.timestamp(),
+        ),
+        metric(
+            "control_nodes", "Control nodes that are members.", lambda: sources.member_list.size
+        ),
         metric("sessions", "Open node sessions.", sources.sessions.connected),
         metric("events_waiting", "Events not written yet.", lambda: leader.events_waiting),
         metric("events_dropped", "Events dropped.", lambda: leader.events_dropped, counter=True),

@@ -94,6 +94,8 @@ class HandlerDependencies:
     """Returns this control node's metrics in Prometheus' text format. It runs in a thread."""
     waiter: ReadinessWaiter | None = None
     """Serves the `wait` option of writes."""
+    state_metrics: Callable[[RestRequest], RestResponse] | None = None
+    """Responds with the metrics of the cluster's objects, or is None if they are disabled."""
 
 
 class ResourceRoute(NamedTuple):
@@ -150,6 +152,7 @@ class ApiServerHandler:
         return [
             PathRoute("/openapi/.*", self._openapi),
             PathRoute("/metrics", self._prometheus_metrics),
+            PathRoute("/metrics/state", self._state_metrics),
             PathRoute(re.escape(issuer.CONFIGURATION) + "/?", self._issuer_configuration),
             PathRoute(re.escape(issuer.KEYS) + "/?", self._issuer_keys),
             PathRoute("/apis?/*", self._group_list),
@@ -364,6 +367,11 @@ class ApiServerHandler:
     async def _prometheus_metrics(self, request: RestRequest) -> RestResponse:
         _require_read(request)
         return RestResponse(await asyncio.to_thread(self._deps.metrics), TEXT)
+
+    async def _state_metrics(self, request: RestRequest) -> RestResponse:
+        _require_read(request)
+        respond = self._deps.state_metrics
+        return respond(request) if respond else page_not_found()
 
     async def _index(self, request: RestRequest) -> RestResponse:
         """Handle "/", which lists the server's paths."""

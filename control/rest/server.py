@@ -31,6 +31,7 @@ from holdfast.control.rest.http.parser import IncomingRequest
 from holdfast.control.rest.http.sender import send
 from holdfast.control.rest.http.upgrades import upgrade
 from holdfast.control.rest.messages import RestRequest, RestResponse, UpgradeResponse
+from holdfast.control.rest.request_meter import RestRequestMeter
 from holdfast.control.verbs.errors import to_api_error
 
 BACKLOG = 4096
@@ -51,8 +52,14 @@ _UNREADABLE = IncomingRequest(
 class RestServer:
     """Serves a request handler over HTTP/1.1 between `listen` and `stop`."""
 
-    def __init__(self, handler: ApiServerHandler, auditor: Auditor | None = None) -> None:
-        """`auditor` is None if there is no audit log."""
+    def __init__(
+        self,
+        handler: ApiServerHandler,
+        auditor: Auditor | None = None,
+        meter: RestRequestMeter | None = None,
+    ) -> None:
+        """`auditor` is None if there is no audit log. `meter` counts the requests."""
+        self._meter = meter
         self._handler = handler
         self._auditor = auditor
         self._serving: dict[ServerConnection, asyncio.Task[None]] = {}
@@ -160,6 +167,7 @@ class RestServer:
             audit_call = self._auditor.open(
                 incoming.target, method=method, address=credentials.address, agent=agent
             )
+        metered = self._meter.begin(incoming) if self._meter else None
         try:
             response = await self._handle(connection, incoming, credentials)
             if isinstance(response, UpgradeResponse):
@@ -172,6 +180,8 @@ class RestServer:
             await send(connection, incoming, response)
         finally:
             self._long_running.pop(connection, None)
+            if self._meter and metered:
+                self._meter.end(metered, status)
             if audit_call is not None:
                 audit_call.code = status
                 audit_call.end()

@@ -138,7 +138,10 @@ def bidirectional_handler(
 async def _abort(context: Context, name: str, error: Exception) -> NoReturn:
     api_error = to_api_error(name, error)
     recording.record_error(api_error)
-    await grpc_status.abort(context, api_error)
+    try:
+        await grpc_status.abort(context, api_error)
+    except grpc.aio.AbortError as abort:
+        raise abort from api_error  # `request_meter` reads the cause
 
 
 def leader_only(

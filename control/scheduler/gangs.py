@@ -62,8 +62,8 @@ class Gangs:
         self._unschedulable: dict[GroupKey, None] = {}
 
     def __len__(self) -> int:
-        """Return the number of waiting pods."""
-        return sum(len(gang.waiting) for gang in self._gangs.values())
+        """Return the number of waiting pods. Any thread may call this."""
+        return sum(len(gang.waiting) for gang in list(self._gangs.values()))
 
     def get(self, group: GroupKey) -> Gang | None:
         """Return a group's gang, or None if it is unknown."""

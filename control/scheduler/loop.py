@@ -15,6 +15,7 @@ from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.objects import events
 from holdfast.api.objects.pods.defaults import SCHEDULER
 from holdfast.api.quantity import QuantityError
+from holdfast.control.histogram import BucketCounts, doubling_bounds
 from holdfast.control.informer import Informer
 from holdfast.control.scheduler.scheduler import RESOURCES, Scheduler, SchedulerStep
 
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
 
 COMMITS_MAX = 2
 """The most commits in flight: one is prepared while another is written."""
+ATTEMPT_BOUNDS_S = doubling_bounds(0.001, 15)
 SOURCE = events.EventSource(SCHEDULER)
 
 log = structlog.get_logger()
@@ -64,6 +66,11 @@ class SchedulerLoop:
         packs: bool = False,
     ) -> None:
         self.counters = SchedulerCounters()
+        self.attempt_durations_s = {
+            result: BucketCounts(ATTEMPT_BOUNDS_S)
+            for result in ("scheduled", "unschedulable", "error")
+        }
+        """The time from the start of a pod's batch to its result, including the commit."""
         self._registry = registry
         self._recorder = recorder
         self._clock = clock
@@ -82,6 +89,11 @@ class SchedulerLoop:
     def table(self) -> NodeTable:
         """Return the live node table. The `planning` package copies it to try out placements."""
         return self._scheduler.table
+
+    @property
+    def core(self) -> Scheduler:
+        """Return the scheduler's core, for reading its metrics."""
+        return self._scheduler
 
     async def run(self, term: int = 0) -> None:
         """Schedule until cancelled. Every commit carries `term`, the leader's term."""
@@ -103,15 +115,18 @@ class SchedulerLoop:
         """Place one batch, and start its commit. Return False if there is nothing to do."""
         if len(self._commits) >= COMMITS_MAX:
             return False
-        step = self._scheduler.step(self._clock())
+        started_at = self._clock()
+        step = self._scheduler.step(started_at)
+        if failures := self._scheduler.unschedulable - self.counters.unschedulable:
+            self.attempt_durations_s["unschedulable"].observe(self._clock() - started_at, failures)
         self._record_events()
         if step is None:
             return False
         if step.writes or step.placement.awaiting_volumes or step.preemptions:
-            self._informer.spawn(self._commits, self._commit(step))
+            self._informer.spawn(self._commits, self._commit(step, started_at))
         return True
 
-    async def _commit(self, step: SchedulerStep) -> None:
+    async def _commit(self, step: SchedulerStep, started_at: float) -> None:
         """Commit a batch, and report each result to the scheduler so that it can undo failures."""
         placement, scheduler = step.placement, self._scheduler
         intents = [*step.writes, *step.preemptions]
@@ -125,6 +140,7 @@ class SchedulerLoop:
             result = results[index] if results else None
             if result is None or isinstance(result, ApiError):
                 self.counters.rejected += 1
+                self.attempt_durations_s["error"].observe(now - started_at)
                 if result is not None:
                     log.info(
                         "binding rejected", pod="/".join(binding.pod.key), error=result.message
@@ -132,6 +148,7 @@ class SchedulerLoop:
                 scheduler.binding_rejected(binding, now)
             else:
                 self.counters.bound += 1
+                self.attempt_durations_s["scheduled"].observe(now - started_at)
                 scheduler.bound(binding, result.entry)
         for binding in placement.awaiting_volumes:
             scheduler.node_selected(binding, now)

@@ -124,6 +124,16 @@ class SchedulingQueue:
         return len(self._ready)
 
     @property
+    def backing_off(self) -> int:
+        """Return the number of pods whose binding was rejected, and that wait to be tried again."""
+        return len(self._backoff)
+
+    @property
+    def parked(self) -> int:
+        """Return the number of unschedulable pods."""
+        return len(self._shape_of)
+
+    @property
     def unschedulable(self) -> dict[PodShape, UnschedulablePods]:
         """Return the unschedulable pods by shape."""
         return self._unschedulable

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.objects import events, readiness
 from holdfast.api.objects.storage.claims import CLAIMS
 from holdfast.control.cache.indexes import NODE_AT
+from holdfast.control.histogram import BucketCounts, doubling_bounds
 from holdfast.control.scheduler import intents, scores, volumebinding
 from holdfast.control.scheduler.affinity_terms import traits_of
 from holdfast.control.scheduler.gang_placement import GangPlacer, GangResult
@@ -94,6 +95,8 @@ class Scheduler:
     ) -> None:
         self.events: list[tuple[CacheEntry, events.EventInfo]] = []
         self.unschedulable = 0  # attempts that found no node
+        self.preemption_attempts = 0
+        self.preemption_victims = BucketCounts(doubling_bounds(1, 7))  # for each nominated pod
         self._objects = objects
         self._rng = rng
         self._view = create_view(objects, advice, packs=packs)
@@ -118,6 +121,19 @@ class Scheduler:
         """Return the number of pods that are not bound to a node yet."""
         nominated = len(self._preemptor.nominations) + len(self._ready_nominations)
         return len(self._queue) + len(self._gangs) + len(self._in_flight) + nominated
+
+    @property
+    def pending(self) -> dict[str, int]:
+        """Return the number of waiting pods by the name of their queue in kube-scheduler.
+
+        A gang's pods count as gated. Any thread may read this.
+        """
+        return {
+            "active": self._queue.ready,
+            "backoff": self._queue.backing_off,
+            "unschedulable": self._queue.parked + len(self._preemptor.nominations),
+            "gated": len(self._gangs),
+        }
 
     @property
     def table(self) -> NodeTable:
@@ -370,12 +386,15 @@ class Scheduler:
             else:
                 failures.append((pod, failure))
         result = self._preemptor.preempt(failures, self._rng)
+        self.preemption_attempts += len(failures) - len(result.retry)
         for pod in result.retry:
             self._queue.offer(pod)
         self._ready_nominations += result.ready
         for pod, failure in result.failures:
             writes += self._mark_unschedulable(pod, failure, now)
         for nomination, failure in result.nominated:
+            victims = self._preemptor.nominations.victim_count(nomination.pod.key)
+            self.preemption_victims.observe(victims)
             message = failure._replace(advice="").message
             text = f"{message} Pods of a lower priority are leaving {nomination.node} for it."
             writes += self._report_unschedulable(nomination.pod.key, text, now, nomination.node)

@@ -51,7 +51,7 @@ from holdfast.control.store.engine import (
 )
 from holdfast.control.store.group_commit import add_all, join, split
 from holdfast.control.store.replicated import queries, snapshot_tables
-from holdfast.control.store.replicated.components import EngineComponents
+from holdfast.control.store.replicated.components import EngineComponents, RaftStats
 from holdfast.control.store.replicated.loader import InitialState, OpenStore, open_store
 from holdfast.control.store.replicated.members import MemberStatus, RaftMember
 from holdfast.control.store.replicated.writer import LogRetention
@@ -376,6 +376,10 @@ class RaftEngine:
         """See Engine.status."""
         components = self._require_open()
         return queries.status(components.store, components.driver.view, self.disk.file_bytes())
+
+    def stats(self) -> RaftStats:
+        """Return this member's numbers for /metrics. Any thread may call this."""
+        return self._require_open().stats()
 
     @property
     def _store(self) -> OpenStore:

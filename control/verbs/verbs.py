@@ -29,6 +29,7 @@ from holdfast.control.verbs.flowcontrol import costs
 from holdfast.control.verbs.flowcontrol.controller import FlowController
 from holdfast.control.verbs.patch import PatchHandler
 from holdfast.control.verbs.read import ReadHandler
+from holdfast.control.verbs.request_stats import RequestStats
 from holdfast.control.verbs.reviews import ReviewHandler
 from holdfast.control.verbs.token_requests import TokenRequestHandler, is_token_request
 from holdfast.control.verbs.watch import WatchHandler
@@ -74,6 +75,7 @@ class ApiVerbs:
         accounts = tokens.accounts
         self.flow_control = FlowController()
         self.flow_control.watch_configuration(cache)
+        self.request_stats = RequestStats()
         self._engine = engine
         self._registry = registry
         self._accounts = accounts

@@ -120,6 +120,11 @@ class RaftDriver:
         """
         return self._node.raft.log.applied
 
+    @property
+    def committed(self) -> int:
+        """The highest index that is known to be committed."""
+        return self._node.raft.log.committed
+
     def compactable_index(self) -> int:
         """Return the index up to which no active peer needs the log."""
         return compactable_index(self._node.raft)

@@ -41,6 +41,10 @@ class Nominations:
     def __len__(self) -> int:
         return len(self._by_pod)
 
+    def victim_count(self, pod: PodKey) -> int:
+        """Return the number of victims that a nominated pod still waits for."""
+        return len(self._victims_by_pod.get(pod, ()))
+
     def get(self, pod: PodKey) -> Nomination | None:
         """Return a pod's nomination, or None."""
         return self._by_pod.get(pod)

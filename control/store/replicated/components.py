@@ -9,8 +9,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
+from holdfast.control.histogram import BucketCounts
 from holdfast.control.raft.errors import ProposalDroppedError
 from holdfast.control.raft.messages import HardState, RaftSnapshot
 from holdfast.control.raft.shell.driver import RaftDriver
@@ -50,6 +51,16 @@ class ComponentOwner(RaftObserver, Protocol):
 
     async def guard(self, job: Callable[[], Awaitable[None]]) -> None:
         """Run a job, and fail the engine if the job raises."""
+
+
+class RaftStats(NamedTuple):
+    """A member's numbers for /metrics."""
+
+    committed_index: int
+    applied_index: int
+    pending_proposals: int
+    failed_proposals: int
+    write_durations_s: BucketCounts
 
 
 class EngineComponents:
@@ -101,6 +112,16 @@ class EngineComponents:
     def alone(self) -> bool:
         """Whether this member is the only voter."""
         return is_sole_voter(self.store.log.conf, self.store.member)
+
+    def stats(self) -> RaftStats:
+        """Return the member's numbers for /metrics. Any thread may call this."""
+        return RaftStats(
+            self.driver.committed,
+            self.driver.acknowledged,
+            self.proposals.pending,
+            self.proposals.failed,
+            self._writer.durations_s,
+        )
 
     async def start(self) -> None:
         """Join the Raft group."""

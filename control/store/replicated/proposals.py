@@ -53,11 +53,18 @@ class ProposalQueue:
         self._last_proposed_index = 0  # the index of the last proposed entry
         self._gather_until = 0.0  # on the event loop's clock
         self._rejection: StoreError | None = None
+        self.failed = 0
+        """The number of commands that failed because this member stopped leading."""
 
     @property
     def waiting(self) -> int:
         """The number of commands that have not been proposed yet."""
         return len(self._queue)
+
+    @property
+    def pending(self) -> int:
+        """The number of commands that have no result yet. Any thread may read this."""
+        return self.waiting + sum(len(group) for _, group in self._proposed.copy().values())
 
     def add(self, command: QueuedCommand, writes: int, size: int) -> Future[CommitResult]:
         """Queue a command, given its write count and size in bytes.
@@ -86,6 +93,7 @@ class ProposalQueue:
         Queued commands fail with `why`. Set `undone` if the proposed entries can never be
         committed: their commands then fail with `why` too. Otherwise their outcome is unknown.
         """
+        self.failed += self.pending
         self._open = False
         self._last_proposed_index = 0
         while self._queue:
@@ -134,6 +142,7 @@ class ProposalQueue:
         own_term, group = proposal
         if own_term == term:
             return group
+        self.failed += len(group)
         for queued in group:
             queued.resolve(StoreError("another leader took over before this was done: try again"))
         return ()
@@ -155,6 +164,7 @@ class ProposalQueue:
     def _try_propose(self, group: list[PendingCommand], data: bytes) -> bool:
         """Propose a group. Return False if it was dropped and must be retried."""
         if not self._open:  # closed since the group was dequeued
+            self.failed += len(group)
             for queued in group:
                 queued.resolve(StoreError("this member lost its leadership: try again"))
             return True

@@ -11,11 +11,13 @@ is the last compacted log entry.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from operator import attrgetter
 from typing import NamedTuple
 
+from holdfast.control.histogram import BucketCounts, doubling_bounds
 from holdfast.control.raft.messages import HardState, RaftSnapshot
 from holdfast.control.raft.shell.interfaces import LogBatch, LogFullError
 from holdfast.control.store.engine import DiskFullError
@@ -75,6 +77,8 @@ class StoreWriter:
         self._needs = needs
         self._install = install
         self._hard_state = store.log.initial_state()[0]
+        self.durations_s = BucketCounts(doubling_bounds(0.001, 14))
+        """How long the transactions took, each with its fsync."""
 
     @property
     def lagging(self) -> bool:
@@ -99,10 +103,13 @@ class StoreWriter:
             unsaved,
             anchor if anchor > store.log.anchor else None,
         )
+        clock = asyncio.get_running_loop().time
+        started_at = clock()
         try:
             await store.writer.transact(log_rows.save, transaction)
         except DiskFullError as error:
             raise LogFullError(str(error)) from error
+        self.durations_s.observe(clock() - started_at)
         self._hard_state = hard_state
         store.log.set_hard_state(hard_state)
         store.log.extend(linked)

@@ -32,6 +32,7 @@ The limit is high because the pods of a DaemonSet, one on every node, may share 
 """
 LONG_RUNNING_MAX = 16_384  # the same limit for all users together
 _EXEMPT_GROUPS = frozenset((ADMINS, MEMBERS, NODES))
+_QUEUE_FULL, _TIME_OUT = "queue-full", "time-out"
 
 
 class SeatReservation:
@@ -87,6 +88,10 @@ class FlowController:
         self._long_running_by_user: dict[str, int] = {}
         self.long_running = 0
         self.rejected = 0
+        self.dispatched: dict[str, int] = {}
+        """The number of requests that were granted seats, by priority level."""
+        self.rejections: dict[tuple[str, str], int] = {}
+        """The number of requests that got no seats, by priority level and reason."""
 
     def watch_configuration(self, cache: Cache) -> None:
         """Apply the cluster's FlowSchemas and priority levels, now and whenever they change."""
@@ -105,6 +110,17 @@ class FlowController:
             unchanged = name in before and before[name].limits == limits
             self._levels[name] = before.pop(name) if unchanged else FairQueues(limits)
         self._draining = [level for level in (*self._draining, *before.values()) if level.taken]
+        self.dispatched = {name: self.dispatched.get(name, 0) for name in self._levels}
+        self.rejections = {
+            (name, reason): self.rejections.get((name, reason), 0)
+            for name in self._levels
+            for reason in (_QUEUE_FULL, _TIME_OUT)
+        }
+
+    @property
+    def levels(self) -> dict[str, _Level]:
+        """The queues of the limited priority levels, by name. Any thread may read this."""
+        return self._levels.copy()
 
     @property
     def taken(self) -> int:
@@ -138,7 +154,8 @@ class FlowController:
         if seats > 1:  # cap the cost, or a large request could never run in a small level
             seats = min(seats, queues.limits.seats_per_user)
         if not queues.enter(flow, seats):
-            await self._wait(queues, flow, seats)
+            await self._wait(level, queues, flow, seats)
+        self.dispatched[level] = self.dispatched.get(level, 0) + 1
         return SeatReservation(partial(_release_seats, queues, flow, seats))
 
     def acquire_long_running(self, identity: Identity) -> SeatReservation:
@@ -154,10 +171,11 @@ class FlowController:
         self.long_running += 1
         return SeatReservation(partial(self._release_long_running, name))
 
-    async def _wait(self, queues: _Level, flow: str, seats: int) -> None:
+    async def _wait(self, level: str, queues: _Level, flow: str, seats: int) -> None:
         loop = asyncio.get_running_loop()
         granted: asyncio.Future[None] = loop.create_future()  # resolved by _wake
         if not queues.wait(flow, seats, granted):
+            self._count_rejection(level, _QUEUE_FULL)
             raise self._reject(f'"{flow}" has too many concurrent requests')
         try:
             async with asyncio.timeout(WAIT_S):
@@ -172,8 +190,12 @@ class FlowController:
                 message = (
                     f"this control node is overloaded: the request was queued for {WAIT_S:g} s"
                 )
+                self._count_rejection(level, _TIME_OUT)
                 raise self._reject(message) from None
             raise
+
+    def _count_rejection(self, level: str, reason: str) -> None:
+        self.rejections[level, reason] = self.rejections.get((level, reason), 0) + 1
 
     def _release_long_running(self, name: str) -> None:
         self.long_running -= 1

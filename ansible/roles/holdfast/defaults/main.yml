@@ -59,6 +59,8 @@ holdfast_placement: spread
 # How many pods per minute may be moved to emptier nodes, for example after a node joins. 0 disables
 # rebalancing.
 holdfast_rebalance: 0
+# Whether control nodes serve the metrics of kube-state-metrics at /metrics/state.
+holdfast_state_metrics: true
 # Seconds without a heartbeat before a node becomes NotReady and its replicas are replaced.
 holdfast_node_monitor_grace_period: 2
 # Seconds for which a pod without its own toleration stays on an unreachable node, and on a node that
