@@ -100,9 +100,9 @@ class RoutingTerm:
         """The last report of each gateway that has connected in this term, by node."""
         return self._states
 
-    def gateway_health(self) -> dict[str, bool]:
-        """See GatewayEndpointsController.health."""
-        return self._endpoints.health()
+    def gateway_connections(self) -> dict[str, bool]:
+        """See GatewayEndpointsController.connections."""
+        return self._endpoints.connections()
 
     def routed_services(self, namespace: str) -> Collection[str]:
         """Return the names of a namespace's Services to which the table refers."""

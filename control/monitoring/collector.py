@@ -77,9 +77,9 @@ def _families(sources: MetricSources) -> Iterator[Metric]:
         text = "When the first long-lived client certificate of a user expires."
         yield gauge("holdfast_user_certificate_expiration_timestamp_seconds", text, (), {(): expiry})
     if (routing := sources.routing.term) is not None:
-        health = {(node,): is_up for node, is_up in routing.gateway_health().items()}
-        text = "Whether a node's gateway is connected and reports no problem."
-        yield gauge("holdfast_gateway_healthy", text, ("node",), health)
+        connected = {(node,): is_up for node, is_up in routing.gateway_connections().items()}
+        text = "Whether a node's gateway is connected to the leader."
+        yield gauge("holdfast_gateway_connected", text, ("node",), connected)
     if status.leader:
         yield from leader_metrics.workqueue_families(leader.workqueues, sources.clock())
         if leader.scheduler is not None:

@@ -100,14 +100,13 @@ class GatewayEndpointsController:
             SLICES: _slice_changed,
         }
 
-    def health(self) -> dict[str, bool]:
-        """Return by node whether each gateway that should run is connected and has no problem.
+    def connections(self) -> dict[str, bool]:
+        """Return by node whether each gateway that should run is connected.
 
         Any thread may call this.
         """
         nodes = list(self._inventory.nodes) if self._inventory.services else []
-        states = {name: self._states.get(name, _UNKNOWN) for name in nodes}
-        return {name: state.connected and not state.problem for name, state in states.items()}
+        return {name: self._states.get(name, _UNKNOWN).connected for name in nodes}
 
     def state_changed(self, view: ClusterView, node: str, old: GatewayState) -> list[ReconcileKey]:
         """Return the keys to reconcile after a gateway's state has changed."""

@@ -1,0 +1,182 @@
+# Alerts for the health of the cluster itself, for the jobs in prometheus.yml.
+# Test them with `promtool test rules alerts_test.yml`.
+groups:
+- name: holdfast-control-plane
+  rules:
+  - alert: HoldfastControlPlaneDown
+    expr: absent(up{job="kube-apiserver"} == 1)
+    for: 2m
+    labels: {severity: critical}
+    annotations:
+      summary: "Prometheus reaches no control node."
+
+  - alert: HoldfastControlNodeDown
+    expr: count(holdfast_leads) < max(holdfast_control_nodes)
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "Only {{ $value }} control nodes respond. See `holdfast cluster status`."
+
+  - alert: HoldfastNoLeader
+    expr: max(holdfast_leads) == 0
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: "No control node leads, so nothing can be written."
+
+  - alert: HoldfastFrequentLeaderChanges
+    expr: max(increase(etcd_server_leader_changes_seen_total{job="kube-apiserver"}[15m])) > 3
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "The leader keeps changing. Check the control nodes' disks, CPU and network."
+
+  - alert: HoldfastSlowDisk
+    expr: |
+      histogram_quantile(0.99, sum by (instance, le) (
+        rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="kube-apiserver"}[5m])
+      )) > 0.5
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "Writes to the Raft log on {{ $labels.instance }} take over 0.5 s."
+
+  - alert: HoldfastStoreDiskFilling
+    expr: holdfast_store_disk_available_bytes / holdfast_store_disk_capacity_bytes < 0.1
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "The disk of {{ $labels.instance }} is over 90 % full."
+
+  - alert: HoldfastControlNodeOverloaded
+    expr: |
+      rate(holdfast_loop_lag_seconds_sum[5m]) / rate(holdfast_loop_lag_seconds_count[5m]) > 0.05
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "The event loop of {{ $labels.instance }} runs over 50 ms late."
+
+  - alert: HoldfastApiErrors
+    expr: |
+      sum by (instance) (rate(apiserver_request_total{code=~"5..", resource!=""}[5m]))
+        / sum by (instance) (rate(apiserver_request_total{resource!=""}[5m])) > 0.05
+    for: 10m
+    labels: {severity: critical}
+    annotations:
+      summary: "Over 5 % of the requests to {{ $labels.instance }} fail."
+
+  - alert: HoldfastApiSlow
+    expr: |
+      histogram_quantile(0.99, sum by (instance, le) (rate(
+        apiserver_request_duration_seconds_bucket{scope="resource", verb!~"WATCH|CONNECT"}[5m]
+      ))) > 1
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "Requests for single objects take over 1 s on {{ $labels.instance }}."
+
+  - alert: HoldfastApiRejectsRequests
+    expr: rate(holdfast_requests_refused_total[5m]) > 0
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "Flow control on {{ $labels.instance }} rejects requests."
+
+  - alert: HoldfastControllerBehind
+    expr: |
+      histogram_quantile(0.5, sum by (name, le) (
+        rate(workqueue_queue_duration_seconds_bucket{job="kube-apiserver"}[5m])
+      )) > 5
+      or max by (name) (workqueue_longest_running_processor_seconds{job="kube-apiserver"}) > 300
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "The controller {{ $labels.name }} is falling behind."
+
+  - alert: HoldfastStateMetricsDown
+    expr: up{job="kube-state-metrics"} == 0
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "The kube_* series are missing, so alerts about nodes and pods cannot fire."
+
+- name: holdfast-certificates
+  rules:
+  - alert: HoldfastCaExpiring
+    expr: min(holdfast_ca_expiration_timestamp_seconds) - time() < 90 * 86400
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "The cluster's CA expires within 90 days."
+
+  - alert: HoldfastUserCertificateExpiring
+    expr: min(holdfast_user_certificate_expiration_timestamp_seconds) - time() < 14 * 86400
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "The certificate in a user's kubeconfig expires within 14 days."
+
+  - alert: HoldfastTlsSecretExpiring
+    expr: |
+      min by (namespace, secret) (holdfast_tls_secret_expiration_timestamp_seconds) - time() < 7 * 86400
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "The certificate in {{ $labels.namespace }}/{{ $labels.secret }} expires within 7 days."
+
+- name: holdfast-nodes
+  rules:
+  - alert: HoldfastNodeNotReady
+    expr: max by (node) (kube_node_status_condition{condition="Ready", status="true"}) == 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "A node is not ready. See `holdfast why node/{{ $labels.node }}`."
+
+  - alert: HoldfastNodeProblem
+    expr: |
+      max by (node, condition) (
+        kube_node_status_condition{condition=~".*Pressure|NetworkUnavailable", status="true"}
+      ) == 1
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "Node {{ $labels.node }} has the condition {{ $labels.condition }}."
+
+  - alert: HoldfastNodeMetricsDown
+    expr: max by (node) (up{job="kubelet"}) == 0
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "Prometheus cannot scrape node {{ $labels.node }}."
+
+  - alert: HoldfastNodeProgramDown
+    expr: max by (node, program) (holdfast_node_program_up) == 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "{{ $labels.program }} does not respond on node {{ $labels.node }}."
+
+  - alert: HoldfastGatewayUnhealthy
+    expr: min by (node) (holdfast_gateway_connected or holdfast_gateway_healthy) == 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "The gateway on node {{ $labels.node }} is disconnected or reports a problem."
+
+  - alert: HoldfastVolumeFilling
+    expr: |
+      min by (namespace, persistentvolumeclaim) (
+        kubelet_volume_stats_available_bytes / kubelet_volume_stats_capacity_bytes
+      ) < 0.1
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "The volume of {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} is over 90 % full."
+
+  - alert: HoldfastPodsUnschedulable
+    expr: max(scheduler_pending_pods{queue="unschedulable"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $value }} pods fit on no node. See `holdfast why pod/NAME`."
