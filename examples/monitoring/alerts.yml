@@ -157,6 +157,15 @@ groups:
     annotations:
       summary: "{{ $labels.program }} does not respond on node {{ $labels.node }}."
 
+  - alert: HoldfastNetworkRulesOutdated
+    expr: |
+      max by (node) (time() - kubeproxy_sync_proxy_rules_last_timestamp_seconds) > 300
+      or min by (node) (holdfast_netproxy_policy_enforced) == 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "netproxy cannot update the packet rules of node {{ $labels.node }}."
+
   - alert: HoldfastGatewayUnhealthy
     expr: min by (node) (holdfast_gateway_connected or holdfast_gateway_healthy) == 0
     for: 5m

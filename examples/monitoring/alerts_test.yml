@@ -300,6 +300,20 @@ tests:
       exp_annotations:
         summary: "netproxy does not respond on node n."
 
+- name: HoldfastNetworkRulesOutdated
+  interval: 1m
+  input_series:
+  - series: kubeproxy_sync_proxy_rules_last_timestamp_seconds{node="n"}
+    values: 0+60x30 1800x30
+  alert_rule_test:
+  - {eval_time: 30m, alertname: HoldfastNetworkRulesOutdated}
+  - eval_time: 60m
+    alertname: HoldfastNetworkRulesOutdated
+    exp_alerts:
+    - exp_labels: {severity: critical, node: n}
+      exp_annotations:
+        summary: "netproxy cannot update the packet rules of node n."
+
 - name: HoldfastGatewayUnhealthy
   interval: 1m
   input_series:

@@ -158,7 +158,7 @@ def run_prometheus(monitored: Monitored, config: dict[str, Any], port: int) -> I
     (directory / "prometheus.yml").write_text(yaml.safe_dump(config))
     (directory / "alerts.yml").write_text((EXAMPLES / "alerts.yml").read_text())
     argv = (
-        *("ip", "netns", "exec", monitored.lab.home.name, "prometheus"),
+        *(*monitored.lab.home.entering, "prometheus"),
         *("--config.file=prometheus.yml", "--storage.tsdb.path=data"),
         f"--web.listen-address=127.0.0.1:{port}",
     )
@@ -226,7 +226,7 @@ def test_the_shipped_configuration_scrapes_everything(shipped: Prometheus) -> No
 
 def test_the_alerts_use_metrics_that_exist(shipped: Prometheus) -> None:
     rules = (EXAMPLES / "alerts.yml").read_text()
-    names = set(re.findall(r"\b(?:apiserver|etcd|holdfast|kube|kubelet|scheduler)_\w+", rules))
+    names = set(re.findall(r"\b(?:apiserver|etcd|holdfast|kube[a-z]*|scheduler|workqueue)_\w+", rules))
     # This cluster has no gateway and no TLS Secret.
     shipped.wait_for_data([name for name in names if not re.search("gateway|tls_secret", name)])
     shipped.wait_for_data(['ALERTS{alertname="HoldfastPodsUnschedulable"}'])
