@@ -75,7 +75,9 @@ def _families(sources: MetricSources) -> Iterator[Metric]:
         yield from sources.raft.families(status.database_bytes)
     if (expiry := sources.authenticator.first_user_expiry()) is not None:
         text = "When the first long-lived client certificate of a user expires."
-        yield gauge("holdfast_user_certificate_expiration_timestamp_seconds", text, (), {(): expiry})
+        yield gauge(
+            "holdfast_user_certificate_expiration_timestamp_seconds", text, (), {(): expiry}
+        )
     if (routing := sources.routing.term) is not None:
         connected = {(node,): is_up for node, is_up in routing.gateway_connections().items()}
         text = "Whether a node's gateway is connected to the leader."

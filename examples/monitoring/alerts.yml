@@ -58,8 +58,11 @@ groups:
 
   - alert: HoldfastApiErrors
     expr: |
-      sum by (instance) (rate(apiserver_request_total{code=~"5..", resource!=""}[5m]))
-        / sum by (instance) (rate(apiserver_request_total{resource!=""}[5m])) > 0.05
+      sum by (instance) (
+        rate(apiserver_request_total{resource!="", verb!="CONNECT", code=~"500|503|504"}[5m])
+      ) / sum by (instance) (
+        rate(apiserver_request_total{resource!="", verb!="CONNECT"}[5m])
+      ) > 0.05
     for: 10m
     labels: {severity: critical}
     annotations:
