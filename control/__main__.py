@@ -68,6 +68,12 @@ DNS_OFFSET = 10
     help="Do not keep or serve the last day's usage.",
 )
 @click.option(
+    "--state-metrics/--no-state-metrics",
+    default=True,
+    show_default=True,
+    help="Serve the metrics of kube-state-metrics at /metrics/state of the REST API.",
+)
+@click.option(
     "--kubeconfig", type=click.Path(path_type=Path), help="Where to write the admin's kubeconfig."
 )
 @click.option(

@@ -62,6 +62,9 @@ from holdfast.control.gateway.distributor import RoutingDistributor
 from holdfast.control.gateway.metrics.monitor import TrafficMonitor
 from holdfast.control.loop_lag import LoopLag
 from holdfast.control.manager import Component, ComponentManager, Hook
+from holdfast.control.monitoring.collector import MetricSources, create_collector
+from holdfast.control.monitoring.raft_metrics import RaftMetrics
+from holdfast.control.monitoring.state.endpoint import StateEndpoint
 from holdfast.control.networkpolicy.distributor import PolicyDistributor
 from holdfast.control.operations.agents import OperationAgents
 from holdfast.control.planning.planner import Planner
@@ -73,6 +76,7 @@ from holdfast.control.registry import DerivedRandomness, IdGenerator, Registry
 from holdfast.control.rest.aggregated.proxy import AggregatorProxy
 from holdfast.control.rest.handler import ApiServerHandler, HandlerDependencies
 from holdfast.control.rest.leader_client import LeaderClient
+from holdfast.control.rest.request_meter import RestRequestMeter
 from holdfast.control.rest.server import RestServer
 from holdfast.control.rest.streams.dialer import ControlNodeDialer
 from holdfast.control.rest.streams.proxy_targets import ProxyTargets
@@ -80,6 +84,7 @@ from holdfast.control.rpc import members, services
 from holdfast.control.rpc.interceptors import context_authenticator, credentials_from_context
 from holdfast.control.rpc.kubelet_relay import KubeletAccess
 from holdfast.control.rpc.leader_gate import LeaderGate
+from holdfast.control.rpc.request_meter import with_metrics
 from holdfast.control.rpc.server import ControlGrpcServer, GrpcListener, ListenError, serve
 from holdfast.control.sessions.drivers import SessionCsiCaller
 from holdfast.control.sessions.sessions import NodeSessions
@@ -91,6 +96,7 @@ from holdfast.control.usage.ledger import UsageLedger
 from holdfast.control.tracing.exporter import SpanExporter
 from holdfast.control.tracing.tracer import ChangeTracer
 from holdfast.control.verbs.flowcontrol.controller import FlowController
+from holdfast.control.store.raft_engine import RaftEngine
 from holdfast.control.verbs.streams import PodStreams
 from holdfast.control.verbs.usage import UsageHandler
 from holdfast.control.verbs.verbs import ApiVerbs, TokenIssuers
@@ -490,6 +496,7 @@ class ControlNode:
         handlers = with_auditing(
             services.build_handlers(dependencies, time.time, self._rng), self._auditor
         )
+        handlers = with_metrics(handlers, verbs, time.monotonic)
         server = self._grpc = await serve(listeners, handlers, services.NAMES)
         self._revocations.listen(lambda _: server.expel(self._check_revoked))
 
@@ -517,6 +524,7 @@ class ControlNode:
         config, cache, require = self.config, self.cache, core.leadership.require
         if not config.rest:
             return None
+        state = StateEndpoint(cache, lambda: self._group.view.leads)
         dependencies = HandlerDependencies(
             verbs=verbs,
             pods=PodStreams(
@@ -535,8 +543,10 @@ class ControlNode:
                 verbs, self._leader_client, readiness, self._auditor, self._group.member
             ),
             metrics=partial(metrics.render, self._collector(core, verbs, leader)),
+            state_metrics=state.respond if config.state_metrics else None,
         )
-        server = RestServer(ApiServerHandler(dependencies), self._auditor)
+        meter = RestRequestMeter(verbs.request_stats, verbs.find_custom_kind, time.monotonic)
+        server = RestServer(ApiServerHandler(dependencies), self._auditor, meter)
         try:
             addresses = [(host, config.rest) for host in config.listen]
             floating = (config.floating_address, config.rest) if config.floating_address else None
@@ -558,12 +568,25 @@ class ControlNode:
     def _collector(
         self, core: _Core, verbs: ApiVerbs, leader: LeaderComponents
     ) -> metrics.ControlCollector:
-        definitions = self._metrics(core.sessions, leader, core.event_budget, verbs.flow_control)
-        return metrics.ControlCollector(
-            self._lag,
-            definitions,
-            lambda: core.traffic.metric_families() + leader.objective_metrics(),
+        raft = self._store.engine
+        sources = MetricSources(
+            engine=self.engine,
+            lag=self._lag,
+            verbs=verbs,
+            sessions=core.sessions,
+            routing=core.routing,
+            traffic=core.traffic,
+            event_budget=core.event_budget,
+            leader=leader,
+            audit_log=self._audit[1] if self._audit else None,
+            raft=RaftMetrics(raft) if isinstance(raft, RaftEngine) else None,
+            member_list=core.member_list,
+            authenticator=self._authenticator,
+            ca=self._ca,
+            data_dir=self.config.data_dir,
+            clock=time.time,
         )
+        return create_collector(sources)
 
     def _maintain_kubeconfig(self, member_list: MemberList) -> None:
         if self.config.kubeconfig is not None:
@@ -586,70 +609,6 @@ class ControlNode:
             kubeconfig.update(path, kubeconfig.ours(admin, server))
         except (ApiError, OSError) as error:
             log.warning("kubeconfig not written", path=str(path), error=str(error))
-
-    def _metrics(
-        self,
-        sessions: NodeSessions,
-        leader: LeaderComponents,
-        event_budget: EventBudget,
-        flow_control: FlowController,
-    ) -> list[metrics.MetricDefinition]:
-        metric, status = metrics.MetricDefinition, self.engine.status
-        return [
-            metric("store_revision", "Revision of the store.", lambda: status().revision),
-            metric("store_objects", "Objects in the store.", lambda: status().objects),
-            metric(
-                "store_database_bytes", "Size of the database.", lambda: status().database_bytes
-            ),
-            metric("leads", "Whether this control node leads.", lambda: int(status().leader)),
-            metric("sessions", "Open node sessions.", sessions.connected),
-            metric("events_waiting", "Events not written yet.", lambda: leader.events_waiting),
-            metric(
-                "events_dropped", "Events dropped.", lambda: leader.events_dropped, counter=True
-            ),
-            metric(
-                "events_refused",
-                "Events from nodes that were rejected.",
-                lambda: event_budget.rejected,
-                counter=True,
-            ),
-            metric("seats_taken", "Flow control seats in use.", lambda: flow_control.taken),
-            metric(
-                "requests_waiting",
-                "Requests waiting in flow control queues.",
-                lambda: flow_control.waiting,
-            ),
-            metric(
-                "watches_open",
-                "Open watches and streams of users.",
-                lambda: flow_control.long_running,
-            ),
-            metric(
-                "requests_refused",
-                "Requests rejected by flow control.",
-                lambda: flow_control.rejected,
-                counter=True,
-            ),
-            *self._audit_metrics(),
-            *self._span_metrics(),
-        ]
-
-    def _span_metrics(self) -> list[metrics.MetricDefinition]:
-        if (spans := self._spans) is None:
-            return []
-        counter = partial(metrics.MetricDefinition, counter=True)
-        return [
-            counter("spans_exported", "Spans that the collector accepted.", lambda: spans.exported),
-            counter("spans_dropped", "Spans that were not exported.", lambda: spans.dropped),
-        ]
-
-    def _audit_metrics(self) -> list[metrics.MetricDefinition]:
-        if self._audit is None:
-            return []
-        audit_log, text = self._audit[1], "Lines of the audit log that were lost."
-        return [
-            metrics.MetricDefinition("audit_events_dropped", text, lambda: audit_log.dropped, True)
-        ]
 
 
 def _on_removed(hub: WatchHub, readiness: ReadinessGate) -> None:

@@ -100,6 +100,14 @@ class GatewayEndpointsController:
             SLICES: _slice_changed,
         }
 
+    def connections(self) -> dict[str, bool]:
+        """Return by node whether each gateway that should run is connected.
+
+        Any thread may call this.
+        """
+        nodes = list(self._inventory.nodes) if self._inventory.services else []
+        return {name: self._states.get(name, _UNKNOWN).connected for name in nodes}
+
     def state_changed(self, view: ClusterView, node: str, old: GatewayState) -> list[ReconcileKey]:
         """Return the keys to reconcile after a gateway's state has changed."""
         new, keys = self._states[node], list(self._inventory.services)

@@ -78,6 +78,8 @@ holdfast_otlp_protocol: http/protobuf
 holdfast_otlp_headers_file: ""
 # The share of requests without a sampled traceparent that the gateway traces for the collector.
 holdfast_gateway_trace_ratio: 0.01
+# Whether control nodes serve the metrics of kube-state-metrics at /metrics/state.
+holdfast_state_metrics: true
 # Seconds without a heartbeat before a node becomes NotReady and its replicas are replaced.
 holdfast_node_monitor_grace_period: 2
 # Seconds for which a pod without its own toleration stays on an unreachable node, and on a node that
