@@ -263,7 +263,11 @@ def _event_rules() -> KindRules:
 
 
 def _event_indexes() -> CacheIndexes:
-    return CacheIndexes({INVOLVED: lambda event: str(event.involvedObject.uid)})
+    from holdfast.api.objects.fault_events import DENIED_CLIENT, denied_client
+
+    return CacheIndexes(
+        {INVOLVED: lambda event: str(event.involvedObject.uid), DENIED_CLIENT: denied_client}
+    )
 
 
 def _events_group_conversion() -> VersionConversion:

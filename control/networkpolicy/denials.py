@@ -16,14 +16,14 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.objects import events
+from holdfast.api.objects import events, fault_events
 from holdfast.control.networkpolicy.inputs import NetworkPod, canonical_address
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1 import policies_pb2 as wire
     from holdfast.control.networkpolicy.index import PolicyIndex
 
-REASON = "NetworkPolicyDenied"
+REASON = fault_events.DENIED
 POLICIES_SHOWN_MAX = 5
 REPORTS_MAX = 20
 """The most denied connections that are accepted from one node in `WINDOW_S`."""

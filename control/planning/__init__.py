@@ -7,6 +7,7 @@ The `planner` module is the entry point for the RPC services. The other modules 
 - For unschedulable pods, `candidates` proposes small fixes made of `steps`, `trials` tests them on
   a copy of the scheduler's table, and `snippets` renders them as commands. `advice` is a cheap
   version for the scheduler's PodScheduled condition.
+- `overview` summarizes the problems, workloads and nodes of the whole cluster.
 - `connections` explains what NetworkPolicies allow, for `why connection` and `plan`.
 - `simulation` applies a change to a copy of the whole cluster state.
 - `drains` finds the pods that a drain would leave without a node.

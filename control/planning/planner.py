@@ -68,7 +68,7 @@ class Planner:
         """Answer `holdfast why`. Raises ApiError (Unavailable) before the scheduler has started."""
         rng, now = self._dependencies.rng(), self._dependencies.clock()
         query = WhyQuery(
-            self._cache, self._node_table(), rng, readable, permits, now, self._tolerations
+            self._cache, self.node_table(), rng, readable, permits, now, self._tolerations
         )
         return await query.answer(resource, namespace, name)
 
@@ -98,7 +98,7 @@ class Planner:
     async def moves(self, most: int, readable: Readable) -> wire.MovesReply:
         """Answer `holdfast rebalance` with up to `most` moves. Raises the same error as `why`."""
         rng = self._dependencies.rng()
-        return await rebalancing.plan_moves(self._cache, self._node_table(), rng, most, readable)
+        return await rebalancing.plan_moves(self._cache, self.node_table(), rng, most, readable)
 
     async def drain(self, nodes: Sequence[str], pods: Sequence[PodKey]) -> wire.DrainReply:
         """Return those of `pods` whose replacements would find no node after a drain of `nodes`.
@@ -106,10 +106,11 @@ class Planner:
         Raises the same error as `why`.
         """
         return await drains.find_stranded(
-            self._cache, self._node_table(), self._dependencies.rng(), nodes, pods
+            self._cache, self.node_table(), self._dependencies.rng(), nodes, pods
         )
 
-    def _node_table(self) -> NodeTable:
+    def node_table(self) -> NodeTable:
+        """Return the scheduler's table, to read only. Raises the same error as `why`."""
         if self._table is None:
             raise ApiError(Reason.UNAVAILABLE, "the scheduler is just starting: try again")
         return self._table

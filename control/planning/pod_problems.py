@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.event_correlator import REPEAT_S_MAX
-from holdfast.api.objects import intorstring, readiness, taints
+from holdfast.api.objects import intorstring, operations, readiness, taints
 from holdfast.control.planning import event_history
 
 if TYPE_CHECKING:
@@ -175,6 +175,11 @@ def _container_problems(
                 f"{name} runs, but its {probe_type} "
                 f"probe{action}{probe_message[len(f'{probe_type} probe') :]}"
             )
+
+
+def was_stopped(termination: core.ContainerStateTerminated) -> bool:
+    """Return whether a container ended because it was asked to, and not by a fault of its own."""
+    return termination.reason == operations.RESTARTED
 
 
 def is_restarting(status: core.ContainerStatus, now: float) -> bool:

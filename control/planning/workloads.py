@@ -40,6 +40,12 @@ def pods_of(view: ClusterView, entry: CacheEntry) -> Iterator[CacheEntry]:
             yield from view.by_index("pods", "owner", owned.message.metadata.uid)
 
 
+def template_of(entry: CacheEntry) -> Any:
+    """Return a workload's pod template."""
+    spec = entry.message.spec
+    return (spec.jobTemplate.spec if entry.key.resource == CRON_JOBS else spec).template
+
+
 def describe(view: ClusterView, entry: CacheEntry, failed_create: str = "") -> list[str]:
     """Return the problems of the workload itself. `rejection_reason` explains `failed_create`."""
     message = entry.message

@@ -24,6 +24,7 @@ from holdfast.control.rpc import access, backups, cluster, members, resources
 from holdfast.control.rpc.control_join import ControlJoinHandler
 from holdfast.control.rpc.gateways import GatewaysService
 from holdfast.control.rpc.interceptors import Authenticate
+from holdfast.control.rpc.overview import OverviewService
 from holdfast.control.rpc.planning import PlanningService
 from holdfast.control.rpc.pods import ImagesService, PodsService
 from holdfast.control.rpc.policies import PoliciesService
@@ -51,6 +52,7 @@ NAMES = tuple(
         "Images",
         "Usage",
         "Planning",
+        "Overview",
         "Policies",
         "Gateways",
         "GatewayTraffic",
@@ -147,5 +149,8 @@ def build_handlers(
         UsageService(
             UsageHandler(cache, parts.sessions, require), authenticate, flow_control
         ).handler(),
+        OverviewService(parts.planner, cache, parts.sessions, require, flow_control, clock).handler(
+            authenticate
+        ),
         PlanningService(parts.planner, cache, authenticate, require, flow_control).handler(),
     ]

@@ -38,12 +38,8 @@ def stranded_pods(context: DiagnosisContext, entry: CacheEntry) -> Iterator[Cach
 
 def node(context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]) -> Diagnosis:
     """Check a node's conditions, its taints and how full it is."""
-    diagnosis, name = Diagnosis(), entry.key.name
     message: core.Node = entry.message
-    _check_readiness(context, message, diagnosis)
-    for condition in message.status.conditions:
-        if condition.type != "Ready" and condition.status == "True":
-            diagnosis.add(f"it reports {condition.type}{detail_suffix(condition.message)}")
+    diagnosis, name = check_conditions(context, message), entry.key.name
     if message.spec.unschedulable:
         hint = "uncordon it when its maintenance is over"
         diagnosis.add("it is cordoned, so it takes no new pods", hint, f"holdfast uncordon {name}")
@@ -62,6 +58,16 @@ def node(context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntr
     diagnosis.summary = "it is ready and takes pods"
     if context.may("list", "pods"):  # the sums cover every namespace
         _check_usage(context, message, diagnosis)
+    return diagnosis
+
+
+def check_conditions(context: DiagnosisContext, node: core.Node) -> Diagnosis:
+    """Return the problems that a node's conditions report, beginning with its readiness."""
+    diagnosis = Diagnosis()
+    _check_readiness(context, node, diagnosis)
+    for condition in node.status.conditions:
+        if condition.type != "Ready" and condition.status == "True":
+            diagnosis.add(f"it reports {condition.type}{detail_suffix(condition.message)}")
     return diagnosis
 
 

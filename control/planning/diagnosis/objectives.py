@@ -65,7 +65,7 @@ def diagnose(
             resources.get(listed.kind, ""), entry.key.namespace, listed.name
         ):
             diagnosis.related.append(workload)
-    diagnosis.summary = _attainment(objective)
+    diagnosis.summary = attainment(objective)
     if workloads := objective.status.workloads:
         diagnosis.summary += "; " + format_names(
             f"{_name(w)} has {format_count(w.replicas, 'replica')} ({w.message})" for w in workloads
@@ -95,7 +95,7 @@ def add_to_workload(context: DiagnosisContext, entry: CacheEntry, diagnosis: Dia
     labels = entry.message.spec.template.metadata.labels
     for selecting in slo.selecting(context, entry.key.namespace, labels):
         objective, name = selecting.message, f"slo/{selecting.key.name}"
-        text = f"{name}: {_attainment(objective)}"
+        text = f"{name}: {attainment(objective)}"
         scaler = slo.scaling(context.cluster, entry.message)
         for listed in objective.status.workloads:
             is_this = (listed.kind, listed.name) == (entry.message.DESCRIPTOR.name, entry.key.name)
@@ -125,9 +125,10 @@ def plan_remarks(context: DiagnosisContext, written: Iterable[Sequence[str]]) ->
         yield f"slo/{name} would scale {format_names(names)} to answer {target} ({bounds})"
 
 
-def _attainment(objective: Any) -> str:
-    target, attainment = slo.format_target(objective), objective.status.attainment
-    measured = f"{attainment} of requests are good" if attainment else "no requests are measured"
+def attainment(objective: Any) -> str:
+    """Return a clause that compares the share of good requests with an objective's target."""
+    target, share = slo.format_target(objective), objective.status.attainment
+    measured = f"{share} of requests are good" if share else "no requests are measured"
     return f"{measured}, for a target of {target}"
 
 

@@ -15,7 +15,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims
 from holdfast.control.planning import event_history, pod_problems
-from holdfast.control.planning.diagnosis import evictions, generic, storage
+from holdfast.control.planning.diagnosis import evictions, generic, signals, storage
 from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext, LogSource
 
 if TYPE_CHECKING:
@@ -28,6 +28,7 @@ EXPLAINED = (
     "NodeNotReady",
     "Unhealthy",
     *pod_problems.BEFORE_CONTAINERS,
+    *signals.REASONS,
 )
 """The reasons of warning Events to leave out, because `pod_problems` reports those problems."""
 PULL_HINTS = (
@@ -66,6 +67,8 @@ def on_node(context: DiagnosisContext, entry: CacheEntry) -> Diagnosis:
         ):
             diagnosis.suggest("find out what is wrong with the node", f"holdfast why node/{name}")
         evictions.add_outlook(context, pod, node, diagnosis)  # what will happen to the pod next
+    if reachable and readiness.pod_active(pod):
+        _add_signals(context, entry, diagnosis)
     if not diagnosis.problems or pod.status.phase == "Succeeded":
         return diagnosis
     if readiness.pod_active(pod) and not readiness.pod_ready(pod):
@@ -79,6 +82,15 @@ def on_node(context: DiagnosisContext, entry: CacheEntry) -> Diagnosis:
             if status.name in specs:
                 _add_container_hints(context, entry, specs[status.name], status, diagnosis)
     return diagnosis
+
+
+def _add_signals(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """Add the faults that only Events report. Those that can make the pod fail come first."""
+    causes = signals.diagnose(context, entry, as_server=False).problems
+    reported = signals.diagnose(context, entry)
+    diagnosis.problems = [*dict.fromkeys((*causes, *diagnosis.problems, *reported.problems))]
+    for hint in reported.hints:
+        diagnosis.suggest(*hint)
 
 
 def add_claims(context: DiagnosisContext, pod: core.Pod, diagnosis: Diagnosis) -> None:

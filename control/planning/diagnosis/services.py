@@ -59,7 +59,7 @@ def service(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEn
     if PROXY_NAME_LABEL in entry.message.metadata.labels:
         return Diagnosis(summary=f"its label {PROXY_NAME_LABEL} leaves it to another proxy")
     diagnosis = diagnose_configuration(context, entry, pods)
-    endpoints = _ready_endpoints(context, entry)
+    endpoints = ready_endpoints(context, entry)
     ready = sum(readiness.pod_ready(pod.message) for pod in pods)
     diagnosis.summary = f"it has {format_count(endpoints, 'ready endpoint')}"
     if not context.may("list", SLICES, entry.key.namespace):
@@ -105,7 +105,8 @@ def _has_dns_address(context: DiagnosisContext, service: core.Service) -> bool:
     return allocation is not None and allocation.data.decode() == DNS_OWNER
 
 
-def _ready_endpoints(context: DiagnosisContext, entry: CacheEntry) -> int:
+def ready_endpoints(context: DiagnosisContext, entry: CacheEntry) -> int:
+    """Return the number of a Service's ready endpoints in the slices that the caller may read."""
     slices = context.by_index(SLICES, SERVICE, f"{entry.key.namespace}/{entry.key.name}")
     by_family = Counter(
         endpoint_slice.message.addressType
@@ -116,12 +117,16 @@ def _ready_endpoints(context: DiagnosisContext, entry: CacheEntry) -> int:
     return max(by_family.values(), default=0)  # A dual-stack pod is in a slice of each family.
 
 
+def describe_empty_selector(entry: CacheEntry) -> str:
+    """Return the sentence for a Service whose selector matches no pod."""
+    selector = format_labels(dict(entry.message.spec.selector))
+    return f"it has no endpoints: its selector {selector} matches no pod in {entry.key.namespace}"
+
+
 def _no_pods(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
     """Look for the workload that should have created the pods, or for a mistake in the selector."""
     selector, namespace = dict(entry.message.spec.selector), entry.key.namespace
-    diagnosis.add(
-        f"it has no endpoints: its selector {format_labels(selector)} matches no pod in {namespace}"
-    )
+    diagnosis.add(describe_empty_selector(entry))
     for resource in (workloads.DEPLOYMENTS, workloads.STATEFUL_SETS, workloads.DAEMON_SETS):
         for owner in context.list(resource, namespace)[:COMPARED_MAX]:
             if selects(selector, owner.message.spec.template.metadata.labels):

@@ -93,7 +93,7 @@ def diagnose_route(
                 content_of(parent.message).get("status", {}), ("Programmed",), "it", own
             )
             merge_diagnosis(own, object_name(key), diagnosis)
-    backends = [*_backends(entry)]
+    backends = [*backends_of(entry)]
     if is_served:
         policies.check_backends(context, backends, diagnosis)
     else:
@@ -200,7 +200,8 @@ def _parents(route: CacheEntry) -> Iterator[tuple[Key, Tree]]:
             yield Key(key.resource, key.namespace, key.name), reference
 
 
-def _backends(route: CacheEntry) -> Iterator[tuple[str, str, int]]:
+def backends_of(route: CacheEntry) -> Iterator[tuple[str, str, int]]:
+    """Yield the namespace, name and port of each Service that a route leads to."""
     for rule in spec_of(route).get("rules", ()):
         for backend in rule.get("backendRefs", ()):
             if backend.get("kind", "Service") == "Service" and not backend.get("group"):

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.control.planning import workloads
 
 if TYPE_CHECKING:
+    from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.control.cache import CacheEntry
     from holdfast.control.planning.diagnosis.context import DiagnosisContext
 
@@ -71,8 +72,9 @@ class ReadinessContext:
     """By namespace, the workloads that roll when a (resource, name) changes. Filled on demand."""
     rollouts: dict[object, ObjectReadiness] = field(default_factory=dict)
     """The states of the workloads that have been evaluated, by key."""
+    terminating: dict[str, bool] = field(default_factory=dict)
+    """By namespace, whether `is_leaving` holds for one of its pods. Filled on demand."""
     _by_label: dict[str, dict[tuple[str, str], list[CacheEntry]]] = field(default_factory=dict)
-    _has_terminating: dict[str, bool] = field(default_factory=dict)
 
     def has_lasted(self, since: float, duration_s: float = GRACE_S) -> bool:
         """Return whether this much of the wait has passed since a time, in Unix seconds."""
@@ -82,14 +84,17 @@ class ReadinessContext:
         """Return the state of an object with a problem that sometimes heals in a moment."""
         return (failed if self.has_lasted(since) else in_progress)(reason, pod)
 
+    def is_leaving(self, pod: core.Pod) -> bool:
+        """Return whether a pod is being deleted, and is not overdue."""
+        return pod.metadata.deletionTimestamp.seconds + GRACE_S > self.caller.now
+
     def has_terminating_pods(self, namespace: str) -> bool:
         """Return whether pods are about to free their room and their quota."""
-        if namespace not in self._has_terminating:
-            self._has_terminating[namespace] = any(
-                pod.message.metadata.deletionTimestamp.seconds + GRACE_S > self.caller.now
-                for pod in self.caller.cluster.list("pods", namespace)
+        if namespace not in self.terminating:
+            self.terminating[namespace] = any(
+                self.is_leaving(pod.message) for pod in self.caller.cluster.list("pods", namespace)
             )
-        return self._has_terminating[namespace]
+        return self.terminating[namespace]
 
     def selected_workloads(
         self, namespace: str, selector: Mapping[str, str]
@@ -109,6 +114,4 @@ class ReadinessContext:
 
 
 def _pod_labels(entry: CacheEntry) -> dict[str, str]:
-    spec = entry.message.spec
-    spec = spec.jobTemplate.spec if entry.key.resource == workloads.CRON_JOBS else spec
-    return dict(spec.template.metadata.labels)
+    return dict(workloads.template_of(entry).metadata.labels)

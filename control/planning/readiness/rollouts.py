@@ -61,10 +61,10 @@ def _evaluate(context: ReadinessContext, entry: CacheEntry) -> ObjectReadiness:
             return failed(record.error)
         return in_progress("its new configuration is about to be rolled out")
     try:
-        progress = _progress(entry)
+        progress = progress_of(entry)
     except ApiError as error:
         return failed(error.message)
-    if progress and (waiting := _dependencies(context, entry)):
+    if progress and (waiting := dependency_state(context, entry)):
         return waiting
     creator, current = _current_revision(cluster, entry)
     unstable = [pod for pod in current if not pods.is_stable(context, pod.message)]
@@ -97,7 +97,7 @@ def evaluate_job(context: ReadinessContext, entry: CacheEntry) -> ObjectReadines
     active = [pod for pod in owned if readiness.pod_active(pod.message)]
     unready = [pod for pod in active if not readiness.pod_ready(pod.message)]
     return (
-        _dependencies(context, entry)
+        dependency_state(context, entry)
         or _pod_problem(context, unready, may_crash=True)
         or (None if active else _rejection(context, entry, owned))
         or in_progress(problems or "it has not completed yet")
@@ -128,7 +128,7 @@ def evaluate_configuration(context: ReadinessContext, entry: CacheEntry) -> Obje
     return result
 
 
-def _progress(entry: CacheEntry) -> str:
+def progress_of(entry: CacheEntry) -> str:
     """Return what the rollout waits for, or "" if it is complete. Raises ApiError if it failed."""
     resource, workload = entry.key.resource, entry.message
     if resource in _STATUS_FUNCTIONS:
@@ -147,7 +147,8 @@ def _progress(entry: CacheEntry) -> str:
     return f"{ready} of {wanted} pods are available" if ready < wanted else ""
 
 
-def _dependencies(context: ReadinessContext, entry: CacheEntry) -> ObjectReadiness | None:
+def dependency_state(context: ReadinessContext, entry: CacheEntry) -> ObjectReadiness | None:
+    """Return the state of a workload that waits for its dependencies, or else None."""
     if not dependencies.is_waiting(entry.message):
         return None
     get = partial(_message, context.caller, entry.key.namespace)

@@ -1,0 +1,29 @@
+"""The warning Events about a pod that report faults which no status shows.
+
+Nodes and the control node write them, and diagnoses read them.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from holdfast.api.core.v1 import core_pb2 as core
+
+DENIED = "NetworkPolicyDenied"
+"""The reason for a connection that a policy denied. The Event is about the isolated pod."""
+VOLUME_FULL = "VolumeFull"
+"""The reason for a volume without free space or inodes. The Event repeats while that lasts."""
+DENIED_CLIENT = "denied-client"
+"""The cache's index of Events by the result of `denied_client`."""
+
+_CLIENT = re.compile(r"Denied a connection from pod (\S+/\S+) to ")
+
+
+def denied_client(event: core.Event) -> str:
+    """Return the "namespace/name" of the pod whose connection an Event reports as denied, or ""."""
+    match = _CLIENT.search(event.message) if event.reason == DENIED else None
+    return match[1] if match else ""

@@ -1,0 +1,188 @@
+"""Finds the state of each workload from its status and its suspect pods, and lists workloads."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from holdfast.api.errors import ApiError
+from holdfast.api.objects import readiness
+from holdfast.api.rpc.v1 import overview_pb2 as wire
+from holdfast.control.planning import workloads
+from holdfast.control.planning.diagnosis import signals
+from holdfast.control.planning.diagnosis.context import format_count
+from holdfast.control.planning.overview import faults
+from holdfast.control.planning.overview.scope import (
+    HEALTH_ORDER,
+    HealthState,
+    OverviewScope,
+    matches,
+    window,
+)
+from holdfast.control.planning.readiness import rollouts
+
+if TYPE_CHECKING:
+    from holdfast.control.cache import CacheEntry
+    from holdfast.control.store.commands import Key
+
+
+@dataclass(slots=True)
+class PodFindings:
+    """What the suspect pods of one workload show. A pod without a workload stands for itself."""
+
+    failing: dict[CacheEntry, float] = field(default_factory=dict)
+    """Each failing pod, and since when it fails in Unix seconds."""
+    unready: list[CacheEntry] = field(default_factory=list)
+    """The pods that are not ready or are terminating, whether or not they fail."""
+
+
+@dataclass(slots=True)
+class ApplicationState:
+    """A workload and its health."""
+
+    entry: CacheEntry
+    health: HealthState
+    pods: PodFindings
+    fault: faults.WorkloadFault | None
+
+
+async def examine_pods(scope: OverviewScope) -> dict[Key, PodFindings]:
+    """Evaluate the suspect pods that the caller may list, and group them by workload."""
+    now = scope.caller.now
+    findings: dict[Key, PodFindings] = {}
+    await scope.tracker.sync(now)
+
+    def findings_of(pod: CacheEntry) -> PodFindings:
+        return findings.setdefault((scope.workload_of(pod) or pod).key, PodFindings())
+
+    suspects, terminating = [], scope.readiness.terminating
+    for pod in [*scope.tracker.pods.values()]:
+        await scope.slices.pause()
+        if scope.includes("pods", namespace := pod.key.namespace):
+            suspects.append(pod)
+            # This spares the readiness package a search through all pods of the namespace.
+            is_leaving = scope.readiness.is_leaving(pod.message)
+            terminating[namespace] = terminating.get(namespace, False) or is_leaving
+    for pod in suspects:
+        await scope.slices.pause()
+        if not (readiness.pod_ready(pod.message) and readiness.pod_active(pod.message)):
+            findings_of(pod).unready.append(pod)
+        if (since := faults.failing_since(scope.readiness, pod)) is not None:
+            findings_of(pod).failing[pod] = since
+    for event in [*scope.tracker.events.values()]:
+        await scope.slices.pause()
+        affected = signals.affected_pod(scope.caller, event)
+        if affected is not None and scope.includes("pods", affected.key.namespace):
+            findings_of(affected).failing.setdefault(affected, event.message.firstTimestamp.seconds)
+    return findings
+
+
+async def examine_workloads(
+    scope: OverviewScope, findings: dict[Key, PodFindings]
+) -> list[ApplicationState]:
+    """Return the state of each workload that no other workload controls."""
+    return [
+        state_of(scope, entry, findings.get(entry.key) or PodFindings())
+        for resource in workloads.OWNERS
+        async for entry in scope.entries(resource)
+        if scope.workload_of(entry) is None
+    ]
+
+
+def state_of(scope: OverviewScope, entry: CacheEntry, pods: PodFindings) -> ApplicationState:
+    """Return the health of one workload."""
+    has_changing_pods = any(not readiness.pod_finished(pod.message) for pod in pods.unready)
+    fault = faults.workload_fault(scope.readiness, entry, has_changing_pods=has_changing_pods)
+    if fault or pods.failing:
+        health = HealthState.DEGRADED
+    elif _suspension(entry):
+        health = HealthState.SUSPENDED
+    else:
+        health = HealthState.PROGRESSING if progress_of(entry) else HealthState.HEALTHY
+    return ApplicationState(entry, health, pods, fault)
+
+
+def progress_of(entry: CacheEntry) -> str:
+    """Return what a workload's rollout waits for or why it failed, or "" if it is complete."""
+    if entry.key.resource == workloads.CRON_JOBS:
+        return ""
+    if entry.key.resource == workloads.JOBS:
+        return "" if _job_outcome(entry) else "it has not completed yet"
+    try:
+        return rollouts.progress_of(entry)
+    except ApiError as failure:
+        return failure.message
+
+
+def _suspension(entry: CacheEntry) -> str:
+    spec = entry.message.spec
+    if getattr(spec, "suspend", False):
+        return "suspended"
+    if getattr(spec, "replicas", None) == 0:
+        return "scaled to 0"
+    return "paused" if getattr(spec, "paused", False) else ""
+
+
+def _job_outcome(entry: CacheEntry) -> str:
+    conditions = entry.message.status.conditions
+    return next((end for end in ("Complete", "Failed") if readiness.is_true(conditions, end)), "")
+
+
+def pod_counts(entry: CacheEntry) -> tuple[int, int, int]:
+    """Return the numbers of a workload's desired, ready and updated pods."""
+    resource, spec, status = entry.key.resource, entry.message.spec, entry.message.status
+    if resource == workloads.CRON_JOBS:
+        return 0, 0, 0
+    if resource == workloads.JOBS:
+        return status.active, status.ready, status.active
+    if resource == workloads.DAEMON_SETS:
+        return status.desiredNumberScheduled, status.numberReady, status.updatedNumberScheduled
+    return spec.replicas, status.readyReplicas, getattr(status, "updatedReplicas", status.replicas)
+
+
+def describe(entry: CacheEntry) -> str:
+    """Return a workload's state in a few words."""
+    resource, suspension = entry.key.resource, _suspension(entry)
+    desired, ready, _ = pod_counts(entry)
+    if suspension and not desired:
+        return suspension
+    if resource == workloads.CRON_JOBS:
+        active = len(entry.message.status.active)
+        return f"{format_count(active, 'Job')} running" if active else entry.message.spec.schedule
+    if resource == workloads.JOBS:
+        return _job_outcome(entry) or f"{format_count(desired, 'pod')} active"
+    return f"{ready} of {format_count(desired, 'pod')} ready{suspension and f', {suspension}'}"
+
+
+def images_of(entry: CacheEntry) -> list[str]:
+    """Return the images of a workload's containers, without duplicates."""
+    containers = workloads.template_of(entry).spec.containers
+    return [*dict.fromkeys(container.image for container in containers)]
+
+
+def summarize(scope: OverviewScope, state: ApplicationState) -> wire.ApplicationSummary:
+    """Return the message for one workload."""
+    entry = state.entry
+    desired, ready, updated = pod_counts(entry)
+    return wire.ApplicationSummary(
+        object=scope.health(entry.key, state.health, describe(entry)),
+        desired_pods=desired,
+        ready_pods=ready,
+        updated_pods=updated,
+        images=images_of(entry),
+        creation_time=entry.message.metadata.creationTimestamp.seconds,
+    )
+
+
+async def list_applications(
+    scope: OverviewScope, request: wire.OverviewRequest
+) -> wire.ApplicationsReply:
+    """Return the requested part of the list of workloads."""
+    states = await examine_workloads(scope, await examine_pods(scope))
+    states = [state for state in states if matches(request, state.entry.key)]
+    states.sort(key=lambda state: (HEALTH_ORDER[state.health], state.entry.key[1:]))
+    reply = wire.ApplicationsReply(total=len(states))
+    for state in window(request, states):
+        await scope.slices.pause()
+        reply.applications.append(summarize(scope, state))
+    return reply

@@ -1,0 +1,108 @@
+"""One caller's view of the cluster for one summary, and helpers that all summaries share."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from enum import StrEnum
+from typing import TYPE_CHECKING, TypeVar
+
+from holdfast.api import kinds
+from holdfast.api.objects import owners
+from holdfast.api.rpc.v1 import overview_pb2 as wire
+from holdfast.control.cache.served_kinds import by_resource
+from holdfast.control.planning import event_history, workloads
+from holdfast.control.planning.readiness.context import ReadinessContext
+from holdfast.control.timeslice import Slices
+
+if TYPE_CHECKING:
+    from holdfast.control.cache import Cache, CacheEntry
+    from holdfast.control.planning.diagnosis.context import DiagnosisContext
+    from holdfast.control.planning.overview.tracker import SuspectTracker
+    from holdfast.control.store.commands import Key
+
+Item = TypeVar("Item")
+
+LIMIT_DEFAULT = 50
+LIMIT_MAX = 200
+TEXT_MAX = 700
+"""The most characters of a cause or a summary."""
+_WORKLOAD_RESOURCES = {kinds.by_resource(resource).kind: resource for resource in workloads.OWNERS}
+
+
+class HealthState(StrEnum):
+    """The values of `ObjectHealth.health`, in the order in which lists show them."""
+
+    DEGRADED = "Degraded"
+    UNKNOWN = "Unknown"
+    PROGRESSING = "Progressing"
+    HEALTHY = "Healthy"
+    SUSPENDED = "Suspended"
+
+
+HEALTH_ORDER = {state: position for position, state in enumerate(HealthState)}
+
+
+class OverviewScope:
+    """The objects of one namespace, or of all for "", that one caller may list."""
+
+    def __init__(
+        self, cache: Cache, tracker: SuspectTracker, caller: DiagnosisContext, namespace: str
+    ) -> None:
+        self.cache = cache
+        self.tracker = tracker
+        self.caller = caller
+        self.namespace = namespace
+        self.slices = Slices()
+        revision = cache.revision
+        self.readiness = ReadinessContext(caller, event_history.RECENT_S, revision, revision)
+        """Evaluates objects as a caller would who has waited for a long time."""
+        self._workloads: dict[str, CacheEntry | None] = {}
+
+    def includes(self, resource: str, namespace: str) -> bool:
+        """Return whether the objects of a resource in a namespace belong to the summary."""
+        return self.namespace in ("", namespace) and (
+            self.caller.may("list", resource) or self.caller.may("list", resource, namespace)
+        )
+
+    async def entries(self, resource: str) -> AsyncIterator[CacheEntry]:
+        """Yield the included objects of a namespaced resource, pausing between time slices."""
+        for entry in self.cache.list(resource, self.namespace):
+            await self.slices.pause()
+            if self.includes(resource, entry.key.namespace):
+                yield entry
+
+    def workload_of(self, entry: CacheEntry) -> CacheEntry | None:
+        """Return the outermost workload that controls an object, readable or not, or None."""
+        if not entry.owner:
+            return None
+        if entry.owner not in self._workloads:
+            self._workloads[entry.owner] = None  # This ends a cycle of owners.
+            reference = owners.controller_of(entry.message.metadata)
+            assert reference is not None, "the index has its owner"
+            resource = _WORKLOAD_RESOURCES.get(reference.kind, "")
+            owner = self.cache.get(resource, entry.key.namespace, reference.name)
+            if owner is not None and owner.message.metadata.uid == reference.uid:
+                self._workloads[entry.owner] = self.workload_of(owner) or owner
+        return self._workloads[entry.owner]
+
+    def health(self, key: Key, state: HealthState, summary: str) -> wire.ObjectHealth:
+        """Return the message that identifies an object and gives its state."""
+        return wire.ObjectHealth(
+            resource=key.resource,
+            kind=by_resource(self.cache, key.resource).kind,
+            namespace=key.namespace,
+            name=key.name,
+            health=state,
+            summary=summary[:TEXT_MAX],
+        )
+
+
+def matches(request: wire.OverviewRequest, key: Key) -> bool:
+    """Return whether an object's name or namespace contains the request's search text."""
+    text = request.search.strip().lower()
+    return text in key.name or text in key.namespace
+
+
+def window(request: wire.OverviewRequest, items: Sequence[Item]) -> Sequence[Item]:
+    """Return the items that the request's offset and limit select."""
+    return items[request.offset : request.offset + min(request.limit or LIMIT_DEFAULT, LIMIT_MAX)]

@@ -1,0 +1,133 @@
+"""Tracks the pods and Events that may indicate a problem, and wakes the streams of summaries.
+
+It holds nothing while nobody watches. The first watcher scans all pods and Events once. After that,
+a commit only records which of them changed, and the next summary looks at those.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
+
+from holdfast.api.objects import gateway, slo
+from holdfast.api.objects.ingress.classes import INGRESSES
+from holdfast.api.objects.storage import claims
+from holdfast.control.controllers.gateway.gateway_api.objects import ROUTES
+from holdfast.control.planning import workloads
+from holdfast.control.planning.diagnosis import signals
+from holdfast.control.planning.diagnosis.services import SLICES
+from holdfast.control.planning.overview import faults
+from holdfast.control.timeslice import Slices
+
+if TYPE_CHECKING:
+    from holdfast.control.cache import Cache, CacheEntry
+    from holdfast.control.cache.entries import CacheUpdate
+    from holdfast.control.store.commands import Change, Key
+
+AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
+_PAGE = 500
+_TRACKED = ("pods", "events")
+_WATCHED = frozenset(
+    (
+        *("pods", "nodes", "services", SLICES, INGRESSES, gateway.GATEWAYS, *ROUTES),
+        *(*workloads.OWNERS, claims.CLAIMS, slo.RESOURCE, AUTOSCALERS),
+        *(
+            f"{scope}{name}.rbac.authorization.k8s.io"
+            for scope in ("", "cluster")
+            for name in ("roles", "rolebindings")
+        ),
+    )
+)
+"""The resources whose changes start a new summary. Others show at the next periodic one."""
+
+
+class SuspectTracker:
+    """The suspect pods and Events of the whole cluster, shared by all streams."""
+
+    def __init__(self, cache: Cache) -> None:
+        self.pods: dict[Key, CacheEntry] = {}
+        """The pods for which `faults.is_suspect` holds."""
+        self.events: dict[Key, CacheEntry] = {}
+        """The Events that report a fault which no status shows."""
+        self._cache = cache
+        self._watchers: dict[asyncio.Event, str] = {}
+        self._changed: set[Key] = set()
+        self._is_scanned = False
+        self._is_subscribed = False
+        self._lock = asyncio.Lock()
+
+    @contextlib.contextmanager
+    def watch(self, namespace: str) -> Iterator[asyncio.Event]:
+        """Yield an event that is set by each change in a namespace, or in any for ""."""
+        if not self._is_subscribed:
+            self._is_subscribed = True
+            self._cache.subscribe_to_commits(self._on_commit)
+            self._cache.on_reset(self._forget)
+        changed = asyncio.Event()
+        self._watchers[changed] = namespace
+        try:
+            yield changed
+        finally:
+            del self._watchers[changed]
+            if not self._watchers:
+                self._forget()
+
+    async def sync(self, now: float) -> None:
+        """Bring `pods` and `events` up to date. Call it only inside `watch`."""
+        async with self._lock:
+            slices = Slices()
+            if not self._is_scanned:
+                for resource in _TRACKED:
+                    await self._scan(resource, now, slices)
+                self._is_scanned = True
+            # Later changes wait for the next call, so that this one ends under any write load.
+            for key in [*self._changed]:
+                self._changed.discard(key)
+                self._update(key, self._cache.get(*key), now)
+                await slices.pause()
+
+    async def _scan(self, resource: str, now: float, slices: Slices) -> None:
+        after = None
+        while page := self._cache.list(resource, after=after, limit=_PAGE):
+            for entry in page:
+                self._update(entry.key, entry, now)
+            after = page[-1].key
+            await slices.pause()
+
+    def _update(self, key: Key, entry: CacheEntry | None, now: float) -> None:
+        if key.resource == "pods":
+            if entry is not None and faults.is_suspect(entry.message, now):
+                self.pods[key] = entry
+            else:
+                self.pods.pop(key, None)
+        elif entry is not None and entry.message.reason in signals.REASONS:
+            self.events[key] = entry
+        else:
+            self.events.pop(key, None)
+
+    def _forget(self) -> None:
+        self.pods, self.events, self._changed, self._is_scanned = {}, {}, set(), False
+
+    def _on_commit(self, changes: Sequence[Change], updates: list[CacheUpdate]) -> None:
+        if not self._watchers:
+            return
+        namespaces = set()
+        for change, update in zip(changes, updates, strict=True):
+            key, entry = change.key, update.new or update.old
+            if key.resource == "events":
+                if entry is None or entry.message.reason not in signals.REASONS:
+                    continue
+            elif key.resource not in _WATCHED:
+                continue
+            namespaces.add(key.namespace)
+            if key.resource in _TRACKED:
+                if update.new is None:  # Short-lived objects must not pile up between summaries.
+                    self._changed.discard(key)
+                    self._update(key, None, 0.0)
+                else:
+                    self._changed.add(key)
+        for changed, namespace in self._watchers.items() if namespaces else ():
+            if not namespace or namespace in namespaces or "" in namespaces:
+                changed.set()

@@ -1,0 +1,272 @@
+"""Tests for the Overview service's streams, against an in-memory cluster with its controllers."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
+from typing import Any
+
+import pytest
+
+from holdfast.api.errors import ApiError, Reason, not_leader
+from holdfast.api.identity import Identity
+from holdfast.api.rpc.v1 import overview_pb2 as wire
+from holdfast.control.controllers.deployment import DeploymentController
+from holdfast.control.controllers.replicaset import ReplicaSetController
+from holdfast.control.planning.planner import Planner
+from holdfast.control.rpc.overview import OverviewService
+from holdfast.control.scheduler.placement import PlacementView
+from holdfast.control.verbs.flowcontrol.controller import FlowController
+from tests.control.controllers.world import START, World, deployment, pod
+from tests.control.planning.test_diagnosis import (
+    BACKING_OFF,
+    READY,
+    UP,
+    ago,
+    named_manifest,
+    report,
+    set_status,
+    terminated_state,
+)
+from tests.control.planning.test_plan import dependencies
+from tests.control.planning.test_why import cluster, node_manifest
+
+ADMIN = Identity("admin", ("system:masters",))
+VIEWER = Identity("viewer", ())
+DEPLOYMENTS = "deployments.apps"
+BINDINGS = "rolebindings.rbac.authorization.k8s.io"
+HEALTHY = {**READY, "containerStatuses": [{"name": "main", **UP}]}
+CRASHING = {
+    "phase": "Running",
+    "containerStatuses": [{"name": "main", **BACKING_OFF, "lastState": terminated_state(3)}],
+}
+REPLIES: dict[str, Any] = {
+    "problems": wire.ProblemsReply,
+    "applications": wire.ApplicationsReply,
+    "tree": wire.TreeReply,
+    "nodes": wire.NodeSummariesReply,
+}
+
+
+class OverviewLab:
+    """The service over a `World`. Its clock is `age_s` after the objects were created."""
+
+    def __init__(self, world: World, age_s: float = 20) -> None:
+        self.age_s = age_s
+        self.is_leader = True
+        self.flow_control = FlowController()
+        planner, view = Planner(world.cache, dependencies(world)), PlacementView()
+        for entry in world.cache.list("nodes"):
+            view.table.set_node(entry.message)
+        planner.lead(view.table)
+        self.service = OverviewService(
+            planner, world.cache, {}, self._require, self.flow_control, lambda: START + self.age_s
+        )
+
+    async def _require(self) -> None:
+        if not self.is_leader:
+            raise not_leader("another control node leads")
+
+    @contextlib.asynccontextmanager
+    async def stream(
+        self, method: str, request: Any = None, identity: Identity = ADMIN
+    ) -> AsyncIterator[AsyncIterator[Any]]:
+        async def reauthenticate() -> Identity:
+            return identity
+
+        source = getattr(self.service, method)(
+            request or wire.OverviewRequest(), identity, reauthenticate
+        )
+        replies = (REPLIES[method].FromString(data) async for data in source)
+        async with contextlib.aclosing(source), contextlib.aclosing(replies):
+            yield replies
+
+    async def first(self, method: str, request: Any = None, identity: Identity = ADMIN) -> Any:
+        async with self.stream(method, request, identity) as replies:
+            return await anext(replies)
+
+    async def causes(self, identity: Identity = ADMIN) -> dict[str, str]:
+        reply = await self.first("problems", identity=identity)
+        return {f"{p.object.kind}/{p.object.name}": p.cause for p in reply.problems}
+
+
+async def with_web(status: dict[str, Any], replicas: int = 3) -> World:
+    """Return a cluster with the Deployment "web", whose pods are on n1 and have this status."""
+    world = await cluster(node_manifest("n1"))
+    manifest = deployment(replicas)
+    manifest["spec"]["template"]["spec"]["nodeName"] = "n1"
+    world.start(DeploymentController(), ReplicaSetController())
+    await world.create(DEPLOYMENTS, manifest)
+    await world.settle(agents=False)
+    await set_pods(world, status)
+    return world
+
+
+async def set_pods(world: World, status: dict[str, Any]) -> None:
+    for entry in world.cache.list("pods", "default"):
+        await set_status(world, "pods", entry.key.name, status)
+    await world.settle(agents=False)
+
+
+async def allow_viewer(world: World) -> None:
+    rules = [{"apiGroups": ["*"], "resources": ["*"], "verbs": ["get", "list"]}]
+    await world.create("roles.rbac.authorization.k8s.io", named_manifest("viewer", rules=rules))
+    subjects, role = [{"kind": "User", "name": "viewer"}], {"kind": "Role", "name": "viewer"}
+    await world.create(BINDINGS, named_manifest("viewer", roleRef=role, subjects=subjects))
+
+
+async def add_service(world: World, name: str, app: str) -> None:
+    spec = {"selector": {"app": app}, "ports": [{"port": 80}]}
+    await world.create("services", named_manifest(name, spec=spec))
+
+
+async def test_crashing_pods_are_one_problem_of_their_workload() -> None:
+    world = await with_web(CRASHING)
+    await add_service(world, "web", "web")
+    reply = await OverviewLab(world).first("problems")
+    (problem,) = reply.problems
+    assert (problem.object.resource, problem.object.name) == (DEPLOYMENTS, "web")
+    assert problem.cause.startswith("container main ended with exit code 3")
+    assert problem.why.troubles[0].count == 3
+    counts = {count.group: (count.healthy, count.total) for count in reply.counts}
+    assert counts == {"nodes": (1, 1), "workloads": (0, 1), "pods": (0, 3)}
+
+
+@pytest.mark.parametrize(
+    ("status", "replicas", "health"),
+    [(HEALTHY, 3, "Healthy"), ({"phase": "Pending"}, 3, "Progressing"), (HEALTHY, 0, "Suspended")],
+)
+async def test_ordinary_states_are_no_problems(
+    status: dict[str, Any], replicas: int, health: str
+) -> None:
+    world = await with_web(status, replicas)
+    await add_service(world, "web", "web")
+    lab = OverviewLab(world)
+    assert await lab.causes() == {}
+    (application,) = (await lab.first("applications")).applications
+    assert (application.object.health, application.desired_pods) == (health, replicas)
+
+
+async def test_an_unready_container_gets_time_to_start() -> None:
+    running = {"name": "main", "started": True, "state": {"running": {"startedAt": ago(0)}}}
+    world = await with_web({"phase": "Running", "containerStatuses": [running]})
+    assert await OverviewLab(world, 20).causes() == {}
+    assert "readiness probe" in (await OverviewLab(world, 40).causes())["Deployment/web"]
+
+
+async def test_a_lost_node_stands_for_its_pods_if_the_caller_may_see_it() -> None:
+    world = await with_web({"phase": "Running"})
+    await allow_viewer(world)
+    lost = {"conditions": [{"type": "Ready", "status": "Unknown"}]}
+    await set_status(world, "nodes", "n1", lost)
+    lab = OverviewLab(world)
+    assert [*await lab.causes()] == ["Node/n1"]
+    assert await lab.causes(VIEWER) == {"Deployment/web": "its node n1 is not ready"}
+
+
+async def test_a_failed_job_counts_until_a_later_one_succeeds() -> None:
+    world = await cluster(node_manifest("n1"))
+    template = {"template": {"spec": pod("p", restartPolicy="Never")["spec"]}}
+    spec = {"schedule": "0 0 1 1 *", "jobTemplate": {"spec": template}}
+    owner = await world.create("cronjobs.batch", named_manifest("backup", spec=spec))
+    reference = {"apiVersion": "batch/v1", "kind": "CronJob", "name": "backup", "controller": True}
+    for name, conditions, expected in (
+        ("first", ("FailureTarget", "Failed"), {"CronJob/backup": "job/first: it failed"}),
+        ("second", ("SuccessCriteriaMet", "Complete"), {}),
+    ):
+        job = named_manifest(name, spec=template)
+        job["metadata"]["ownerReferences"] = [{**reference, "uid": owner.metadata.uid}]
+        await world.create("jobs.batch", job)
+        status = {"conditions": [{"type": c, "status": "True"} for c in conditions]}
+        status |= {"startTime": ago(0)} | ({} if expected else {"completionTime": ago(0)})
+        await set_status(world, "jobs.batch", name, status)
+        assert await OverviewLab(world).causes() == expected
+
+
+async def test_a_full_volume_of_a_ready_pod_counts_while_it_is_reported() -> None:
+    world = await with_web(HEALTHY)
+    subject = world.cache.list("pods")[0].message
+    await report(world, subject, "VolumeFull", 'volume "data" is full', age_s=0)
+    assert await OverviewLab(world).causes() == {"Deployment/web": 'its volume "data" is full'}
+    assert await OverviewLab(world, 60).causes() == {}
+
+
+async def test_a_denied_connection_explains_its_client_until_the_policies_change() -> None:
+    world = await with_web(CRASHING, 1)
+    client, policies = world.cache.list("pods")[0].key.name, "networkpolicies.networking.k8s.io"
+    server = await world.create("pods", pod("db", nodeName="n1"))
+    await world.create(policies, named_manifest("deny", spec={"podSelector": {}}))
+    message = f"Denied a connection from pod default/{client} to pod default/db on TCP port 5432"
+    await report(world, server, "NetworkPolicyDenied", message, age_s=0)
+    lab = OverviewLab(world)
+    cause = (await lab.causes())["Deployment/web"]
+    assert cause.startswith("a NetworkPolicy denied a connection") and "exit code 3" in cause
+    await world.create(policies, named_manifest("allow", spec={"podSelector": {}}))
+    assert "denied" not in (await lab.causes())["Deployment/web"]
+
+
+async def test_a_viewer_sees_one_namespace_until_the_role_is_taken_away() -> None:
+    world = await with_web(CRASHING)
+    await world.create("namespaces", {"metadata": {"name": "private"}})
+    secret = named_manifest("secret", spec={"selector": {"a": "b"}, "ports": [{"port": 80}]})
+    secret["metadata"]["namespace"] = "private"
+    await world.create("services", secret)
+    await allow_viewer(world)
+    lab = OverviewLab(world)
+    assert [*await lab.causes()] == ["Deployment/web", "Service/secret"]
+    for method, request in (
+        ("nodes", None),
+        ("problems", wire.OverviewRequest(namespace="private")),
+    ):
+        with pytest.raises(ApiError, match="forbidden"):
+            await lab.first(method, request, VIEWER)
+    async with lab.stream("problems", identity=VIEWER) as replies:
+        reply = await anext(replies)
+        assert reply.total == 1 and [count.group for count in reply.counts] == ["workloads", "pods"]
+        await world.change(BINDINGS, "viewer", lambda binding: binding.ClearField("subjects"))
+        with pytest.raises(ApiError, match="forbidden"):
+            await anext(replies)
+    assert lab.flow_control.long_running == 0
+
+
+async def test_a_stream_follows_changes_and_ends_with_the_leadership() -> None:
+    world = await with_web(HEALTHY)
+    lab = OverviewLab(world)
+    async with lab.stream("problems") as replies, asyncio.timeout(60):
+        assert not (await anext(replies)).total
+        await set_pods(world, CRASHING)
+        assert (await anext(replies)).total == 1
+        await set_pods(world, HEALTHY)
+        assert not (await anext(replies)).total
+        lab.is_leader = False
+        await set_pods(world, CRASHING)
+        with pytest.raises(ApiError) as raised:
+            await anext(replies)
+        assert raised.value.reason is Reason.NOT_LEADER
+
+
+async def test_a_tree_leads_from_the_route_to_the_pods() -> None:
+    world = await with_web(CRASHING, 2)
+    await add_service(world, "web", "web")
+    backend = {"service": {"name": "web", "port": {"number": 80}}}
+    paths = [{"path": "/", "pathType": "Prefix", "backend": backend}]
+    spec = {"rules": [{"host": "shop.example", "http": {"paths": paths}}]}
+    await world.create("ingresses.networking.k8s.io", named_manifest("shop", spec=spec))
+    request = wire.TreeRequest(resource=DEPLOYMENTS, namespace="default", name="web")
+    reply = await OverviewLab(world).first("tree", request)
+    assert [(item.object.kind, [*item.parents]) for item in reply.items] == [
+        *(("Ingress", []), ("Service", [0]), ("Deployment", [1]), ("ReplicaSet", [2])),
+        *(("Pod", [3]), ("Pod", [3])),
+    ]
+    assert reply.items[0].details == ["http://shop.example/"]
+    assert {item.object.health for item in reply.items[2:]} == {"Degraded"}
+
+
+async def test_nodes_are_summed_before_the_window_applies() -> None:
+    world = await cluster(node_manifest("n1"), node_manifest("n2"))
+    reply = await OverviewLab(world).first("nodes", wire.OverviewRequest(offset=1))
+    (node,) = reply.nodes
+    assert (reply.total, node.object.name, node.object.health) == (2, "n2", "Healthy")
+    assert reply.sum.cpu_cores.allocatable == 2 * node.cpu_cores.allocatable > 0
+    assert node.cpu_cores.HasField("requested") and not node.cpu_cores.HasField("used")
