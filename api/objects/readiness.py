@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "FINISHED",
+    "NODE_STOPPED",
     "POLICY_NOT_ENFORCED",
     "cannot_enforce_policy",
     "condition",
@@ -30,6 +31,8 @@ __all__ = [
 
 FINISHED = ("Succeeded", "Failed")
 """The terminal phases of a pod."""
+NODE_STOPPED = "NodeStopped"
+"""The reason with which a container that `holdfast down` stopped ends, and then waits."""
 POLICY_NOT_ENFORCED = "NetworkPolicyNotEnforced"
 """The reason of the Ready condition of a node that cannot enforce its pods' NetworkPolicies."""
 

@@ -179,12 +179,12 @@ def _container_problems(
 
 def was_stopped(termination: core.ContainerStateTerminated) -> bool:
     """Return whether a container ended because it was asked to, and not by a fault of its own."""
-    return termination.reason == operations.RESTARTED
+    return termination.reason in (operations.RESTARTED, readiness.NODE_STOPPED)
 
 
 def is_restarting(status: core.ContainerStatus, now: float) -> bool:
-    """Return whether a container is waiting to restart, or restarted in the last few minutes."""
-    if not status.lastState.HasField("terminated"):
+    """Return whether a container failed, and waits to restart or did in the last few minutes."""
+    if not status.lastState.HasField("terminated") or was_stopped(status.lastState.terminated):
         return False
     ended_at = status.lastState.terminated.finishedAt.seconds
     return status.state.HasField("waiting") or ended_at >= now - event_history.RECENT_S
@@ -283,13 +283,16 @@ def _waiting_problems(
     name: str, status: core.ContainerStatus, container: core.Container, warnings: Warnings
 ) -> Iterator[str]:
     waiting = status.state.waiting
-    is_starting = waiting.reason in ("ContainerCreating", "PodInitializing", "")
+    is_starting = waiting.reason in (
+        "ContainerCreating",
+        "PodInitializing",
+        readiness.NODE_STOPPED,
+        "",
+    )
     if waiting.reason in IMAGES:
         reason = pull_error(waiting) or _PULL_PREFIX.sub("", warnings.get("Failed", ""), count=1)
         yield f'the image "{container.image}" of {name} cannot be pulled{reason and f": {reason}"}'
-    elif waiting.reason == "CrashLoopBackOff" or (
-        is_starting and status.lastState.HasField("terminated")
-    ):
+    elif waiting.reason == "CrashLoopBackOff" or (is_starting and is_restarting(status, 0)):
         exit_text = _describe_exit(name, status.lastState.terminated)
         restart_text = f"it was restarted {_times(status.restartCount)} and will be again"
         yield f"{exit_text}; {restart_text if status.restartCount else 'it will be restarted'}"

@@ -147,6 +147,10 @@ def _adopt_container(
     ]
     for instance in exited[-2:]:
         record.record_exit(_exit_from_runtime(instance))
+        # The runtime does not know why the container was stopped.
+        reported = (status or core.ContainerStatus()).lastState.terminated
+        if reported.reason == NODE_STOPPED and reported.containerID.endswith(instance.id):
+            record.mark_stopped_with_node()
     newest = instances[-1]
     record.attempt = newest.attempt
     record.crash_delay_s = crash_delay_after(

@@ -13,6 +13,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects import readiness
 from holdfast.api.objects.operations import RESTARTED
 from holdfast.node.machine.backoff import (
     CRASH_FIRST_S,
@@ -31,7 +32,7 @@ OUT_OF_MEMORY = "OOMKilled"  # The reason that users see.
 STATUS_UNKNOWN = "ContainerStatusUnknown"
 """The reason for an exit that was not observed. Its exit code is UNKNOWN_CODE."""
 UNKNOWN_CODE = 137
-NODE_STOPPED = "NodeStopped"
+NODE_STOPPED = readiness.NODE_STOPPED
 """The waiting reason of a container that `holdfast down` stopped.
 
 Such a container restarts when the node starts again, whatever its exit code.
@@ -318,6 +319,11 @@ class ContainerRecord:
             reason = "ImagePullBackOff"
         self.wait(reason, message, self.pull_retry.at)
         return first
+
+    def mark_stopped_with_node(self) -> None:
+        """Record that the last run ended because `holdfast down` stopped it."""
+        if self.ended is not None:
+            self.ended = self.ended._replace(reason=NODE_STOPPED)
 
     def record_exit(self, ended: ContainerExit) -> None:
         """Record how this run ended, and keep the previous exit."""

@@ -60,6 +60,7 @@ def cannot_start_over(state: PodState) -> bool:
 def after_node_stop(record: ContainerRecord, now: float) -> None:
     """Let a container that `holdfast down` stopped wait for the node's next start."""
     record.replace, record.interrupted = False, True
+    record.mark_stopped_with_node()
     record.attempt += 1
     record.wait(NODE_STOPPED, "The container starts again when its node does.", now)
 

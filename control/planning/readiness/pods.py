@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.kinds.columns.storage import class_of
-from holdfast.api.objects import operations, readiness
+from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims
 from holdfast.control.planning import pod_problems
 from holdfast.control.planning.diagnosis import pods as pod_diagnosis
@@ -96,7 +96,7 @@ def _is_crash_looping(
         return False
     is_terminated = status.state.HasField("terminated")
     last_run = (status.state if is_terminated else status.lastState).terminated
-    if last_run.reason == operations.RESTARTED:
+    if pod_problems.was_stopped(last_run):
         return False
     runs_forever = pod.spec.restartPolicy == "Always" and status in pod.status.containerStatuses
     # A crash from before the wait may have the very cause that the caller has just removed.

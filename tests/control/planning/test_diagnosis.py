@@ -388,3 +388,11 @@ async def test_endpoint_in_both_ip_families_counts_once() -> None:
             {"metadata": metadata, "addressType": family, "endpoints": [{"addresses": [address]}]},
         )
     assert "it has 1 ready endpoint" in await why(world, "services", "web")
+
+
+@pytest.mark.parametrize("code", [0, 143])
+async def test_a_stop_by_holdfast_down_is_not_a_failure(code: int) -> None:
+    world = await cluster(node_manifest("n1"))
+    stopped = terminated_state(code, reason="NodeStopped")
+    await running_pod(world, {**UP, "restartCount": 1, "lastState": stopped})
+    assert "no problems found" in await why(world, "pods", "p")

@@ -66,6 +66,10 @@ def test_pods_stop_gracefully_and_one_time_pods_do_not_run_again(tmp_path: Path)
         lab.holdfast("up", "--detach")
         until(lambda: log("server") == ["start", "preStop", "TERM", "start"], "the second start")
         until(lambda: status("once", ".phase") == "Failed", "the one-time pod has failed")
+        until(
+            lambda: "no problems found" in lab.holdfast("why", "pod/server"),
+            "`why` does not take the stop for a failure",
+        )
         assert log("once") == ["start", "preStop", "TERM"]
         assert status("done") == final
         assert lab.holdfast("logs", "done") == "result\n"
