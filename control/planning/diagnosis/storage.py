@@ -14,8 +14,9 @@ from holdfast.api.objects.storage import claims, matching
 from holdfast.control.cache.indexes import CLAIM
 from holdfast.control.controllers.persistentvolume import local_provisioner
 from holdfast.control.planning import event_history, pod_problems
-from holdfast.control.planning.diagnosis import generic
+from holdfast.control.planning.diagnosis import generic, signals
 from holdfast.control.planning.diagnosis.context import (
+    NAMED_MAX,
     Diagnosis,
     DiagnosisContext,
     detail_suffix,
@@ -58,6 +59,10 @@ def claim(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntr
             diagnosis.add(
                 f"it is bound, but cannot be mounted by {format_names(p.key.name for p in pods)}"
             )
+        for user in _pods_using(context, entry)[:NAMED_MAX]:
+            reported = signals.diagnose(context, user, as_server=False).problems
+            named = (text for text in reported if f'(claim "{entry.key.name}")' in text)
+            diagnosis.problems += [f"pod/{user.key.name}: {text}" for text in named]
         generic.add_warnings(context, entry, diagnosis, ("ProvisioningFailed", "FailedBinding"))
     elif not diagnosis.problems and pods:
         names = format_names(pod.key.name for pod in pods)
