@@ -50,6 +50,7 @@ from holdfast.node.machine.state import PodLifecycle
 from holdfast.node.nodestatus import NETWORK_UNAVAILABLE, PRESSURE_REASONS, NodeDescription
 from holdfast.node.operations.executor import OperationExecutor
 from holdfast.node.pod_manager import PodManager
+from holdfast.node.stats import full_volumes
 from holdfast.node.stats.collector import StatsCollector
 from holdfast.node.stats.subscriptions import SubscriptionReporter
 from holdfast.node.streams import termination_log
@@ -240,6 +241,7 @@ class NodeAgent:
                 group.create_task(self._deps.drivers.registry.run())
                 group.create_task(self._devices.run())
                 group.create_task(self._run_periodically(REFRESH_EVERY_S, self._refresh_volumes))
+                group.create_task(self._run_periodically(full_volumes.EVERY_S, self._check_volumes))
                 group.create_task(self._run_periodically(log_rotation.EVERY_S, self._rotate_logs))
                 group.create_task(self._run_periodically(image_gc.EVERY_S, self._collect_images))
                 group.create_task(self._run_periodically(HEALTH_EVERY_S, self._report_images))
@@ -529,6 +531,10 @@ class NodeAgent:
                 await mounter.refresh(machine.pod, directory, self._deps.volume_sources)
             except (VolumeError, ApiError, OSError) as error:
                 log.warning("volumes not refreshed", pod=machine.pod.metadata.name, why=str(error))
+
+    async def _check_volumes(self) -> None:
+        pod_directory = self._deps.node_context.pod_directory
+        await full_volumes.report(self.pods.machines, pod_directory, self.writer.record)
 
     async def _remove_volume(self, volume: core.PersistentVolume) -> None:
         data = self._deps.node_context.data
