@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 @click.argument(
     "words",
     nargs=-1,
-    metavar="(TYPE NAME | TYPE/NAME | connection FROM TO:PORT | URL)",
+    metavar="[TYPE NAME | TYPE/NAME | connection FROM TO:PORT | URL]",
     shell_complete=completers.complete_objects,
 )
 @click.option("-X", "--method", default="", help="The request's method, for a URL. Default: GET.")
@@ -32,11 +32,23 @@ if TYPE_CHECKING:
     metavar="'NAME: VALUE'",
     help="A header of the request, for a URL. Can be repeated.",
 )
+@click.option(
+    "-A",
+    "--all-namespaces",
+    is_flag=True,
+    help="Without arguments, list the problems of all namespaces.",
+)
 @session.flags
 def command(
-    target: ClusterTarget, words: tuple[str, ...], method: str = "", headers: tuple[str, ...] = ()
+    target: ClusterTarget,
+    words: tuple[str, ...],
+    method: str = "",
+    headers: tuple[str, ...] = (),
+    all_namespaces: bool = False,
 ) -> None:
     """Explain why an object is not working, and suggest fixes, as in `why pod/web-1`.
+
+    Without arguments, `why` lists what is wrong in the namespace, each with its root cause.
 
     You can ask about a pod, a workload, a Service, a claim, an autoscaler, a node or any other
     object. For an unschedulable pod, each suggestion has been tested on a copy of the cluster's
@@ -50,11 +62,16 @@ def command(
     `why https://shop.example/cart` names the certificate, route, Services and pods with which the
     gateway would answer a request, or says what is wrong. No request is sent.
     """
+    if all_namespaces and words:
+        raise click.UsageError("--all-namespaces lists all problems, so it takes no arguments")
     if len(words) == 1 and "://" in words[0]:
         _explain_url(target, words[0], method, headers)
         return
     if method or headers:
         raise click.UsageError("--method and --header need a URL, as in `why https://shop.example`")
+    if not words:
+        _list_problems(target, all_namespaces=all_namespaces)
+        return
     # `why connection NAME` asks about an object of a custom kind that is named Connection.
     if words[:1] == ("connection",) and (len(words) != 2 or ":" in words[1] or "/" in words[1]):
         _explain_connection(target, words[1:])
@@ -65,6 +82,17 @@ def command(
         reply = await diagnosis.request_diagnosis(client, kind, target.namespace, name)
         logs = await diagnosis.fetch_log_excerpts(client, reply)
         click.echo("\n".join(format_diagnosis(f"{kind.singular}/{name}", reply, logs)))
+
+    session.run(target, work)
+
+
+def _list_problems(target: ClusterTarget, *, all_namespaces: bool) -> None:
+    from holdfast.cli.output import problems
+
+    async def work(client: Client) -> None:
+        namespace = "" if all_namespaces else target.namespace
+        reply = await problems.request_problems(client, namespace)
+        click.echo("\n".join(problems.format_problems(reply, namespace)))
 
     session.run(target, work)
 

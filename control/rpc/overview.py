@@ -46,7 +46,7 @@ REFRESH_S = 3.0
 """The time between two summaries if nothing changes."""
 PAUSE_S_MIN = 0.1
 PAUSE_S_MAX = 10.0
-IDLE_FACTOR = 3
+IDLE_FACTOR = 2
 """A stream pauses this many times as long as its last summary took, except for the first one."""
 SEARCH_MAX = 253
 _PROBLEM_RESOURCES = ("pods", *workloads.OWNERS, "services", claims.CLAIMS, "nodes")

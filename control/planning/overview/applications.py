@@ -93,7 +93,8 @@ def state_of(scope: OverviewScope, entry: CacheEntry, pods: PodFindings) -> Appl
     """Return the health of one workload."""
     has_changing_pods = any(not readiness.pod_finished(pod.message) for pod in pods.unready)
     fault = faults.workload_fault(scope.readiness, entry, has_changing_pods=has_changing_pods)
-    if fault or pods.failing:
+    is_complete = entry.key.resource == workloads.JOBS and _job_outcome(entry) == "Complete"
+    if fault or (pods.failing and not is_complete):
         health = HealthState.DEGRADED
     elif _suspension(entry):
         health = HealthState.SUSPENDED

@@ -69,8 +69,10 @@ def failing_since(context: ReadinessContext, entry: CacheEntry) -> float | None:
     ready = readiness.condition(pod.status.conditions, "Ready")
     since: float = pod.metadata.creationTimestamp.seconds
     since = max(since, ready.lastTransitionTime.seconds if ready else 0)
-    if readiness.pod_finished(pod):  # A controller replaces its failed pods, or fails itself.
-        return since if pod.status.phase == "Failed" and not entry.owner else None
+    if readiness.pod_finished(pod):
+        # A controller replaces its failed pods, or fails itself. Evictions may repeat unnoticed.
+        is_evicted = pod.status.reason == "Evicted" and not context.has_lasted(since, START_S)
+        return since if pod.status.phase == "Failed" and (is_evicted or not entry.owner) else None
     if deleted_at := pod.metadata.deletionTimestamp.seconds:
         return deleted_at if context.has_lasted(deleted_at, START_S) else None
     if pod.spec.schedulingGates:
@@ -98,7 +100,8 @@ def _has_just_crashed(status: core.ContainerStatus, now: float) -> bool:
     """Return whether a container is between two crashes of a loop, or just ran out of memory."""
     last_run = status.lastState.terminated
     ended_at = last_run.finishedAt.seconds
-    if ended_at < now - RECOVERY_S or pod_problems.was_stopped(last_run):
+    resumed_at = max(ended_at, status.state.running.startedAt.seconds)
+    if not ended_at or resumed_at < now - RECOVERY_S or pod_problems.was_stopped(last_run):
         return False
     if status.state.terminated.reason == "Completed":
         return False

@@ -139,9 +139,7 @@ async def _find_problems(scope: OverviewScope, reply: wire.ProblemsReply) -> lis
     roots = {problem.entry.key for problem in problems}
     degraded = [state for state in states if state.health is HealthState.DEGRADED]
     reply.counts.add(group="workloads", total=len(states), healthy=len(states) - len(degraded))
-    for state in degraded:
-        if problem := await _workload_problem(scope, state, roots):
-            problems.append(problem)
+    problems += filter(None, [await _workload_problem(scope, state, roots) for state in degraded])
     listed = {state.entry.key for state in states}
     unready: dict[str, list[CacheEntry]] = {}
     for key, pods in findings.items():

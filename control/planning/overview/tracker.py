@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from holdfast.control.store.commands import Change, Key
 
 AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
-_PAGE = 500
+_PAGE = 200
 _TRACKED = ("pods", "events")
 _WATCHED = frozenset(
     (
