@@ -1,0 +1,342 @@
+"""Everyday failures, and the root cause that `holdfast why` and the dashboard must give for each.
+
+`failing` causes all of them at once, on a cluster that was started with `up --nodes 2`. They are in
+the namespace `NAMESPACE`, apart from those that need a quota or a policy for a whole namespace.
+The workloads in `BYSTANDERS` are fine, and must not be listed as problems.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import signal
+import time
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import psutil
+
+from tests.machines.light.clusters import Cluster
+
+NAMESPACE = "failures"
+IMAGE = "localhost/holdfast-demo:1"
+HEALTHY_NODE, LOST_NODE = "node-1", "node-2"
+WAIT_S = 400.0
+POLL_S = 2.0
+
+Manifest = dict[str, Any]
+
+
+@dataclass(frozen=True)
+class EverydayFailure:
+    """One failure."""
+
+    title: str
+    subject: str
+    """The object at which it is listed, as TYPE/NAME."""
+    cause: tuple[str, ...]
+    """The texts that its cause must contain."""
+    manifests: Sequence[Manifest] = ()
+    action: Callable[[Cluster], None] | None = None
+    """Causes the failure, once the manifests are applied."""
+    namespace: str = NAMESPACE
+
+    @property
+    def path(self) -> str:
+        """The object's name in the output of `holdfast why -A`."""
+        return f"{self.namespace}/{self.subject}".removeprefix("/")
+
+
+def _object(api_version: str, kind: str, name: str, **content: Any) -> Manifest:
+    return {"apiVersion": api_version, "kind": kind, "metadata": {"name": name}, **content}
+
+
+def _deployment(
+    name: str, replicas: int = 1, volumes: Sequence[Manifest] = (), **container: Any
+) -> Manifest:
+    spec = {
+        "nodeSelector": {"kubernetes.io/hostname": HEALTHY_NODE},
+        "terminationGracePeriodSeconds": 1,
+        "volumes": volumes,
+        "containers": [{"name": "app", "image": IMAGE, **container}],
+    }
+    template = {"metadata": {"labels": {"app": name}}, "spec": spec}
+    selector = {"matchLabels": {"app": name}}
+    content = {"replicas": replicas, "selector": selector, "template": template}
+    return _object("apps/v1", "Deployment", name, spec=content)
+
+
+def _service(name: str, app: str, target_port: int = 8080) -> Manifest:
+    spec = {"selector": {"app": app}, "ports": [{"port": 80, "targetPort": target_port}]}
+    return _object("v1", "Service", name, spec=spec)
+
+
+def _shell(script: str) -> list[str]:
+    return ["sh", "-c", script]
+
+
+def _from_secret(name: str, key: str) -> list[Manifest]:
+    return [{"name": "PASSWORD", "valueFrom": {"secretKeyRef": {"name": name, "key": key}}}]
+
+
+def _break_configuration(lab: Cluster) -> None:
+    lab.holdfast("rollout", "status", "deployment/bad-config", "-n", NAMESPACE, "--timeout=110s")
+    lab.holdfast("patch", "configmap/settings", "-n", NAMESPACE, "-p", '{"data":{"MODE":"fsat"}}')
+
+
+def _signal_agent(lab: Cluster, number: int) -> None:
+    for pid in lab.pids("holdfast.node"):
+        if LOST_NODE in psutil.Process(pid).cmdline():
+            os.kill(pid, number)
+
+
+_DATA = [{"name": "data", "mountPath": "/data"}]
+_NETWORKING = "networking.k8s.io/v1"
+_MISSING_BACKEND = {"service": {"name": "gone", "port": {"number": 80}}}
+_PATHS = [{"path": "/", "pathType": "Prefix", "backend": _MISSING_BACKEND}]
+_NAMESPACES = {
+    NAMESPACE: {},
+    "limited": {},
+    "restricted": {"pod-security.kubernetes.io/enforce": "restricted"},
+}
+"""Each namespace and its labels."""
+
+FAILURES = (
+    EverydayFailure(
+        "bad image",
+        "deployment/bad-image",
+        ('the image "127.0.0.1:1/shop:v2"', "cannot be pulled"),
+        [_deployment("bad-image", 2, image="127.0.0.1:1/shop:v2")],
+    ),
+    EverydayFailure(
+        "bad configuration",
+        "deployment/bad-config",
+        ("settings changed", "exit code 2"),
+        [
+            _object("v1", "ConfigMap", "settings", data={"MODE": "fast"}),
+            _deployment(
+                "bad-config",
+                envFrom=[{"configMapRef": {"name": "settings"}}],
+                command=_shell(
+                    '[ $MODE = fast ] && exec sleep 9999; echo "bad MODE $MODE"; exit 2'
+                ),
+            ),
+        ],
+        _break_configuration,
+    ),
+    EverydayFailure(
+        "missing Secret",
+        "deployment/no-secret",
+        ('"database" not found',),
+        [_deployment("no-secret", env=_from_secret("database", "password"))],
+    ),
+    EverydayFailure(
+        "missing key",
+        "deployment/no-key",
+        ("key pasword", "mail"),
+        [
+            _object("v1", "Secret", "mail", stringData={"password": "example"}),
+            _deployment("no-key", env=_from_secret("mail", "pasword")),
+        ],
+    ),
+    EverydayFailure(
+        "OOM kill",
+        "deployment/out-of-memory",
+        ("more memory than its limit",),
+        [
+            _deployment(
+                "out-of-memory",
+                command=_shell("sleep 2; exec dd if=/dev/zero of=/dev/null bs=200M"),
+                resources={"limits": {"memory": "32Mi"}},
+            )
+        ],
+    ),
+    EverydayFailure(
+        "failing readiness probe",
+        "deployment/unready",
+        ("readiness probe (GET /healthz on port 8080)", "404"),
+        [
+            _deployment(
+                "unready",
+                readinessProbe={"httpGet": {"path": "/healthz", "port": 8080}, "timeoutSeconds": 9},
+            ),
+            _service("unready", "unready"),
+        ],
+    ),
+    EverydayFailure(
+        "failing liveness probe",
+        "deployment/not-live",
+        ("liveness probe (TCP port 81)",),
+        [_deployment("not-live", livenessProbe={"tcpSocket": {"port": 81}, "periodSeconds": 1})],
+    ),
+    EverydayFailure(
+        "wrong command",
+        "deployment/wrong-command",
+        ("could not be started", "/bin/serve"),
+        [_deployment("wrong-command", command=["/bin/serve"])],
+    ),
+    EverydayFailure(
+        "exceeded quota",
+        "deployment/over-quota",
+        ("exceeded quota: small",),
+        [
+            _object("v1", "ResourceQuota", "small", spec={"hard": {"pods": "0"}}),
+            _deployment("over-quota"),
+        ],
+        namespace="limited",
+    ),
+    EverydayFailure(
+        "rejected by Pod Security",
+        "deployment/insecure",
+        ("violates PodSecurity", "restricted"),
+        [_deployment("insecure")],
+        namespace="restricted",
+    ),
+    EverydayFailure(
+        "blocked connection",
+        "deployment/client",
+        ("NetworkPolicy denied a connection", "port 8080", "lockdown"),
+        [
+            _object(
+                _NETWORKING,
+                "NetworkPolicy",
+                "lockdown",
+                spec={"podSelector": {"matchLabels": {"app": "backend"}}},
+            ),
+            _deployment("backend"),
+            _service("backend", "backend"),
+            _deployment(
+                "client",
+                command=_shell(
+                    "until timeout 3 wget -q -O /tmp/up http://backend; do rm -f /tmp/up; sleep 2; "
+                    "done; sleep 9999"
+                ),
+                readinessProbe={"exec": {"command": ["test", "-s", "/tmp/up"]}},
+            ),
+        ],
+    ),
+    EverydayFailure(
+        "wrong targetPort",
+        "service/wrong-port",
+        ("targetPort 80/TCP", "declare 8080/TCP"),
+        [_deployment("web", ports=[{"containerPort": 8080}]), _service("wrong-port", "web", 80)],
+    ),
+    EverydayFailure(
+        "selector that matches nothing",
+        "service/wrong-selector",
+        ("selector app=wbe matches no pod",),
+        [_service("wrong-selector", "wbe")],
+    ),
+    EverydayFailure(
+        "requests that fit no node",
+        "deployment/too-large",
+        ("can take it", "cpu"),
+        [_deployment("too-large", resources={"requests": {"cpu": "900"}})],
+    ),
+    EverydayFailure(
+        "full volume",
+        "deployment/full-volume",
+        ('volume "data" is full',),
+        [
+            _deployment(
+                "full-volume",
+                volumes=[{"name": "data", "emptyDir": {"medium": "Memory", "sizeLimit": "2Mi"}}],
+                volumeMounts=_DATA,
+                command=_shell("cat /dev/zero >/data/journal; sleep 9999"),
+            )
+        ],
+    ),
+    EverydayFailure(
+        "unbound claim",
+        "persistentvolumeclaim/unbound",
+        ('storage class "ssd" does not exist',),
+        [
+            _object(
+                "v1",
+                "PersistentVolumeClaim",
+                "unbound",
+                spec={
+                    "storageClassName": "ssd",
+                    "accessModes": ["ReadWriteOnce"],
+                    "resources": {"requests": {"storage": "1Gi"}},
+                },
+            ),
+            _deployment(
+                "needs-claim",
+                volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": "unbound"}}],
+                volumeMounts=_DATA,
+            ),
+        ],
+    ),
+    EverydayFailure(
+        "Ingress to a missing Service",
+        "ingress/no-backend",
+        ("Service", "gone"),
+        [
+            _object(
+                _NETWORKING,
+                "Ingress",
+                "no-backend",
+                spec={"rules": [{"host": "shop.example", "http": {"paths": _PATHS}}]},
+            )
+        ],
+    ),
+    EverydayFailure(
+        "lost node",
+        f"node/{LOST_NODE}",
+        ("its agent does not answer",),
+        action=lambda lab: _signal_agent(lab, signal.SIGSTOP),
+        namespace="",
+    ),
+)
+BYSTANDERS = (_deployment("idle", 0), _service("idle", "idle"), _service("web", "web"))
+
+
+def listed_causes(lab: Cluster, *flags: str) -> dict[str, str]:
+    """Return the cause of each problem that Overview.Problems lists, by path, in its order."""
+    lines = lab.holdfast("why", "-A", *flags).splitlines()
+    return {line.partition(": ")[0]: line.partition(": ")[2] for line in lines if ": " in line}
+
+
+def unexplained(causes: dict[str, str]) -> list[str]:
+    """Return the titles of the failures that are not listed with their root cause."""
+    return [
+        failure.title
+        for failure in FAILURES
+        if not all(text in causes.get(failure.path, "") for text in failure.cause)
+    ]
+
+
+def _apply(lab: Cluster) -> None:
+    items = [_object("v1", "Namespace", name) for name in _NAMESPACES]
+    for item, labels in zip(items, _NAMESPACES.values(), strict=True):
+        item["metadata"]["labels"] = labels
+    placed = [(f.namespace, manifest) for f in FAILURES for manifest in f.manifests]
+    placed += [(NAMESPACE, manifest) for manifest in BYSTANDERS]
+    items += [{**m, "metadata": {**m["metadata"], "namespace": name}} for name, m in placed]
+    # The workloads come second, so that none of them gets ahead of a quota or a policy.
+    for is_workload in (False, True):
+        batch = [item for item in items if (item["kind"] == "Deployment") == is_workload]
+        lab.holdfast("apply", "-f", "-", stdin="\n---\n".join(map(json.dumps, batch)))
+
+
+@contextlib.contextmanager
+def failing(lab: Cluster) -> Iterator[dict[str, str]]:
+    """Cause all failures, and yield the listed causes once each is there with its root cause.
+
+    At the end the lost node comes back, so that the cluster can be stopped. The objects stay.
+    """
+    _apply(lab)
+    try:
+        for failure in FAILURES:
+            if failure.action:
+                failure.action(lab)
+        deadline = time.monotonic() + WAIT_S
+        while missing := unexplained(causes := listed_causes(lab)):
+            assert time.monotonic() < deadline, f"{missing} in {json.dumps(causes, indent=1)}"
+            time.sleep(POLL_S)
+        yield causes
+    finally:
+        _signal_agent(lab, signal.SIGCONT)
