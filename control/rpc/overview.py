@@ -144,7 +144,6 @@ class OverviewService:
 
         async def summarize(scope: OverviewScope, identity: Identity) -> Message:
             authorize(identity, "list", "nodes", view=self._cache)
-            await self._tracker.sync(scope.caller.now)  # This bounds its record of changes.
             table = self._planner.node_table()
             return await nodes.list_nodes(scope, request, table, self._sessions)
 

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(slots=True)
-class PodFindings:
+class SuspectPods:
     """What the suspect pods of one workload show. A pod without a workload stands for itself."""
 
     failing: dict[CacheEntry, float] = field(default_factory=dict)
@@ -42,18 +42,18 @@ class ApplicationState:
 
     entry: CacheEntry
     health: HealthState
-    pods: PodFindings
+    pods: SuspectPods
     fault: faults.WorkloadFault | None
 
 
-async def examine_pods(scope: OverviewScope) -> dict[Key, PodFindings]:
+async def examine_pods(scope: OverviewScope) -> dict[Key, SuspectPods]:
     """Evaluate the suspect pods that the caller may list, and group them by workload."""
     now = scope.caller.now
-    findings: dict[Key, PodFindings] = {}
+    groups: dict[Key, SuspectPods] = {}
     await scope.tracker.sync(now)
 
-    def findings_of(pod: CacheEntry) -> PodFindings:
-        return findings.setdefault((scope.workload_of(pod) or pod).key, PodFindings())
+    def group_of(pod: CacheEntry) -> SuspectPods:
+        return groups.setdefault((scope.workload_of(pod) or pod).key, SuspectPods())
 
     suspects, terminating = [], scope.readiness.terminating
     for pod in [*scope.tracker.pods.values()]:
@@ -66,30 +66,30 @@ async def examine_pods(scope: OverviewScope) -> dict[Key, PodFindings]:
     for pod in suspects:
         await scope.slices.pause()
         if not (readiness.pod_ready(pod.message) and readiness.pod_active(pod.message)):
-            findings_of(pod).unready.append(pod)
+            group_of(pod).unready.append(pod)
         if (since := faults.failing_since(scope.readiness, pod)) is not None:
-            findings_of(pod).failing[pod] = since
+            group_of(pod).failing[pod] = since
     for event in [*scope.tracker.events.values()]:
         await scope.slices.pause()
         affected = signals.affected_pod(scope.caller, event)
         if affected is not None and scope.includes("pods", affected.key.namespace):
-            findings_of(affected).failing.setdefault(affected, event.message.firstTimestamp.seconds)
-    return findings
+            group_of(affected).failing.setdefault(affected, event.message.firstTimestamp.seconds)
+    return groups
 
 
 async def examine_workloads(
-    scope: OverviewScope, findings: dict[Key, PodFindings]
+    scope: OverviewScope, groups: dict[Key, SuspectPods]
 ) -> list[ApplicationState]:
     """Return the state of each workload that no other workload controls."""
     return [
-        state_of(scope, entry, findings.get(entry.key) or PodFindings())
+        state_of(scope, entry, groups.get(entry.key) or SuspectPods())
         for resource in workloads.OWNERS
         async for entry in scope.entries(resource)
         if scope.workload_of(entry) is None
     ]
 
 
-def state_of(scope: OverviewScope, entry: CacheEntry, pods: PodFindings) -> ApplicationState:
+def state_of(scope: OverviewScope, entry: CacheEntry, pods: SuspectPods) -> ApplicationState:
     """Return the health of one workload."""
     has_changing_pods = any(not readiness.pod_finished(pod.message) for pod in pods.unready)
     fault = faults.workload_fault(scope.readiness, entry, has_changing_pods=has_changing_pods)

@@ -29,6 +29,8 @@ if TYPE_CHECKING:
 
 UNREADY_S = 30.0
 """How long a running container may fail its readiness probe, after the probe's initial delay."""
+UNSCHEDULED_S = 60.0
+"""How long a pod may wait for a node while something under way may make room for it."""
 START_S = 300.0
 """How long a pod may take to become ready, or to go away, if nothing reports an error."""
 RECOVERY_S = 60.0
@@ -111,6 +113,8 @@ def _has_just_crashed(status: core.ContainerStatus, now: float) -> bool:
 
 def _is_overdue(context: ReadinessContext, pod: core.Pod, since: float) -> bool:
     """Return whether an unready pod has had enough time to become ready."""
+    if not pod.spec.nodeName:  # Other pods may be terminating all the time without making room.
+        return context.has_lasted(since, UNSCHEDULED_S)
     if pod_problems.mount_error(pod):
         return context.has_lasted(since, UNREADY_S)
     specs = {container.name: container for container in pod.spec.containers}

@@ -23,7 +23,7 @@ from holdfast.control.planning.diagnosis import objectives, signals
 from holdfast.control.planning.diagnosis import pods as pod_diagnosis
 from holdfast.control.planning.diagnosis.context import Diagnosis
 from holdfast.control.planning.overview import applications, faults, nodes, traffic
-from holdfast.control.planning.overview.applications import ApplicationState, PodFindings
+from holdfast.control.planning.overview.applications import ApplicationState, SuspectPods
 from holdfast.control.planning.overview.scope import (
     TEXT_MAX,
     HealthState,
@@ -133,8 +133,8 @@ class ProblemLister:
 
 async def _find_problems(scope: OverviewScope, reply: wire.ProblemsReply) -> list[_ListedProblem]:
     """Return all problems in the scope, and add the counts to the reply."""
-    findings = await applications.examine_pods(scope)
-    states = await applications.examine_workloads(scope, findings)
+    groups = await applications.examine_pods(scope)
+    states = await applications.examine_workloads(scope, groups)
     problems = [*await _node_problems(scope, reply), *await _claim_problems(scope)]
     roots = {problem.entry.key for problem in problems}
     degraded = [state for state in states if state.health is HealthState.DEGRADED]
@@ -142,7 +142,7 @@ async def _find_problems(scope: OverviewScope, reply: wire.ProblemsReply) -> lis
     problems += filter(None, [await _workload_problem(scope, state, roots) for state in degraded])
     listed = {state.entry.key for state in states}
     unready: dict[str, list[CacheEntry]] = {}
-    for key, pods in findings.items():
+    for key, pods in groups.items():
         unready.setdefault(key.namespace, []).extend(pods.unready)
         # The pod has no workload, or one that the caller may not list.
         if key not in listed and (pod := await _newest_failing(scope, pods, roots)):
@@ -213,7 +213,7 @@ async def _claim_problems(scope: OverviewScope) -> list[_ListedProblem]:
 
 
 async def _newest_failing(
-    scope: OverviewScope, pods: PodFindings, roots: set[Key]
+    scope: OverviewScope, pods: SuspectPods, roots: set[Key]
 ) -> CacheEntry | None:
     """Return the newest failing pod that no listed node or claim explains."""
     for entry in sorted(pods.failing, key=lambda pod: -pod.created):

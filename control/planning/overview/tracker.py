@@ -54,7 +54,8 @@ class SuspectTracker:
         self._cache = cache
         self._watchers: dict[asyncio.Event, str] = {}
         self._changed: set[Key] = set()
-        self._is_scanned = False
+        self._generation = 0  # It grows whenever everything is forgotten, even during a scan.
+        self._scanned = -1  # The generation of the last complete scan.
         self._is_subscribed = False
         self._lock = asyncio.Lock()
 
@@ -78,10 +79,10 @@ class SuspectTracker:
         """Bring `pods` and `events` up to date. Call it only inside `watch`."""
         async with self._lock:
             slices = Slices()
-            if not self._is_scanned:
+            while self._scanned != (generation := self._generation):
                 for resource in _TRACKED:
                     await self._scan(resource, now, slices)
-                self._is_scanned = True
+                self._scanned = generation
             # Later changes wait for the next call, so that this one ends under any write load.
             for key in [*self._changed]:
                 self._changed.discard(key)
@@ -108,7 +109,8 @@ class SuspectTracker:
             self.events.pop(key, None)
 
     def _forget(self) -> None:
-        self.pods, self.events, self._changed, self._is_scanned = {}, {}, set(), False
+        self.pods, self.events, self._changed = {}, {}, set()
+        self._generation += 1
 
     def _on_commit(self, changes: Sequence[Change], updates: list[CacheUpdate]) -> None:
         if not self._watchers:

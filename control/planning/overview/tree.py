@@ -22,7 +22,7 @@ from holdfast.control.planning.diagnosis import objectives, services
 from holdfast.control.planning.diagnosis.context import format_count
 from holdfast.control.planning.gateway import gateway_api
 from holdfast.control.planning.overview import applications, problems, traffic
-from holdfast.control.planning.overview.applications import ApplicationState, PodFindings
+from holdfast.control.planning.overview.applications import ApplicationState, SuspectPods
 from holdfast.control.planning.overview.scope import HealthState, OverviewScope
 from holdfast.control.planning.overview.tracker import AUTOSCALERS
 from holdfast.control.planning.readiness.context import ROLLING, ReadinessState
@@ -47,8 +47,8 @@ async def build_tree(scope: OverviewScope, request: wire.TreeRequest) -> wire.Tr
     entry = scope.cache.get(request.resource, request.namespace, request.name)
     if entry is None:
         raise not_found(request.resource, request.name)
-    findings = await applications.examine_pods(scope)
-    pods = findings.get((scope.workload_of(entry) or entry).key) or PodFindings()
+    groups = await applications.examine_pods(scope)
+    pods = groups.get((scope.workload_of(entry) or entry).key) or SuspectPods()
     return await _TreeBuilder(scope, applications.state_of(scope, entry, pods)).build()
 
 
@@ -156,7 +156,7 @@ class _TreeBuilder:
             if scope.includes(resource, child.key.namespace):
                 all_failing = self._state.pods.failing.items()
                 failing = {pod: since for pod, since in all_failing if pod.owner == child_uid}
-                health = applications.state_of(scope, child, PodFindings(failing)).health
+                health = applications.state_of(scope, child, SuspectPods(failing)).health
                 revision = rollout_status.revision_of(child.message)
                 details = [
                     f"revision {revision}" if revision else "",
@@ -167,18 +167,18 @@ class _TreeBuilder:
         return positions
 
     async def _add_pods(self, owners: dict[str, int]) -> None:
-        scope, findings = self._scope, self._state.pods
+        scope, suspects = self._scope, self._state.pods
         if not scope.includes("pods", self._entry.key.namespace):
             return
-        unready = set(findings.unready)
+        unready = set(suspects.unready)
         pods = [pod for uid in owners for pod in scope.cache.by_index("pods", OWNER, uid)]
-        pods.sort(key=lambda pod: (pod not in findings.failing, pod not in unready, pod.key.name))
+        pods.sort(key=lambda pod: (pod not in suspects.failing, pod not in unready, pod.key.name))
         self._reply.omitted_pods = max(0, len(pods) - PODS_MAX)
         users: dict[str, list[int]] = {}
         for entry in pods[:PODS_MAX]:
             await scope.slices.pause()
             pod, health = entry.message, HealthState.HEALTHY
-            if entry in findings.failing or pod.status.phase == "Failed":
+            if entry in suspects.failing or pod.status.phase == "Failed":
                 health = HealthState.DEGRADED
             elif entry in unready:
                 health = HealthState.PROGRESSING

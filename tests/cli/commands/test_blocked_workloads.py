@@ -37,6 +37,10 @@ def test_a_quota_that_blocks_every_pod(shared_cluster: Cluster) -> None:
         local_cluster.eventually("exceeded quota: none", "why", workload)
         status = local_cluster.attempt("rollout", "status", workload, "--timeout=1s")
         assert (status.code, "exceeded quota: none" in status.out) == (1, True)
+    cause = "deployment/web: its pods cannot be created"
+    local_cluster.eventually(cause, "why")
+    local_cluster.eventually(f"{local_cluster.namespace}/{cause}", "why", "-A")
+    assert "takes no arguments" in local_cluster.attempt("why", "-A", "deployment/web").err
     for timeout in ("--timeout=1s", "--timeout=0s"):
         error = local_cluster.refused(
             "wait", "deployment/web", "--for=condition=Available", timeout

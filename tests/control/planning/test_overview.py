@@ -11,6 +11,7 @@ import pytest
 
 from holdfast.api.errors import ApiError, Reason, not_leader
 from holdfast.api.identity import Identity
+from holdfast.api.objects import slo
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.controllers.deployment import DeploymentController
 from holdfast.control.controllers.replicaset import ReplicaSetController
@@ -41,6 +42,7 @@ CRASHING = {
     "phase": "Running",
     "containerStatuses": [{"name": "main", **BACKING_OFF, "lastState": terminated_state(3)}],
 }
+JOB_SPEC = {"template": {"spec": pod("p", restartPolicy="Never")["spec"]}}
 REPLIES: dict[str, Any] = {
     "problems": wire.ProblemsReply,
     "applications": wire.ApplicationsReply,
@@ -167,21 +169,61 @@ async def test_a_lost_node_stands_for_its_pods_if_the_caller_may_see_it() -> Non
 
 async def test_a_failed_job_counts_until_a_later_one_succeeds() -> None:
     world = await cluster(node_manifest("n1"))
-    template = {"template": {"spec": pod("p", restartPolicy="Never")["spec"]}}
-    spec = {"schedule": "0 0 1 1 *", "jobTemplate": {"spec": template}}
+    spec = {"schedule": "0 0 1 1 *", "jobTemplate": {"spec": JOB_SPEC}}
     owner = await world.create("cronjobs.batch", named_manifest("backup", spec=spec))
     reference = {"apiVersion": "batch/v1", "kind": "CronJob", "name": "backup", "controller": True}
     for name, conditions, expected in (
         ("first", ("FailureTarget", "Failed"), {"CronJob/backup": "job/first: it failed"}),
         ("second", ("SuccessCriteriaMet", "Complete"), {}),
     ):
-        job = named_manifest(name, spec=template)
+        job = named_manifest(name, spec=JOB_SPEC)
         job["metadata"]["ownerReferences"] = [{**reference, "uid": owner.metadata.uid}]
         await world.create("jobs.batch", job)
         status = {"conditions": [{"type": c, "status": "True"} for c in conditions]}
         status |= {"startTime": ago(0)} | ({} if expected else {"completionTime": ago(0)})
         await set_status(world, "jobs.batch", name, status)
         assert await OverviewLab(world).causes() == expected
+
+
+async def test_a_missed_objective_is_listed_unless_its_workload_is() -> None:
+    world = await with_web(HEALTHY)
+    spec = {"selector": {"app": "web"}, "latency": "200ms", "percent": "99%"}
+    await world.create(slo.RESOURCE, named_manifest("fast", spec=spec))
+    missed = {"type": slo.MET, "status": "False", "reason": "Slow", "message": "90% are good"}
+    status = {
+        "conditions": [{**missed, "lastTransitionTime": ago(0)}],
+        "workloads": [{"kind": "Deployment", "name": "web"}],
+    }
+    await set_status(world, slo.RESOURCE, "fast", status)
+    lab = OverviewLab(world)
+    assert await lab.causes() == {"ServiceLevelObjective/fast": "it is not met: 90% are good"}
+    request = wire.TreeRequest(resource="deployments", namespace="default", name="web")
+    assert [item.health for item in (await lab.first("tree", request)).scalers] == ["Degraded"]
+    await set_pods(world, CRASHING)
+    assert [*await lab.causes()] == ["Deployment/web"]
+
+
+@pytest.mark.parametrize(
+    ("resource", "spec"),
+    [
+        ("statefulsets.apps", deployment(1)["spec"]),
+        ("daemonsets.apps", {key: deployment()["spec"][key] for key in ("selector", "template")}),
+        ("replicationcontrollers", {"template": deployment()["spec"]["template"]}),
+        ("jobs.batch", JOB_SPEC),
+        ("cronjobs.batch", {"schedule": "0 0 1 1 *", "jobTemplate": {"spec": JOB_SPEC}}),
+    ],
+)
+async def test_every_kind_of_workload_has_a_tree(resource: str, spec: dict[str, Any]) -> None:
+    world = await cluster(node_manifest("n1"))
+    await world.create(resource, named_manifest("web", spec=spec))
+    await add_service(world, "web", "web")
+    lab = OverviewLab(world)
+    reply = await lab.first(
+        "tree", wire.TreeRequest(resource=resource, namespace="default", name="web")
+    )
+    assert [*(await lab.first("applications")).applications] == [reply.application]
+    assert reply.items[-1].object == reply.application.object
+    assert reply.application.object.health != "Degraded"
 
 
 async def test_a_full_volume_of_a_ready_pod_counts_while_it_is_reported() -> None:

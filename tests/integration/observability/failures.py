@@ -54,7 +54,11 @@ def _object(api_version: str, kind: str, name: str, **content: Any) -> Manifest:
 
 
 def _deployment(
-    name: str, replicas: int = 1, volumes: Sequence[Manifest] = (), **container: Any
+    name: str,
+    replicas: int = 1,
+    volumes: Sequence[Manifest] = (),
+    annotations: Manifest | None = None,
+    **container: Any,
 ) -> Manifest:
     spec = {
         "nodeSelector": {"kubernetes.io/hostname": HEALTHY_NODE},
@@ -65,7 +69,8 @@ def _deployment(
     template = {"metadata": {"labels": {"app": name}}, "spec": spec}
     selector = {"matchLabels": {"app": name}}
     content = {"replicas": replicas, "selector": selector, "template": template}
-    return _object("apps/v1", "Deployment", name, spec=content)
+    metadata = {"name": name, "annotations": annotations or {}}
+    return _object("apps/v1", "Deployment", name, metadata=metadata, spec=content)
 
 
 def _service(name: str, app: str, target_port: int = 8080) -> Manifest:
@@ -118,6 +123,7 @@ FAILURES = (
             _object("v1", "ConfigMap", "settings", data={"MODE": "fast"}),
             _deployment(
                 "bad-config",
+                annotations={"holdfast.dev/roll-on-change": "true"},
                 envFrom=[{"configMapRef": {"name": "settings"}}],
                 command=_shell(
                     '[ $MODE = fast ] && exec sleep 9999; echo "bad MODE $MODE"; exit 2'

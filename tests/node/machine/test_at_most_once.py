@@ -145,6 +145,7 @@ def test_down_suspends_other_pods_and_up_resumes_them(policy, kept):
     driver = restart_agent(restart_agent(before, *leftovers), *leftovers)
     driver.begin()
     assert "start main 1" in driver.sandbox() + driver.image()
+    assert driver.status().containerStatuses[0].lastState.terminated.reason == "NodeStopped"
 
 
 def test_down_runs_pre_stop_first_and_stops_sidecars_last():
