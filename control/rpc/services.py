@@ -31,6 +31,7 @@ from holdfast.control.rpc.interceptors import Authenticate
 from holdfast.control.rpc.kubelet_relay import KubeletAccess, KubeletRelayService
 from holdfast.control.rpc.node_metrics import NodeMetricsService
 from holdfast.control.rpc.log_search import LogSearchService
+from holdfast.control.rpc.overview import OverviewService
 from holdfast.control.rpc.planning import PlanningService
 from holdfast.control.rpc.pods import ImagesService, PodsService
 from holdfast.control.rpc.policies import PoliciesService
@@ -70,6 +71,7 @@ NAMES = tuple(
         "UsageHistory",
         "Planning",
         "ChangeHistory",
+        "Overview",
         "Policies",
         "Gateways",
         "GatewayTraffic",
@@ -189,5 +191,8 @@ def build_handlers(
             UsageHandler(cache, parts.sessions, require), authenticate, flow_control
         ).handler(),
         usage_history.handler(past_usage, authenticate, flow_control),
+        OverviewService(parts.planner, cache, parts.sessions, require, flow_control, clock).handler(
+            authenticate
+        ),
         PlanningService(parts.planner, cache, authenticate, require, flow_control).handler(),
     ]
