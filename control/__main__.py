@@ -61,11 +61,10 @@ DNS_OFFSET = 10
 )
 @click.option("--metrics-port", default=0, help="The port of /metrics on loopback. 0 disables it.")
 @click.option(
-    "--no-usage-history",
-    "usage_history",
-    is_flag=True,
-    callback=lambda _context, _option, is_given: not is_given,
-    help="Do not keep or serve the last day's usage.",
+    "--usage-history/--no-usage-history",
+    default=True,
+    show_default=True,
+    help="Keep and serve the last day's usage.",
 )
 @click.option(
     "--state-metrics/--no-state-metrics",

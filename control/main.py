@@ -24,7 +24,7 @@ from typing import Any
 import numpy
 import structlog
 
-from holdfast.api import ip_families, kubeconfig, ready
+from holdfast.api import ready
 from holdfast.api.client.readyz import ReadinessCheck
 from holdfast.api.errors import ApiError
 from holdfast.api.gc_scheduler import GcScheduler
@@ -45,8 +45,7 @@ from holdfast.control.audit.auditor import Auditor
 from holdfast.control.audit.interceptor import with_auditing
 from holdfast.control.cache import Cache
 from holdfast.control.cache.hub import WatchHub
-from holdfast.control.changes.recorder import ChangeRecorder
-from holdfast.control.cluster import etcd_backend, joiner, raft_backend
+from holdfast.control.cluster import admin_kubeconfig, etcd_backend, joiner, raft_backend
 from holdfast.control.cluster.api_endpoints import CHECK_TIMEOUT_S, ApiEndpointsReconciler
 from holdfast.control.cluster.isolation import IsolationMonitor
 from holdfast.control.cluster.joiner import JoinResult
@@ -54,6 +53,7 @@ from holdfast.control.cluster.leader import LeaderComponents, LeaderDependencies
 from holdfast.control.cluster.leaderelection import LeaderElector
 from holdfast.control.cluster.marker import StoreMarker
 from holdfast.control.cluster.member_list import MemberList
+from holdfast.control.cluster.observability import Observability
 from holdfast.control.config import ControlConfig
 from holdfast.control.controllers.tainteviction import DefaultTolerations
 from holdfast.control.dashboard.setup import DashboardSetup
@@ -92,10 +92,6 @@ from holdfast.control.sessions.streams import StreamBroker
 from holdfast.control.store.encryption.cipher import SALT_BYTES, Cipher, derive_root_key
 from holdfast.control.store.encryption.engine import EncryptingEngine
 from holdfast.control.store.encryption.rotation import DataKeyManager
-from holdfast.control.usage.ledger import UsageLedger
-from holdfast.control.tracing.exporter import SpanExporter
-from holdfast.control.tracing.tracer import ChangeTracer
-from holdfast.control.verbs.flowcontrol.controller import FlowController
 from holdfast.control.store.raft_engine import RaftEngine
 from holdfast.control.verbs.streams import PodStreams
 from holdfast.control.verbs.usage import UsageHandler
@@ -197,12 +193,7 @@ class ControlNode:
         self.engine = EncryptingEngine(self._store.engine, cipher)
         self._encryption = DataKeyManager(self.engine, secrets.token_bytes)
         self.cache = Cache(self.engine)
-        self._changes = ChangeRecorder(
-            self.cache,
-            time.time,
-            config.change_history_hours * 3600,
-            config.change_history_mib << 20,
-        )
+        self._records = Observability(config, self.cache, time.time, random.Random())  # noqa: S311
         self._revocations = Revocations(self.engine, self.cache)
         self._accounts = ServiceAccountTokens(self.engine, self.cache, time.time, self._rng)
         self._oidc = OidcAuthenticator(config.issuers, time.time) if config.issuers else None
@@ -224,13 +215,10 @@ class ControlNode:
             self._ca, lambda: members.addresses(self._group.members()), self._cluster_id
         )
         self._lag = LoopLag()
-        self._usage = UsageLedger(time.time) if config.usage_history else None
         self._tolerations = DefaultTolerations(
             config.not_ready_toleration_s, config.unreachable_toleration_s
         )
         self._grpc: ControlGrpcServer | None = None
-        self._spans = SpanExporter(config.collector, random.random) if config.collector else None
-        self._tracer: ChangeTracer | None = None
 
     async def start(self) -> None:
         """Start all components.
@@ -243,7 +231,7 @@ class ControlNode:
         await self._manager.add(*self._storage_components())
         core = self._build_core()
         leader = await self._build_leader(core)
-        await self._manager.add(*self._tracing_components(core))
+        await self._manager.add(*self._records.attach(core.registry, core.sessions))
         await self._manager.add(*leader.components(), *self._core_components(core))
         await self._manager.add(
             *self._serving_components(core, leader),
@@ -271,17 +259,6 @@ class ControlNode:
             Component("peer-server", start=lambda: store.listen(self._certificate)),
         ]
 
-    def _tracing_components(self, core: _Core) -> list[Component]:
-        spans, sessions = self._spans, core.sessions
-        components = [Component("span-exporter", run=lambda _: spans.run())] if spans else []
-        if self.config.tracing:
-            tracer = self._tracer = sessions.progress = ChangeTracer(
-                self.cache, time.time, random.getrandbits, sessions.proxies_revision, spans
-            )
-            core.registry.observers.append(tracer.on_commit)
-            components.append(Component("tracer", run=tracer.lead, needs_leadership=True))
-        return components
-
     def _core_components(self, core: _Core) -> list[Component]:
         elector = LeaderElector(self._manager.lead)
 
@@ -294,8 +271,6 @@ class ControlNode:
                 await self._manager.wait_until_leading()
 
         return [
-            *([self._usage.component(self.cache, self.config.data_dir)] if self._usage else []),
-            Component("change-history", run=self._changes.run, needs_leadership=True),
             Component("leader-client", stop=self._leader_client.close),
             Component("webhook-client", stop=core.webhooks.close),
             Component("aggregated-discovery", run=lambda _: core.catalog.run()),
@@ -341,7 +316,7 @@ class ControlNode:
             # The gRPC server stops early, so that no call reaches a component that has stopped.
             Component("grpc-shutdown", stop=self._stop_grpc),
             Component("leadership-transfer", stop=self._store.transfer_leadership),
-            Component("change-history-flush", stop=self._changes.stop),
+            Component("change-history-flush", stop=self._records.changes.stop),
             Component("kubeconfig", start=partial(self._maintain_kubeconfig, core.member_list)),
         ]
 
@@ -355,7 +330,6 @@ class ControlNode:
         )
         webhooks = WebhookClient(cache, dial, self._rng)
         registry = Registry(self.engine, cache, time.time, self._ids, config.ranges, webhooks)
-        registry.observers.append(self._changes.observe)
         group.watch(leadership.on_leadership_change)
         sessions = NodeSessions(
             cache,
@@ -387,8 +361,8 @@ class ControlNode:
                 routing,
                 time.time,
                 leadership.not_leader_error,
-                self._usage.requests if self._usage else None,
-                self._spans,
+                self._records.usage.requests if self._records.usage else None,
+                self._records.spans,
             ),
             event_budget=EventBudget(lambda: cache.changes, time.monotonic),
             member_list=member_list,
@@ -474,7 +448,7 @@ class ControlNode:
             routing=core.routing,
             traffic=core.traffic,
             streams=core.streams,
-            usage_ledger=self._usage,
+            usage_ledger=self._records.usage,
             ca=ca,
             tokens=JoinTokens(self.engine, time.time, self._rng, ca.pem),
             revocations=self._revocations,
@@ -486,8 +460,8 @@ class ControlNode:
             encryption=self._encryption,
             peers=self._store.replicates,
             dashboard=self._dashboard.access(self._authenticator),
-            changes=self._changes,
-            tracer=self._tracer,
+            changes=self._records.changes,
+            tracer=self._records.tracer,
             waiter=ReadinessWaiter(verbs, time.time, core.sessions.proxies_revision, core.routing),
         )
         # Each listener has its own TLS context, which gets the newest certificate per handshake.
@@ -581,6 +555,7 @@ class ControlNode:
             audit_log=self._audit[1] if self._audit else None,
             raft=RaftMetrics(raft) if isinstance(raft, RaftEngine) else None,
             member_list=core.member_list,
+            spans=self._records.spans,
             authenticator=self._authenticator,
             ca=self._ca,
             data_dir=self.config.data_dir,
@@ -589,26 +564,9 @@ class ControlNode:
         return create_collector(sources)
 
     def _maintain_kubeconfig(self, member_list: MemberList) -> None:
-        if self.config.kubeconfig is not None:
-            member_list.subscribe(self._write_kubeconfig)
-
-    def _write_kubeconfig(self, endpoints: tuple[str, ...]) -> None:
-        """Write the administrator's kubeconfig, with this node's addresses first if it is a member.
-
-        If that fails (a full disk, invalid YAML), the old file stays. One valid address is enough
-        for a client to discover the others.
-        """
-        path = self.config.kubeconfig
-        assert path is not None
-        own_endpoints = [address for address in self.config.endpoints if address in endpoints]
-        ordered = tuple(dict.fromkeys((*own_endpoints, *endpoints)))
-        host, port = self.config.public_address
-        server = f"https://{ip_families.host_port(host, port or kubeconfig.REST_PORT)}"
-        admin = self._ca.admin(ordered, self._cluster_id())
-        try:
-            kubeconfig.update(path, kubeconfig.ours(admin, server))
-        except (ApiError, OSError) as error:
-            log.warning("kubeconfig not written", path=str(path), error=str(error))
+        member_list.subscribe(
+            partial(admin_kubeconfig.write, self.config, self._ca, self._cluster_id())
+        )
 
 
 def _on_removed(hub: WatchHub, readiness: ReadinessGate) -> None:

@@ -183,6 +183,21 @@ SUITES = (
         packages=("buildah:buildah",),
     ),
     LongSuite(
+        "observability",
+        10,
+        "Prometheus, usage, logs, traces, changes and the causes of failures on real pods",
+        tests=("tests/integration/observability",),
+        packages=("promtool:prometheus",),
+    ),
+    LongSuite(
+        "dashboard",
+        10,
+        "every page and action of the dashboard in Chromium, with axe-core",
+        tests=("tests/integration/dashboard",),
+        commands=("bin/dashboard --check",),
+        packages=("chromium:chromium", "npm:npm"),
+    ),
+    LongSuite(
         "helm",
         10,
         "helm 4, built from source, moving a release to server-side apply and upgrading it",

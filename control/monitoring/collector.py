@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from holdfast.control.loop_lag import LoopLag
     from holdfast.control.sessions.sessions import NodeSessions
     from holdfast.control.store.engine import Engine
+    from holdfast.control.tracing.exporter import SpanExporter
     from holdfast.control.verbs.verbs import ApiVerbs
 
 
@@ -47,6 +48,8 @@ class MetricSources:
     leader: LeaderComponents
     audit_log: AuditLogBackend | None
     """None if auditing is disabled."""
+    spans: SpanExporter | None
+    """None if there is no OpenTelemetry collector."""
     raft: raft_metrics.RaftMetrics | None
     """None if the state is in etcd, which has metrics of its own."""
     member_list: MemberList
@@ -143,4 +146,11 @@ def _definitions(sources: MetricSources) -> list[MetricDefinition]:
     if (audit_log := sources.audit_log) is not None:
         text = "Lines of the audit log that were lost."
         definitions.append(metric("audit_events_dropped", text, lambda: audit_log.dropped, True))
+    if (spans := sources.spans) is not None:
+        definitions += [
+            metric(
+                "spans_exported", "Spans that the collector accepted.", lambda: spans.exported, True
+            ),
+            metric("spans_dropped", "Spans that were not exported.", lambda: spans.dropped, True),
+        ]
     return definitions

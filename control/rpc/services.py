@@ -29,8 +29,8 @@ from holdfast.control.rpc.dashboard import DashboardAccess, DashboardService
 from holdfast.control.rpc.gateways import GatewaysService
 from holdfast.control.rpc.interceptors import Authenticate
 from holdfast.control.rpc.kubelet_relay import KubeletAccess, KubeletRelayService
-from holdfast.control.rpc.node_metrics import NodeMetricsService
 from holdfast.control.rpc.log_search import LogSearchService
+from holdfast.control.rpc.node_metrics import NodeMetricsService
 from holdfast.control.rpc.overview import OverviewService
 from holdfast.control.rpc.planning import PlanningService
 from holdfast.control.rpc.pods import ImagesService, PodsService
@@ -44,10 +44,10 @@ from holdfast.control.sessions.streams import StreamBroker
 from holdfast.control.store import formats
 from holdfast.control.store.encryption.rotation import DataKeyManager
 from holdfast.control.store.engine import Engine
+from holdfast.control.tracing.tracer import ChangeTracer
 from holdfast.control.usage.ledger import UsageLedger
 from holdfast.control.usage.node_queries import ask_by_ticket
 from holdfast.control.usage.queries import UsageHistoryHandler
-from holdfast.control.tracing.tracer import ChangeTracer
 from holdfast.control.verbs.log_search.handler import ClusterLogNodes, LogSearchHandler
 from holdfast.control.verbs.streams import PodStreams
 from holdfast.control.verbs.usage import UsageHandler

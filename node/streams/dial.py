@@ -218,39 +218,42 @@ class StreamDialer:
 
     async def _perform(self, ticket: wire.Ticket, stream: TicketStream) -> None:
         try:
-            if ticket.HasField("logs"):
-                await self._logs(ticket.logs, stream)
-            elif ticket.HasField("log_search"):
-                await self._log_searches.serve(
-                    self._deps.log_archive, ticket.log_search, stream.write
-                )
-            elif ticket.HasField("exec"):
-                await self._exec(ticket.exec, stream)
-            elif ticket.HasField("attach"):
-                await self._attach(ticket.attach, stream)
-            elif ticket.HasField("port_forward"):
-                await self._port_forward(ticket.port_forward, stream)
-            elif ticket.HasField("driver"):
-                await self._driver(ticket.driver, stream)
-            elif ticket.HasField("usage_history"):
-                await history_queries.serve(
-                    self._history, ticket.usage_history, time.time(), stream.write
-                )
-            elif ticket.HasField("metrics") and self._metrics is not None:
-                await self._metrics(ticket, stream)
-            elif ticket.HasField("image_import"):
-                await self._import_image(stream)
-            elif ticket.HasField("operation") and self._operate is not None:
-                reply = await self._operate(ticket.operation)
-                await stream.write(wire.Frame(data=reply.SerializeToString()))
-            else:
-                raise ApiError(Reason.NOT_BUILT, "this node does not support this request")
+            await self._dispatch(ticket, stream)
         except ContainerRuntimeError as failure:
             raise commands.to_api_error(failure) from None
         except OSError as error:
             is_log = ticket.HasField("logs")
             failed = "cannot read the log" if is_log else "the node cannot serve the request"
             raise ApiError(Reason.INTERNAL, f"{failed}: {error.strerror or error}") from None
+
+    async def _dispatch(self, ticket: wire.Ticket, stream: TicketStream) -> None:
+        match ticket.WhichOneof("request"):
+            case "logs":
+                await self._logs(ticket.logs, stream)
+            case "log_search":
+                archive = self._deps.log_archive
+                await self._log_searches.serve(archive, ticket.log_search, stream.write)
+            case "exec":
+                await self._exec(ticket.exec, stream)
+            case "attach":
+                await self._attach(ticket.attach, stream)
+            case "port_forward":
+                await self._port_forward(ticket.port_forward, stream)
+            case "driver":
+                await self._driver(ticket.driver, stream)
+            case "usage_history":
+                await history_queries.serve(
+                    self._history, ticket.usage_history, time.time(), stream.write
+                )
+            case "metrics" if self._metrics is not None:
+                await self._metrics(ticket, stream)
+            case "image_import":
+                await self._import_image(stream)
+            case "operation" if self._operate is not None:
+                reply = await self._operate(ticket.operation)
+                await stream.write(wire.Frame(data=reply.SerializeToString()))
+            case _:
+                raise ApiError(Reason.NOT_BUILT, "this node does not support this request")
 
     async def _logs(self, request: wire.LogsRequest, stream: TicketStream) -> None:
         machine, record = find_container(self._machines, request)
