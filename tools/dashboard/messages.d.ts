@@ -1,0 +1,226 @@
+// The messages that the dashboard receives, for the type checker. Those of gRPC methods are
+// documented in proto/holdfast/api/rpc/v1.
+
+/** What a component returns, or takes as its content. */
+type Markup = import("preact").ComponentChildren;
+
+interface Hello {
+  user: string;
+  groups: string[];
+  namespaces: string[];
+  allNamespaces: boolean;
+}
+/** An error from the socket or the REST API. `code` is an HTTP status, or 0 without a reply. */
+interface Failure {
+  code: number;
+  reason: string;
+  message: string;
+}
+/** An object. `namespace` is "" if it is cluster-scoped. */
+interface Target {
+  resource: string;
+  namespace: string;
+  name: string;
+}
+
+interface TableRow {
+  namespace: string;
+  name: string;
+  uid: string;
+  created: number;
+  cells: string[];
+}
+interface TableWindow {
+  columns: { name: string; wide: boolean }[];
+  total: number;
+  offset: number;
+  rows: TableRow[];
+}
+interface LiveObject {
+  object: any;
+  yaml: string;
+  describe: string;
+}
+
+interface Proposal {
+  text: string;
+  lines: string[];
+}
+interface ContainerLog {
+  namespace: string;
+  pod: string;
+  container: string;
+  previous: boolean;
+}
+interface Trouble {
+  pods: string[];
+  count: number;
+  sentences: string[];
+  obstacles: { nodes: number; reason: string; names: string[] }[];
+  proposals: Proposal[];
+  hints: Proposal[];
+  logs: ContainerLog[];
+}
+interface WhyReply {
+  troubles: Trouble[];
+  others: number;
+  summary: string;
+  chain: { text: string; time: number }[];
+}
+
+interface ObjectHealth extends Target {
+  kind: string;
+  health: string;
+  summary: string;
+}
+interface ObjectProblem {
+  object: ObjectHealth;
+  cause: string;
+  sinceTime: number;
+  why?: WhyReply;
+}
+interface HealthCount {
+  group: string;
+  total: number;
+  healthy: number;
+}
+interface ProblemsReply {
+  problems: ObjectProblem[];
+  total: number;
+  counts: HealthCount[];
+}
+interface ApplicationSummary {
+  object: ObjectHealth;
+  desiredPods: number;
+  readyPods: number;
+  updatedPods: number;
+  images: string[];
+  creationTime: number;
+}
+interface ApplicationsReply {
+  applications: ApplicationSummary[];
+  total: number;
+}
+interface TreeItem {
+  object: ObjectHealth;
+  parents: number[];
+  details: string[];
+}
+interface TreeReply {
+  application?: ApplicationSummary;
+  items: TreeItem[];
+  omittedPods: number;
+  rollout: string;
+  scalers: ObjectHealth[];
+}
+interface ResourceLoad {
+  allocatable: number;
+  requested?: number;
+  used?: number;
+}
+interface NodeSummary {
+  object: ObjectHealth;
+  unschedulable: boolean;
+  cpuCores?: ResourceLoad;
+  memoryBytes?: ResourceLoad;
+  pods?: ResourceLoad;
+  address: string;
+  version: string;
+}
+interface NodeSummariesReply {
+  nodes: NodeSummary[];
+  total: number;
+  sum?: NodeSummary;
+}
+
+type Points = (number | null)[];
+type UsageField =
+  | "cpuCores"
+  | "memoryBytes"
+  | "receivedBytesS"
+  | "sentBytesS"
+  | "restarts"
+  | "requestsS"
+  | "errorsS";
+interface UsageSeries extends Record<UsageField, Points> {
+  namespace: string;
+  name: string;
+}
+interface UsageHistoryReply {
+  startTime: number;
+  stepS: number;
+  items: UsageSeries[];
+  warnings: string[];
+}
+
+interface LogLine {
+  timeNs: number;
+  pod: string;
+  container: string;
+  text: string;
+  stderr: boolean;
+}
+interface LogSearchReply {
+  lines: LogLine[];
+  warnings: string[];
+  caughtUp: boolean;
+}
+
+interface TraceSpan {
+  spanId: string;
+  parentId: string;
+  name: string;
+  object: string;
+  startMs: number;
+  durationMs: number;
+  error: string;
+  unfinished: boolean;
+  attributes: Record<string, string>;
+}
+interface ChangeTrace {
+  traceId: string;
+  startTime: number;
+  spans: TraceSpan[];
+  omittedPods: number;
+}
+interface TracesReply {
+  traces: ChangeTrace[];
+}
+
+interface FieldChange {
+  path: string;
+  before?: string;
+  after?: string;
+  redacted: boolean;
+}
+interface ObjectChange extends Target {
+  time: number;
+  user: string;
+  action: string;
+  kind: string;
+  fields: FieldChange[];
+  omittedFields: number;
+}
+interface ChangeHistoryReply {
+  changes: ObjectChange[];
+  more: boolean;
+  keptSinceTime: number;
+}
+
+interface CpuAndMemory {
+  cpuMillis: number;
+  memoryBytes: number;
+}
+interface ContainerAdvice {
+  name: string;
+  requests?: CpuAndMemory;
+  used?: CpuAndMemory;
+  suggestedRequests?: CpuAndMemory;
+  observedS: number;
+  notes: string[];
+  command: string;
+}
+interface UsageAdviceReply {
+  items: { containers: ContainerAdvice[] }[];
+  warnings: string[];
+}
