@@ -1,0 +1,114 @@
+// Hooks that load data for a component, and stop when the component goes away.
+import { useEffect, useRef, useState } from "../vendor/core.js";
+import { subscribe } from "./socket.js";
+
+/**
+ * Both fields are absent while the first reply is awaited.
+ * @template T
+ * @typedef {{data?: T, error?: Failure}} Loaded
+ */
+
+/**
+ * Hold the result for one key. A result for another key is never returned.
+ * @param {string} key
+ * @returns {[Loaded<any>, (result: Loaded<any>) => void]}
+ */
+function useResult(key) {
+  const [state, setState] = useState({ key, result: {} });
+  return [state.key === key ? state.result : {}, (result) => setState({ key, result })];
+}
+
+/**
+ * Return the latest reply to a message on the socket.
+ * @param {object | null} message Null sends nothing.
+ * @param {object} [options]
+ * @param {string} [options.identity] While this stays the same, the last reply remains until a
+ *   changed message is answered, so that a list does not flicker as the user types or scrolls.
+ * @param {number} [options.refreshMs] Repeats a call this long after it has ended.
+ * @returns {Loaded<any>}
+ */
+export function useLive(message, { identity, refreshMs } = {}) {
+  const text = JSON.stringify(message);
+  const key = identity ?? text;
+  const [result, setResult] = useResult(key);
+  const subscription = useRef(/** @type {ReturnType<typeof subscribe> | null} */ (null));
+  const sent = useRef("");
+  const isTable = message !== null && "table" in message;
+
+  useEffect(() => {
+    if (!message) return;
+    let timer = 0;
+    const repeat = () => {
+      clearTimeout(timer);
+      if (refreshMs) timer = setTimeout(document.hidden ? repeat : send, refreshMs);
+    };
+    const send = () => {
+      subscription.current?.cancel();
+      subscription.current = subscribe(message, {
+        onData: (data) => setResult({ data }),
+        onDone: repeat,
+        onError(error) {
+          setResult({ error });
+          repeat();
+        },
+      });
+    };
+    sent.current = text;
+    send();
+    return () => {
+      clearTimeout(timer);
+      subscription.current?.cancel();
+    };
+  }, [key, isTable || text]);
+
+  // The server moves a table's window without starting over.
+  useEffect(() => {
+    if (isTable && sent.current !== text) subscription.current?.update(message);
+    sent.current = text;
+  }, [text]);
+  return result;
+}
+
+/**
+ * Return the latest reply of a gRPC method, such as "Planning/Why". The options are `useLive`'s.
+ * @param {string} method
+ * @param {object | null} request Null calls nothing.
+ * @param {{identity?: string, refreshMs?: number}} [options]
+ */
+export function useCall(method, request, options) {
+  return useLive(request && { call: { method, request } }, options);
+}
+
+/**
+ * Return the result of an asynchronous function, which is called again when `key` changes.
+ * @template T
+ * @param {string} key
+ * @param {() => Promise<T>} load
+ * @param {number} [refreshMs] Calls it again this long after it has returned.
+ * @returns {Loaded<T>}
+ */
+export function useAsync(key, load, refreshMs) {
+  const [result, setResult] = useResult(key);
+  useEffect(() => {
+    let isCancelled = false;
+    let timer = 0;
+    const repeat = () => {
+      if (refreshMs) timer = setTimeout(document.hidden ? repeat : run, refreshMs);
+    };
+    const run = async () => {
+      const loaded = await load().then(
+        (data) => ({ data }),
+        (error) => ({ error }),
+      );
+      if (isCancelled) return;
+      setResult(loaded);
+      repeat();
+    };
+    run();
+    return () => {
+      isCancelled = true;
+      clearTimeout(timer);
+    };
+  }, [key]);
+  return result;
+}

@@ -1,0 +1,96 @@
+// The login page. It also completes a login link, and the return from an identity provider.
+import { useAsync } from "../client/hooks.js";
+import { finishOidc, redeemCode, startOidc, verifyToken } from "../client/login.js";
+import { rest } from "../client/rest.js";
+import { endReason, startSession } from "../client/session.js";
+import { navigate, route } from "../shell/router.js";
+import { Button, CopyButton } from "../ui/controls.js";
+import { sentence } from "../ui/format.js";
+import { Card } from "../ui/layout.js";
+import { Notice } from "../ui/states.js";
+import { batch, html, useLayoutEffect, useState } from "../vendor/core.js";
+
+/** Return the fragment to show after the login. */
+function nextFragment() {
+  const { path, query } = route.peek();
+  return path[0] === "login" ? `#/${(query.next ?? "").replace(/^#?\/?/, "")}` : location.hash;
+}
+
+/** @param {{token: string, next: string}} login */
+function enter({ token, next }) {
+  batch(() => {
+    navigate(next, { replace: true });
+    startSession(token);
+  });
+}
+
+/** Remove a login's secrets from the address, and return the step that completes it, if any. */
+function takePendingLogin() {
+  const answer = new URLSearchParams(location.search);
+  const { path, query } = route.peek();
+  const [code, next] = [path[0] === "login" && query.code, nextFragment()];
+  if (!code && !answer.has("state")) return null;
+  navigate(`#/login?${new URLSearchParams({ next })}`, { replace: true });
+  return async () =>
+    enter(code ? { token: await redeemCode(code), next } : await finishOidc(answer));
+}
+
+export function LoginPage() {
+  const config = useAsync("config", () => rest("/dashboard/api/config", { bearer: "" })).data;
+  const [busy, setBusy] = useState(false);
+  const [error, setError] = useState("");
+
+  /** @param {() => Promise<void>} step */
+  function attempt(step) {
+    setBusy(true);
+    setError("");
+    step()
+      .catch((failure) => setError(sentence(failure.message)))
+      .finally(() => setBusy(false));
+  }
+
+  useLayoutEffect(() => {
+    document.title = "Sign in · Holdfast";
+    const step = takePendingLogin();
+    if (step) attempt(step);
+  }, [route.value]);
+
+  /** @param {SubmitEvent & {currentTarget: HTMLFormElement}} event */
+  function submitToken(event) {
+    event.preventDefault();
+    const pasted = String(new FormData(event.currentTarget).get("token")).trim();
+    attempt(async () => enter({ token: await verifyToken(pasted), next: nextFragment() }));
+  }
+
+  return html`
+    <main class="login">
+      <img src="icon.svg" alt="" />
+      <h1>Sign in to Holdfast</h1>
+      <${Card}>
+        <div class="stack">
+          ${error ? html`<${Notice} tone="bad">${error}<//>` : endReason.value && html`<${Notice}>${endReason.value}<//>`}
+          ${config?.oidc.map(
+            (/** @type {{issuer: string}} */ { issuer }) => html`
+            <${Button} variant="primary" disabled=${busy} onClick=${() => attempt(() => startOidc(issuer, nextFragment()))}>
+              <span class="truncate">Sign in with ${new URL(issuer).host}</span>
+            <//>
+          `,
+          )}
+          <div class="login-option">
+            <p>For a one-time login link, run this command:</p>
+            <div class="copyable">
+              <pre class="code">holdfast dashboard</pre>
+              <${CopyButton} text="holdfast dashboard" label="Copy the command" />
+            </div>
+          </div>
+          <div class="divider">or</div>
+          <form class="login-option" onSubmit=${submitToken}>
+            <label class="field">Bearer token<input class="input" name="token" type="password" autocomplete="off" required /></label>
+            <${Button} type="submit" variant=${config?.oidc.length ? undefined : "primary"} busy=${busy}>Sign in<//>
+          </form>
+        </div>
+      <//>
+      <p class="muted">Holdfast ${config?.version}</p>
+    </main>
+  `;
+}

@@ -1,0 +1,119 @@
+// The first page: what is wrong and why, then counts, the cluster's load and recent changes.
+import { useCall } from "../client/hooks.js";
+import { may } from "../client/rights.js";
+import { RecentChanges } from "../panels/changes.js";
+import { Diagnosis } from "../panels/diagnosis.js";
+import { ClusterLoad } from "../panels/load.js";
+import { href, namespace, objectHref, route, setQuery } from "../shell/router.js";
+import { Button } from "../ui/controls.js";
+import { count, plural, sentence } from "../ui/format.js";
+import { Icon } from "../ui/icons.js";
+import { Bar, Card, PageHeader } from "../ui/layout.js";
+import { EmptyState, whenLoaded } from "../ui/states.js";
+import { Age, healthStyle } from "../ui/text.js";
+import { html, useState } from "../vendor/core.js";
+
+const PAGE_SIZE = 20;
+/** @type {Record<string, {title: string, path: string[]}>} */
+const GROUPS = {
+  nodes: { title: "Nodes", path: ["nodes"] },
+  workloads: { title: "Applications", path: ["applications"] },
+  pods: { title: "Pods", path: ["resources", "pods"] },
+};
+
+export function OverviewPage() {
+  const page = Math.max(Math.floor(Number(route.value.query.page)) || 1, 1);
+  const request = { namespace: namespace.value, offset: (page - 1) * PAGE_SIZE, limit: PAGE_SIZE };
+  /** @type {import("../client/hooks.js").Loaded<ProblemsReply>} */
+  const problems = useCall("Overview/Problems", request, { identity: request.namespace });
+  const { total = 0, counts = [] } = problems.data ?? {};
+  const badge =
+    problems.data &&
+    html`<span class="badge ${total ? "bad" : "good"}">${total ? plural(total, "problem") : "No problems"}</span>`;
+  return html`
+    <${PageHeader} title="Overview" badge=${badge} subtitle=${request.namespace ? `Namespace ${request.namespace}` : "All namespaces"} />
+    <div class="with-aside">
+      <div class="stack">
+        ${whenLoaded(
+          problems,
+          (data) => html`
+          ${data.problems.map((problem, index) => html`<${Problem} key=${objectHref(problem.object)} problem=${problem} startsOpen=${index === 0} />`)}
+          ${
+            !total &&
+            html`
+            <${Card}>
+              <${EmptyState} icon="healthy" tone="good" title="Everything is working">
+                If something fails, it appears here with its cause.
+              <//>
+            <//>
+          `
+          }
+          ${(total > PAGE_SIZE || page > 1) && html`<${Pager} page=${page} pages=${Math.ceil(total / PAGE_SIZE)} />`}
+        `,
+        )}
+      </div>
+      <div class="stack">
+        ${counts.length > 0 && html`<${Counts} counts=${counts} />`}
+        ${may("list", "nodes") && html`<${ClusterLoad} />`}
+        <${RecentChanges} namespace=${request.namespace} />
+      </div>
+    </div>
+  `;
+}
+
+/** @param {{problem: ObjectProblem, startsOpen: boolean}} props */
+function Problem({ problem: { object, cause, sinceTime, why }, startsOpen }) {
+  const [isOpen, setOpen] = useState(startsOpen);
+  const { tone } = healthStyle(object.health);
+  return html`
+    <article class="card problem">
+      <div class="problem-header">
+        <span class="tile small ${tone}"><${Icon} name=${object.resource} /></span>
+        <div class="problem-title">
+          <div class="row">
+            <h2 class="truncate"><a data-item href=${objectHref(object)}>${object.name}</a></h2>
+            <span class="muted truncate">${object.kind}${object.namespace && ` in ${object.namespace}`}</span>
+            <span class="spacer" />
+            ${sinceTime > 0 && html`<span class="muted row">for <${Age} time=${sinceTime} /></span>`}
+            ${object.summary && html`<span class="badge ${tone}"><span class="truncate">${object.summary}</span></span>`}
+          </div>
+          <p>${sentence(cause)}</p>
+        </div>
+        ${why && html`<${Button} variant="quiet" icon=${isOpen ? "up" : "down"} label="Details of ${object.name}" aria-expanded=${isOpen} onClick=${() => setOpen(!isOpen)} />`}
+      </div>
+      ${isOpen && why && html`<div class="problem-body"><${Diagnosis} reply=${why} /></div>`}
+    </article>
+  `;
+}
+
+/** @param {{page: number, pages: number}} props */
+function Pager({ page, pages }) {
+  return html`
+    <div class="row">
+      <span class="muted spacer">Page ${page} of ${Math.max(pages, page)}</span>
+      <${Button} disabled=${page <= 1} onClick=${() => setQuery({ page: String(page - 1) })}>Previous<//>
+      <${Button} disabled=${page >= pages} onClick=${() => setQuery({ page: String(page + 1) })}>Next<//>
+    </div>
+  `;
+}
+
+/** @param {{counts: HealthCount[]}} props */
+function Counts({ counts }) {
+  return html`
+    <${Card} title="Healthy" flush>
+      <div class="counts">
+        ${counts
+          .filter(({ group }) => group in GROUPS)
+          .map(
+            ({ group, total, healthy }) => html`
+          <a key=${group} href=${href(GROUPS[group].path)} class=${healthy < total ? "incomplete" : ""}>
+            <span class="muted">${GROUPS[group].title}</span>
+            <span><span class="figure">${count(healthy)}</span> <span class="muted">of ${count(total)}</span></span>
+            <${Bar} value=${healthy} total=${total} tone="good" />
+          </a>
+        `,
+          )}
+      </div>
+    <//>
+  `;
+}

@@ -1,0 +1,127 @@
+// The change history: who changed which field of an object, and when.
+import { useCall } from "../client/hooks.js";
+import { href, objectHref, route, setQuery } from "../shell/router.js";
+import { SearchField, Select } from "../ui/controls.js";
+import { count, dateAndTime, plural, timeOfDay } from "../ui/format.js";
+import { Icon } from "../ui/icons.js";
+import { Card } from "../ui/layout.js";
+import { EmptyState, NoMatches, whenLoaded } from "../ui/states.js";
+import { Age } from "../ui/text.js";
+import { html, useMemo } from "../vendor/core.js";
+import { usePeriod } from "./period.js";
+
+const REFRESH_MS = 5_000;
+const CHANGES_MAX = 300;
+const RECENT_MAX = 5;
+/** @type {Record<string, string>} */
+const TONES = { created: "good", changed: "info", deleted: "bad" };
+
+/** @param {{selection: {namespace: string, resource?: string, name?: string, related?: boolean}}} props */
+export function ChangeList({ selection }) {
+  const search = route.value.query.q ?? "";
+  const period = usePeriod("24h");
+  const sinceTime = useMemo(() => Date.now() / 1000 - period.seconds, [period.seconds]);
+  /** @type {import("../client/hooks.js").Loaded<ChangeHistoryReply>} */
+  const loaded = useCall(
+    "ChangeHistory/List",
+    { ...selection, sinceTime, limit: CHANGES_MAX },
+    { refreshMs: REFRESH_MS },
+  );
+  /** @param {ObjectChange} change */
+  const matches = ({ user, action, kind, namespace, name, fields }) => {
+    const values = fields.flatMap(({ path, before, after }) => [path, before, after]);
+    const text = [user, action, kind, namespace, name, ...values].join(" ").toLowerCase();
+    return search
+      .toLowerCase()
+      .split(" ")
+      .every((word) => text.includes(word));
+  };
+  return html`
+    <div class="toolbar">
+      <${SearchField} label="Search changes" value=${search} onChange=${(/** @type {string} */ q) => setQuery({ q })} />
+      <${Select} ...${period.select} />
+    </div>
+    <${Card} flush>
+      ${whenLoaded(loaded, ({ changes, more, keptSinceTime }) => {
+        const shown = changes.filter(matches);
+        return html`
+          <ol>${shown.map((change) => html`<${Change} change=${change} showNamespace=${!selection.namespace} />`)}</ol>
+          ${!changes.length && html`<${EmptyState} icon="history" title="No changes in this period" />`}
+          ${changes.length > 0 && !shown.length && html`<${NoMatches} search=${search} />`}
+          ${more && html`<p class="card-note">Only the latest ${count(changes.length)} changes are shown and searched.</p>`}
+          ${!more && keptSinceTime > sinceTime && html`<p class="card-note">The history begins at ${dateAndTime(keptSinceTime)}.</p>`}
+        `;
+      })}
+    <//>
+  `;
+}
+
+/** @param {{change: ObjectChange, showNamespace: boolean}} props */
+function Change({ change, showNamespace }) {
+  const { time, user, action, kind, namespace, name, fields, omittedFields } = change;
+  return html`
+    <li class="change">
+      <time class="muted" title=${dateAndTime(time)}>${timeOfDay(time)}</time>
+      <span><span class="badge ${TONES[action] ?? ""}">${action}</span></span>
+      <div>
+        <div class="change-title">
+          <span class="muted">${kind}</span>
+          <a data-item href=${objectHref(change)}>${showNamespace && namespace && `${namespace}/`}${name}</a>
+          <span class="muted">by</span><span>${user}</span>
+          <span class="spacer" />
+          <span class="muted"><${Age} time=${time} suffix=" ago" /></span>
+        </div>
+        ${fields.map((field) => html`<${Field} field=${field} />`)}
+        ${omittedFields > 0 && html`<p class="muted">and ${plural(omittedFields, "more field")}</p>`}
+      </div>
+    </li>
+  `;
+}
+
+/** @param {{field: FieldChange}} props */
+function Field({ field: { path, before, after, redacted } }) {
+  /** @param {string} value */
+  const shown = (value) => (redacted ? "(secret)" : value || '""');
+  return html`
+    <div class="change-field mono">
+      <span class="muted">${path}</span>
+      ${before !== undefined && html`<del>${shown(before)}</del>`}
+      ${before !== undefined && after !== undefined && html`<${Icon} name="arrow" />`}
+      ${after !== undefined && html`<ins>${shown(after)}</ins>`}
+    </div>
+  `;
+}
+
+/** @param {{namespace: string}} props */
+export function RecentChanges({ namespace }) {
+  /** @type {import("../client/hooks.js").Loaded<ChangeHistoryReply>} */
+  const loaded = useCall(
+    "ChangeHistory/List",
+    { namespace, limit: RECENT_MAX },
+    { refreshMs: REFRESH_MS },
+  );
+  return html`
+    <${Card} title="Recent changes" aside=${html`<a href=${href(["changes"])}>All changes</a>`} flush>
+      ${whenLoaded(
+        loaded,
+        ({ changes }) => html`
+        <div class="recent">
+          ${changes.map(
+            (change) => html`
+            <a href=${objectHref(change, { tab: "history" })}>
+              <span class="dot ${TONES[change.action] ?? ""}" />
+              <span class="two-lines spacer">
+                <span class="truncate">${change.kind} <strong>${change.name}</strong></span>
+                <span class="muted truncate">${change.user} ${change.action} ${change.fields[0]?.path ?? "it"}</span>
+              </span>
+              <span class="muted"><${Age} time=${change.time} /></span>
+            </a>
+          `,
+          )}
+        </div>
+        ${!changes.length && html`<${EmptyState} icon="history" title="No recent changes" />`}
+      `,
+      )}
+    <//>
+  `;
+}

@@ -1,0 +1,55 @@
+// The sections of the dashboard that the user may open, for the sidebar and the command palette.
+import { WORKLOADS, kindOf } from "../client/discovery.js";
+import { may } from "../client/rights.js";
+import { hello } from "../client/socket.js";
+import { namespace } from "./router.js";
+
+/** The kinds that the sidebar names. */
+const COMMON_KINDS = [
+  "pods",
+  "services",
+  "ingresses",
+  "configmaps",
+  "secrets",
+  "persistentvolumeclaims",
+  "namespaces",
+  "events",
+];
+
+/** @typedef {{title: string, icon: string, path: string[], key?: string}} Section */
+
+/** @returns {Section[]} `key` opens a section when it is pressed after "g". */
+export function mainSections() {
+  const selected = namespace.value;
+  const mayReadLogs = may("get", "pods/log", selected) || (!selected && hello.value?.allNamespaces);
+  return [
+    { title: "Overview", icon: "overview", path: [], key: "o", shown: true },
+    {
+      title: "Applications",
+      icon: "applications",
+      path: ["applications"],
+      key: "a",
+      shown: WORKLOADS.some((resource) => may("list", resource, selected)),
+    },
+    { title: "Nodes", icon: "nodes", path: ["nodes"], key: "n", shown: may("list", "nodes") },
+    { title: "Logs", icon: "logs", path: ["logs"], key: "l", shown: mayReadLogs },
+    { title: "Changes", icon: "history", path: ["changes"], key: "c", shown: true },
+  ].filter((section) => section.shown);
+}
+
+/** @returns {Section[]} */
+export function resourceSections() {
+  const common = COMMON_KINDS.filter((resource) => may("list", resource, namespace.value));
+  return [
+    ...common.map((resource) => ({
+      title:
+        resource === "persistentvolumeclaims"
+          ? "Volume claims"
+          : (kindOf(resource)?.title ?? resource),
+      icon: resource,
+      path: ["resources", resource],
+      key: resource === "pods" ? "p" : undefined,
+    })),
+    { title: "All kinds", icon: "kinds", path: ["resources"], key: "r" },
+  ];
+}

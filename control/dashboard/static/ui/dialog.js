@@ -1,0 +1,50 @@
+// Modal dialogs. The browser's <dialog> keeps the focus inside, and closes on Escape.
+import { html, useId, useLayoutEffect, useRef } from "../vendor/core.js";
+import { Button } from "./controls.js";
+
+/**
+ * Return the properties of a <dialog> that is open for as long as it is rendered.
+ * @param {() => void} onClose Must stop rendering the dialog.
+ */
+export function useModal(onClose) {
+  const ref = useRef(/** @type {HTMLDialogElement | null} */ (null));
+  useLayoutEffect(() => {
+    const opener = /** @type {HTMLElement | null} */ (document.activeElement);
+    const dialog = ref.current;
+    dialog?.showModal();
+    return () => {
+      dialog?.close();
+      opener?.focus();
+    };
+  }, []);
+  /** A press on the backdrop has the dialog itself as its target. @param {Event} event */
+  const onMouseDown = (event) => event.target === ref.current && onClose();
+  return { ref, onClose, onMouseDown };
+}
+
+/**
+ * The element with the attribute `autofocus` gets the focus. With `onSubmit`, Enter in a field and
+ * a button of the type "submit" call it.
+ * @param {{title: string, onClose: () => void, onSubmit?: () => void, footer?: Markup,
+ *   wide?: boolean, children: Markup}} props
+ */
+export function Dialog({ title, onClose, onSubmit, footer, wide, children }) {
+  const titleId = useId();
+  /** @param {Event} event */
+  function submit(event) {
+    event.preventDefault();
+    onSubmit?.();
+  }
+  return html`
+    <dialog class="dialog ${wide ? "wide" : ""}" aria-labelledby=${titleId} ...${useModal(onClose)}>
+      <form onSubmit=${submit}>
+        <div class="dialog-header">
+          <h2 id=${titleId}>${title}</h2>
+          <${Button} variant="quiet" icon="close" label="Close" onClick=${onClose} />
+        </div>
+        <div class="dialog-body">${children}</div>
+        ${footer && html`<div class="dialog-footer">${footer}</div>`}
+      </form>
+    </dialog>
+  `;
+}
