@@ -1,0 +1,67 @@
+"""One real cluster and one browser for all tests of the dashboard.
+
+The cluster runs examples/shop and objects.yaml. A test that changes something creates its own
+objects, so that the tests can run in any order.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Browser, expect
+
+from tests.machines.light.browsers import BrowserTab, browser_tab, chromium
+from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
+from tests.machines.namespaces import ROOT
+
+ROLLOUT_S = 360
+
+
+@pytest.fixture(scope="session")
+def lab() -> Iterator[Cluster]:
+    with cluster() as lab, node_address(lab):
+        lab.holdfast("up", "--detach")
+        lab.holdfast("annotate", "node", "--all", "holdfast.dev/cost=0.12$/h")
+        shop = ROOT / "examples/shop"
+        lab.holdfast("apply", "-n", "shop", "-f", f"{shop}/manifests")
+        lab.holdfast("apply", "-n", "shop", "-f", f"{shop}/customers.yaml")
+        lab.holdfast("apply", "-f", str(Path(__file__).with_name("objects.yaml")))
+        status = (HOLDFAST, "rollout", "status", "-n", "shop")
+        lab.run(*status, "deployment/checkout", timeout_s=ROLLOUT_S)
+        # This change breaks the next release of checkout.
+        change = '{"data": {"PAYMENTS_URL": "payments:8443"}}'
+        lab.holdfast("patch", "-n", "shop", "configmap/checkout", "--as=dana", "-p", change)
+        lab.run(*status, "deployment/customers", timeout_s=ROLLOUT_S)
+        yield lab
+
+
+@pytest.fixture(scope="session")
+def browser(lab: Cluster) -> Iterator[Browser]:
+    with chromium(lab) as browser:
+        yield browser
+
+
+@pytest.fixture
+def visitor(browser: Browser) -> Iterator[BrowserTab]:
+    """A tab in which nobody has signed in."""
+    with browser_tab(browser) as tab:
+        yield tab
+
+
+@pytest.fixture
+def admin(lab: Cluster, visitor: BrowserTab) -> BrowserTab:
+    """A tab of the cluster's administrator, who followed a login link."""
+    [link] = [word for word in lab.holdfast("dashboard").split() if "#/login" in word]
+    visitor.open(link.partition("#")[2])
+    expect(visitor.page.get_by_role("heading", name="Overview")).to_be_visible()
+    return visitor
+
+
+@pytest.fixture
+def viewer(lab: Cluster, browser: Browser) -> Iterator[BrowserTab]:
+    """A tab of a user who has only the role `view`, in the namespace `shop`."""
+    with browser_tab(browser) as tab:
+        tab.sign_in(lab.holdfast("create", "token", "-n", "shop", "viewer").strip())
+        yield tab

@@ -1,0 +1,111 @@
+"""Drive the dashboard of a test cluster with Playwright and Debian's Chromium.
+
+Set HOLDFAST_SCREENSHOTS to a directory to keep a picture of every page that a test inspects, in
+both themes.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import subprocess
+from collections.abc import Iterator
+from functools import cache
+from pathlib import Path
+from typing import Literal
+
+from playwright.sync_api import Browser, ConsoleMessage, Page, expect, sync_playwright
+
+from tests.machines.light.clusters import Cluster
+from tests.machines.namespaces import ROOT
+
+CHROMIUM = "/usr/bin/chromium"
+TIMEOUT_MS = 90_000
+THEMES: tuple[Literal["dark", "light"], ...] = ("dark", "light")
+ORIGIN = "https://127.0.0.1:6443"
+"""The REST API of `holdfast up`, inside the cluster's network namespace."""
+FAILED_REQUEST = re.compile(r"Failed to load resource: .* status of (40[01349]|422|429)")
+"""Chromium logs every refused request, including those whose error the page shows."""
+RUN_AXE = """async () => (await axe.run()).violations
+    .filter(({impact}) => ["serious", "critical"].includes(impact))
+    .flatMap(({id, nodes}) => nodes.map((node) => `${id}: ${node.html} ${node.failureSummary}`))"""
+
+
+@cache
+def axe_source() -> str:
+    """Return axe-core's script, after installing the dashboard's tools if they are missing."""
+    subprocess.run([ROOT / "bin/dashboard", "--install"], check=True)
+    return (ROOT / "tools/dashboard/node_modules/axe-core/axe.min.js").read_text()
+
+
+class BrowserTab:
+    """A tab with its own storage. `errors` collects its exceptions and console errors."""
+
+    def __init__(self, page: Page) -> None:
+        self.page = page
+        self.errors: list[str] = []
+        page.on("pageerror", lambda error: self.errors.append(f"{error}\n{error.stack}"))
+        page.on("console", self._record)
+
+    def _record(self, message: ConsoleMessage) -> None:
+        # A violation of the content security policy is also a console error.
+        is_api = "/dashboard/api/" in (url := message.location["url"]) or "/dashboard/" not in url
+        if message.type == "error" and not (is_api and FAILED_REQUEST.match(message.text)):
+            self.errors.append(f"{message.text} ({url})")
+
+    def open(self, fragment: str) -> None:
+        """Go to a page, such as "/nodes"."""
+        self.page.goto(f"{ORIGIN}/dashboard/#{fragment}")
+
+    def sign_in(self, token: str) -> None:
+        """Paste a token into the login page."""
+        self.open("/login")
+        self.page.get_by_label("Bearer token").fill(token)
+        self.page.get_by_role("button", name="Sign in", exact=True).click()
+        expect(self.page.get_by_role("heading", name="Overview")).to_be_visible()
+
+    def shows(self, *texts: str) -> None:
+        """Wait until the page's content contains all the texts."""
+        for text in texts:
+            expect(self.page.get_by_role("main")).to_contain_text(text)
+
+    def inspect(self, name: str) -> None:
+        """Wait until the page has loaded, and assert in both themes that it is accessible."""
+        expect(self.page.get_by_role("progressbar", name="Loading")).to_have_count(0)
+        if not self.page.evaluate("'axe' in window"):
+            self.page.evaluate(axe_source())
+        violations = []
+        for theme in THEMES:
+            self.page.emulate_media(color_scheme=theme)
+            expect(self.page.locator("html")).to_have_attribute("data-theme", theme)
+            violations += self.page.evaluate(RUN_AXE)
+            if directory := os.environ.get("HOLDFAST_SCREENSHOTS"):
+                self.page.screenshot(path=Path(directory, f"{name}-{theme}.png"))
+        assert not violations, "\n".join(violations)
+
+
+@contextlib.contextmanager
+def chromium(lab: Cluster) -> Iterator[Browser]:
+    """Yield a browser that runs in the cluster's network namespace."""
+    expect.set_options(timeout=TIMEOUT_MS)
+    with lab.home.entered():
+        playwright = sync_playwright().start()
+    try:
+        browser = playwright.chromium.launch(executable_path=CHROMIUM, args=["--no-proxy-server"])
+        with contextlib.closing(browser):
+            yield browser
+    finally:
+        playwright.stop()
+
+
+@contextlib.contextmanager
+def browser_tab(browser: Browser) -> Iterator[BrowserTab]:
+    """Yield a new tab, and assert afterwards that it logged no error."""
+    with browser.new_context(
+        ignore_https_errors=True, viewport={"width": 1440, "height": 900}, reduced_motion="reduce"
+    ) as context:
+        context.set_default_timeout(TIMEOUT_MS)
+        tab = BrowserTab(context.new_page())
+        yield tab
+        assert not tab.errors, "\n".join(tab.errors)
