@@ -63,6 +63,7 @@ nav:
       - guides/certificates.md
   - Observing:
       - guides/changes.md
+      - guides/usage.md
   - Security:
       - guides/security.md
       - guides/admission.md
