@@ -25,6 +25,7 @@ def lab() -> Iterator[Cluster]:
         lab.holdfast("up", "--detach")
         lab.holdfast("annotate", "node", "--all", "holdfast.dev/cost=0.12$/h")
         shop = ROOT / "examples/shop"
+        lab.holdfast("create", "namespace", "shop")
         lab.holdfast("apply", "-n", "shop", "-f", f"{shop}/manifests")
         lab.holdfast("apply", "-n", "shop", "-f", f"{shop}/customers.yaml")
         lab.holdfast("apply", "-f", str(Path(__file__).with_name("objects.yaml")))
