@@ -184,7 +184,7 @@ interface ChangeTrace {
   omittedPods: number;
 }
 interface TracesReply {
-  traces: ChangeTrace[];
+  traces: ChangeTrace[]; warnings: string[];
 }
 
 interface FieldChange {
@@ -199,12 +199,12 @@ interface ObjectChange extends Target {
   action: string;
   kind: string;
   fields: FieldChange[];
-  omittedFields: number;
+  omittedFields: number; impersonator: string; operation: string;
 }
 interface ChangeHistoryReply {
   changes: ObjectChange[];
   more: boolean;
-  keptSinceTime: number;
+  keptSinceTime: number; incompleteUntilTime: number;
 }
 
 interface CpuAndMemory {

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import os
 import signal
+from pathlib import Path
 
 import pytest
 from playwright.sync_api import expect
 
+from tests import issuer as issuers
+from tests.cli import harness
 from tests.machines.light.browsers import BrowserTab
 from tests.machines.light.clusters import Cluster
 
@@ -45,6 +48,25 @@ def test_a_shared_link_survives_the_login_and_a_revoked_token_ends_it(
     visitor.shows("Nothing here matches “nothing”")
     lab.holdfast("delete", "serviceaccount", "guest")
     visitor.shows("Your session has ended")
+
+
+def test_oidc_leads_back_to_the_requested_page(
+    lab: Cluster, visitor: BrowserTab, tmp_path: Path
+) -> None:
+    # `holdfast up` has no OIDC flags, so this starts another control node where the browser runs.
+    with lab.home.entered(), issuers.serving(tmp_path) as issuer:
+        issuer.visitor = {"email": "ada@example.com"}
+        (tmp_path / "oidc-ca.pem").write_text(issuer.ca)
+        flags = [f"--oidc-issuer-url={issuer.url}", f"--oidc-client-id={issuers.CLIENT}"]
+        flags += ["--oidc-username-claim=email", f"--oidc-ca-file={tmp_path}/oidc-ca.pem"]
+        with harness.cluster(tmp_path, *flags) as other:
+            address = f"https://127.0.0.1:{other.port - 1}/dashboard/#/resources"
+            visitor.page.goto(address)
+            visitor.page.get_by_role("button", name="Sign in with 127.0.0.1").click()
+            visitor.shows("You may not list any kind here")
+            expect(visitor.page.get_by_role("banner")).to_contain_text("ada@example.com")
+            assert visitor.page.url == address
+            visitor.page.close()
 
 
 def test_an_answer_from_an_identity_provider_needs_a_login_from_this_tab(

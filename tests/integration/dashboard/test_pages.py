@@ -12,8 +12,8 @@ from tests.machines.light.clusters import Cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
-WEB = "/applications/deployments/shop/web"
-CHECKOUT = "/applications/deployments/shop/checkout"
+WEB = "/applications/deployments.apps/shop/web"
+CHECKOUT = "/applications/deployments.apps/shop/checkout"
 DB_POD = "/resources/pods/shop/db-0"
 PAGES = {
     "applications": ("/applications", "checkout", "StatefulSet in shop"),
@@ -76,7 +76,7 @@ def test_a_viewer_sees_only_their_namespace(viewer: BrowserTab) -> None:
     expect(viewer.page.get_by_role("main")).not_to_contain_text(re.compile("reports|Cluster load"))
     expect(viewer.page.get_by_label("Namespace", exact=True)).to_have_text("shop")
     viewer.inspect("viewer-overview")
-    for fragment in ("/nodes", "/resources/secrets", "/applications/deployments/staging/reports"):
+    for fragment in ("/nodes", "/resources/secrets", "/applications/deployments.apps/staging/reports"):
         viewer.open(fragment)
         viewer.shows("You do not have access")
     viewer.inspect("viewer-forbidden")
@@ -98,6 +98,6 @@ def test_nodes_show_requests_beside_usage(admin: BrowserTab) -> None:
 
 def test_a_change_is_shown_as_a_waterfall(lab: Cluster, viewer: BrowserTab) -> None:
     lab.holdfast("rollout", "restart", "-n", "shop", "deployment/api")
-    viewer.open("/applications/deployments/shop/api?tab=trace")
+    viewer.open("/applications/deployments.apps/shop/api?tab=trace")
     expect(viewer.page.get_by_role("table", name="Trace")).to_contain_text("sandbox")
     viewer.inspect("viewer-application-trace")

@@ -9,18 +9,17 @@ const BUILT_IN_GROUP =
 const HIDDEN_GROUPS = ["events.k8s.io", "metrics.k8s.io"];
 
 export const WORKLOADS = [
-  "deployments",
-  "statefulsets",
-  "daemonsets",
-  "cronjobs",
-  "jobs",
-  "replicasets",
+  "deployments.apps",
+  "statefulsets.apps",
+  "daemonsets.apps",
+  "cronjobs.batch",
+  "jobs.batch",
+  "replicasets.apps",
 ];
 
 /**
  * @typedef {object} Kind
- * @property {string} resource Its name in links and on the socket: the plural of a built-in kind,
- *   and PLURAL.GROUP for any other.
+ * @property {string} resource Such as "pods" or "deployments.apps".
  * @property {string} plural
  * @property {string} group
  * @property {string} version The preferred version.
@@ -55,7 +54,7 @@ function kindsOfGroup(discovery) {
     for (const { resource: plural, responseKind, scope, verbs, ...more } of resources) {
       if (byPlural.has(plural) || !verbs?.includes("watch")) continue;
       byPlural.set(plural, {
-        resource: custom ? `${plural}.${group}` : plural,
+        resource: group ? `${plural}.${group}` : plural,
         plural,
         group,
         version,
@@ -78,10 +77,10 @@ function inCaseOf(model, letter) {
   return model?.toLowerCase() === letter ? model : letter;
 }
 
-/** @param {string} resource A built-in plural, or PLURAL.GROUP. */
+/** @param {string} resource The group of a built-in kind may be left out. */
 export function kindOf(resource) {
   return kinds.value.find(
-    (kind) => kind.resource === resource || `${kind.plural}.${kind.group}` === resource,
+    (kind) => kind.resource === resource || (!kind.custom && kind.plural === resource),
   );
 }
 

@@ -14,6 +14,9 @@ import { Age, healthStyle } from "../ui/text.js";
 import { html, useState } from "../vendor/core.js";
 
 const PAGE_SIZE = 20;
+/** The details of this many problems are shown at first. */
+const OPEN_MAX = 3;
+const APPLICATIONS_MAX = 12;
 /** @type {Record<string, {title: string, path: string[]}>} */
 const GROUPS = {
   nodes: { title: "Nodes", path: ["nodes"] },
@@ -37,7 +40,7 @@ export function OverviewPage() {
         ${whenLoaded(
           problems,
           (data) => html`
-          ${data.problems.map((problem, index) => html`<${Problem} key=${objectHref(problem.object)} problem=${problem} startsOpen=${index === 0} />`)}
+          ${data.problems.map((problem, index) => html`<${Problem} key=${objectHref(problem.object)} problem=${problem} startsOpen=${index < OPEN_MAX} />`)}
           ${
             !total &&
             html`
@@ -113,6 +116,28 @@ function Counts({ counts }) {
           </a>
         `,
           )}
+      </div>
+    <//>
+  `;
+}
+
+/** @param {{namespace: string}} props */
+function Applications({ namespace }) {
+  /** @type {import("../client/hooks.js").Loaded<ApplicationsReply>} */
+  const { data } = useCall("Overview/Applications", { namespace, limit: APPLICATIONS_MAX });
+  if (!data?.total) return null;
+  return html`
+    <${Card} title="Applications" aside=${html`<a href=${href(["applications"])}>All ${count(data.total)}</a>`} flush>
+      <div class="application-links">
+        ${data.applications.map(({ object }) => html`
+          <a key=${objectHref(object)} class="row named" data-item href=${objectHref(object)}>
+            <span class="tile small ${healthStyle(object.health).tone}" role="img" aria-label=${object.health}><${Icon} name=${object.resource} /></span>
+            <span class="two-lines">
+              <strong class="truncate">${object.name}</strong>
+              <span class="muted truncate">${!namespace && `${object.namespace} · `}${object.summary}</span>
+            </span>
+          </a>
+        `)}
       </div>
     <//>
   `;

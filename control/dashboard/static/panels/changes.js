@@ -42,13 +42,14 @@ export function ChangeList({ selection }) {
       <${Select} ...${period.select} />
     </div>
     <${Card} flush>
-      ${whenLoaded(loaded, ({ changes, more, keptSinceTime }) => {
+      ${whenLoaded(loaded, ({ changes, more, keptSinceTime, incompleteUntilTime }) => {
         const shown = changes.filter(matches);
         return html`
           <ol>${shown.map((change) => html`<${Change} change=${change} showNamespace=${!selection.namespace} />`)}</ol>
           ${!changes.length && html`<${EmptyState} icon="history" title="No changes in this period" />`}
           ${changes.length > 0 && !shown.length && html`<${NoMatches} search=${search} />`}
           ${more && html`<p class="card-note">Only the latest ${count(changes.length)} changes are shown and searched.</p>`}
+          ${incompleteUntilTime > sinceTime && html`<p class="card-note">Some changes of the busiest writers before ${dateAndTime(incompleteUntilTime)} were not kept.</p>`}
           ${!more && keptSinceTime > sinceTime && html`<p class="card-note">The history begins at ${dateAndTime(keptSinceTime)}.</p>`}
         `;
       })}
@@ -58,7 +59,7 @@ export function ChangeList({ selection }) {
 
 /** @param {{change: ObjectChange, showNamespace: boolean}} props */
 function Change({ change, showNamespace }) {
-  const { time, user, action, kind, namespace, name, fields, omittedFields } = change;
+  const { time, user, action, kind, namespace, name, fields, omittedFields, impersonator, operation } = change;
   return html`
     <li class="change">
       <time class="muted" title=${dateAndTime(time)}>${timeOfDay(time)}</time>
@@ -68,6 +69,8 @@ function Change({ change, showNamespace }) {
           <span class="muted">${kind}</span>
           <a data-item href=${objectHref(change)}>${showNamespace && namespace && `${namespace}/`}${name}</a>
           <span class="muted">by</span><span>${user}</span>
+          ${impersonator && html`<span class="muted">(impersonated by ${impersonator})</span>`}
+          ${operation && html`<span class="badge">${operation}</span>`}
           <span class="spacer" />
           <span class="muted"><${Age} time=${time} suffix=" ago" /></span>
         </div>
@@ -112,7 +115,7 @@ export function RecentChanges({ namespace }) {
               <span class="dot ${TONES[change.action] ?? ""}" />
               <span class="two-lines spacer">
                 <span class="truncate">${change.kind} <strong>${change.name}</strong></span>
-                <span class="muted truncate">${change.user} ${change.action} ${change.fields[0]?.path ?? "it"}</span>
+                <span class="muted truncate">${change.fields[0]?.path} ${change.action} by ${change.user}</span>
               </span>
               <span class="muted"><${Age} time=${change.time} /></span>
             </a>

@@ -51,7 +51,7 @@ function TroubleSteps({ trouble: { pods, count, sentences, obstacles, proposals,
         ${sentences.map((text) => html`<p>${sentence(text)}</p>`)}
         ${obstacles.map(
           ({ nodes, reason, names }) => html`
-          <p><strong>${plural(nodes, "node")}:</strong> ${reason} <span class="muted">${names.join(", ")}</span></p>
+          <p><strong>${plural(nodes, "node")}:</strong> ${reason} <span class="muted">${names.length > 0 && `(${names.join(", ")})`}</span></p>
         `,
         )}
         ${pods.length > 0 && html`<p class="muted chain-pods">${count === 1 ? "Pod" : "Pods"} ${pods.join(", ")}${unnamed > 0 && ` and ${unnamed} more`}</p>`}

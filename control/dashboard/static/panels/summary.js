@@ -121,7 +121,7 @@ function factsOf(resource, { spec = {}, status = {}, ...object }) {
             html`<${Reference} apiVersion="v1" kind="PersistentVolume" name=${spec.volumeName} bare />`,
         ],
       ];
-    case "ingresses":
+    case "ingresses.networking.k8s.io":
       return [["Hosts", list(spec.rules, ({ host }) => host ?? "*")]];
     case "secrets":
       return [

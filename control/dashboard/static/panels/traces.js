@@ -4,7 +4,7 @@ import { route, setQuery } from "../shell/router.js";
 import { CopyButton, Select } from "../ui/controls.js";
 import { milliseconds, plural, timeOfDay } from "../ui/format.js";
 import { Card } from "../ui/layout.js";
-import { EmptyState, Notice, whenLoaded } from "../ui/states.js";
+import { EmptyState, Notice, Warnings, whenLoaded } from "../ui/states.js";
 import { html } from "../vendor/core.js";
 
 const REFRESH_MS = 3_000;
@@ -20,9 +20,9 @@ export function Traces({ target }) {
     { ...target, limit: TRACES_MAX },
     { refreshMs: REFRESH_MS },
   );
-  return whenLoaded(loaded, ({ traces }) => {
+  return whenLoaded(loaded, ({ traces, warnings }) => {
     if (!traces.length)
-      return html`<${Card}><${EmptyState} icon="trace" title="No traces">The next change is traced here, from the API write to the ready pod.<//><//>`;
+      return html`<${Warnings} warnings=${warnings} /><${Card}><${EmptyState} icon="trace" title="No traces">The next change is traced here, from the API write to the ready pod.<//><//>`;
     const wanted = route.value.query.trace;
     const trace = traces.find(({ traceId }) => traceId === wanted) ?? traces[0];
     const options = traces.map(({ traceId, startTime, spans }) => [
@@ -37,6 +37,7 @@ export function Traces({ target }) {
         <code class="muted">${trace.traceId}</code>
         <${CopyButton} text=${trace.traceId} label="Copy the trace ID" />
       </div>
+      <${Warnings} warnings=${warnings} />
       <${Waterfall} trace=${trace} />
     `;
   });
@@ -79,7 +80,7 @@ function SpanRow({
     <tr title=${[`${name} ${object}`, ...Object.entries(attributes).map((pair) => pair.join(": "))].join("\n")}>
       <td>
         <div style=${{ paddingLeft: `${depth * INDENT_PX}px` }}>
-          <div class="truncate">${name} <span class="muted">${object}</span></div>
+          <div class="truncate">${name} <span class="muted">${[object, attributes["holdfast.detail"]].filter(Boolean).join(" · ")}</span></div>
           ${error && html`<div class="bad toned wrapped">${error}</div>`}
         </div>
       </td>

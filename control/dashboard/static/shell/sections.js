@@ -8,7 +8,7 @@ import { namespace } from "./router.js";
 const COMMON_KINDS = [
   "pods",
   "services",
-  "ingresses",
+  "ingresses.networking.k8s.io",
   "configmaps",
   "secrets",
   "persistentvolumeclaims",
