@@ -184,7 +184,8 @@ interface ChangeTrace {
   omittedPods: number;
 }
 interface TracesReply {
-  traces: ChangeTrace[]; warnings: string[];
+  traces: ChangeTrace[];
+  warnings: string[];
 }
 
 interface FieldChange {
@@ -199,12 +200,15 @@ interface ObjectChange extends Target {
   action: string;
   kind: string;
   fields: FieldChange[];
-  omittedFields: number; impersonator: string; operation: string;
+  omittedFields: number;
+  impersonator: string;
+  operation: string;
 }
 interface ChangeHistoryReply {
   changes: ObjectChange[];
   more: boolean;
-  keptSinceTime: number; incompleteUntilTime: number;
+  keptSinceTime: number;
+  incompleteUntilTime: number;
 }
 
 interface CpuAndMemory {

@@ -20,11 +20,17 @@ COUPONS = 400
 def apply(lab: Cluster, namespace: str, *objects: object) -> None:
     """Create a namespace with some objects."""
     lab.holdfast("create", "namespace", namespace)
-    lab.holdfast("apply", "-n", namespace, "-f", "-", stdin="\n---\n".join(map(json.dumps, objects)))
+    lab.holdfast(
+        "apply", "-n", namespace, "-f", "-", stdin="\n---\n".join(map(json.dumps, objects))
+    )
 
 
 def pod(name: str, script: str, **metadata: object) -> object:
-    container = {"name": "main", "image": "localhost/holdfast-demo:1", "command": ["sh", "-c", script]}
+    container = {
+        "name": "main",
+        "image": "localhost/holdfast-demo:1",
+        "command": ["sh", "-c", script],
+    }
     spec = {"containers": [container], "terminationGracePeriodSeconds": 1}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, **metadata}, "spec": spec}
 
@@ -86,8 +92,14 @@ def test_the_chosen_theme_is_kept(viewer: BrowserTab) -> None:
 
 def test_markup_stays_text(lab: Cluster, admin: BrowserTab) -> None:
     annotations = {"note": f"{MARKUP} javascript:alert(1) https://docs.example/runbook"}
-    role = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": MARKUP}}
-    apply(lab, "markup", pod("printer", f"echo '{MARKUP}'; sleep 999", annotations=annotations), role)
+    role = {
+        "apiVersion": "rbac.authorization.k8s.io/v1",
+        "kind": "Role",
+        "metadata": {"name": MARKUP},
+    }
+    apply(
+        lab, "markup", pod("printer", f"echo '{MARKUP}'; sleep 999", annotations=annotations), role
+    )
     for fragment in (
         "/resources/pods/markup/printer?tab=logs",
         "/resources/roles?ns=markup",
@@ -97,7 +109,9 @@ def test_markup_stays_text(lab: Cluster, admin: BrowserTab) -> None:
         admin.open(fragment)
         admin.shows(MARKUP)
         expect(admin.page.locator("main img")).to_have_count(0)
-    expect(admin.page.locator("main a:not([href^='#'])")).to_have_text(["https://docs.example/runbook"])
+    expect(admin.page.locator("main a:not([href^='#'])")).to_have_text(
+        ["https://docs.example/runbook"]
+    )
 
 
 def test_logs_are_bounded_searched_and_outlive_their_pod(lab: Cluster, admin: BrowserTab) -> None:

@@ -54,11 +54,9 @@ def test_a_page_shows_its_content(request: pytest.FixtureRequest, user: str, nam
 
 
 def test_the_overview_leads_with_causes(admin: BrowserTab) -> None:
-    checkout = admin.page.get_by_role("article").filter(has_text="Deployment in shop")
-    details = checkout.get_by_role("button", name="Details of checkout")
-    if details.get_attribute("aria-expanded") == "false":
-        details.click()
-    admin.shows("dana changed", "fatal: PAYMENTS_URL has no scheme", "reports", "Cluster load")
+    admin.shows(
+        "changed data.PAYMENTS_URL", "fatal: PAYMENTS_URL has no scheme", "reports", "Cluster load"
+    )
     admin.inspect("admin-overview")
     admin.page.set_viewport_size({"width": 800, "height": 900})
     admin.inspect("admin-overview-narrow")
@@ -76,7 +74,11 @@ def test_a_viewer_sees_only_their_namespace(viewer: BrowserTab) -> None:
     expect(viewer.page.get_by_role("main")).not_to_contain_text(re.compile("reports|Cluster load"))
     expect(viewer.page.get_by_label("Namespace", exact=True)).to_have_text("shop")
     viewer.inspect("viewer-overview")
-    for fragment in ("/nodes", "/resources/secrets", "/applications/deployments.apps/staging/reports"):
+    for fragment in (
+        "/nodes",
+        "/resources/secrets",
+        "/applications/deployments.apps/staging/reports",
+    ):
         viewer.open(fragment)
         viewer.shows("You do not have access")
     viewer.inspect("viewer-forbidden")
@@ -99,5 +101,5 @@ def test_nodes_show_requests_beside_usage(admin: BrowserTab) -> None:
 def test_a_change_is_shown_as_a_waterfall(lab: Cluster, viewer: BrowserTab) -> None:
     lab.holdfast("rollout", "restart", "-n", "shop", "deployment/api")
     viewer.open("/applications/deployments.apps/shop/api?tab=trace")
-    expect(viewer.page.get_by_role("table", name="Trace")).to_contain_text("sandbox")
+    expect(viewer.page.get_by_role("table", name="Trace")).to_contain_text("Sandbox")
     viewer.inspect("viewer-application-trace")

@@ -1,6 +1,6 @@
 // Hooks that load data for a component, and stop when the component goes away.
 import { useEffect, useRef, useState } from "../vendor/core.js";
-import { subscribe } from "./socket.js";
+import { isTemporary, subscribe } from "./socket.js";
 
 /**
  * Both fields are absent while the first reply is awaited.
@@ -33,6 +33,8 @@ export function useLive(message, { identity, refreshMs } = {}) {
   const [result, setResult] = useResult(key);
   const subscription = useRef(/** @type {ReturnType<typeof subscribe> | null} */ (null));
   const sent = useRef("");
+  const hasData = useRef(false);
+  hasData.current = result.data !== undefined;
   const isTable = message !== null && "table" in message;
 
   useEffect(() => {
@@ -48,7 +50,8 @@ export function useLive(message, { identity, refreshMs } = {}) {
         onData: (data) => setResult({ data }),
         onDone: repeat,
         onError(error) {
-          setResult({ error });
+          // What is on the page, such as an editor with unsaved text, outlasts a change of leader.
+          if (!hasData.current || !isTemporary(error)) setResult({ error });
           repeat();
         },
       });

@@ -15,6 +15,8 @@ const SILENCE_MS_MAX = 40_000;
 export const hello = signal(/** @type {Hello | null} */ (null));
 /** Whether the last connection failed or was lost, and no new one is open yet. */
 export const reconnecting = signal(false);
+/** Whether a subscription waits to be retried, as it does while the cluster has no leader. */
+export const waiting = signal(false);
 
 /**
  * @typedef {object} Listener
@@ -31,6 +33,17 @@ const subscriptions = new Map();
 /** @type {WebSocket | null} The connection, after its hello. */
 let connection = null;
 let lastId = 0;
+/** @type {Set<number>} The subscriptions whose last reply was an error that is retried. */
+const retried = new Set();
+
+/** Return whether a subscription is retried after an error. @param {Failure} error */
+export const isTemporary = ({ code }) => code === 503 || code === 504;
+
+/** @param {number} id @param {boolean} isRetried */
+function setRetried(id, isRetried) {
+  retried[isRetried ? "add" : "delete"](id);
+  waiting.value = retried.size > 0;
+}
 
 /**
  * Send a message such as `{table: {...}}`, and pass its replies to a listener.
@@ -50,6 +63,7 @@ export function subscribe(message, listener) {
       start(id);
     },
     cancel() {
+      setRetried(id, false);
       if (subscriptions.delete(id)) connection?.send(JSON.stringify({ id, cancel: true }));
     },
   };
@@ -95,7 +109,8 @@ function start(id) {
 function dispatch({ id, data, done, error }) {
   const listener = subscriptions.get(id)?.listener;
   if (!listener) return;
-  if (error && !listener.once && [503, 504].includes(error.code)) {
+  setRetried(id, Boolean(error && !listener.once && isTemporary(error)));
+  if (error && retried.has(id)) {
     const failed = connection;
     setTimeout(() => connection === failed && start(id), RETRY_MS);
     listener.onError(error);

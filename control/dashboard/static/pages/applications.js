@@ -34,7 +34,10 @@ const COLUMNS = [
   {
     title: "Ready pods",
     width: 120,
-    render: ({ object, readyPods, desiredPods }) => desiredPods + readyPods === 0 ? html`<span class="muted">–</span>` : html`
+    render: ({ object, readyPods, desiredPods }) =>
+      desiredPods + readyPods === 0
+        ? html`<span class="muted">–</span>`
+        : html`
       <span class="ready">
         <span>${readyPods}/${desiredPods}</span>
         <${Bar} value=${readyPods} total=${desiredPods} tone=${healthStyle(object.health).tone} />

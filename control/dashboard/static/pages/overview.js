@@ -54,6 +54,7 @@ export function OverviewPage() {
           ${(total > PAGE_SIZE || page > 1) && html`<${Pager} page=${page} pages=${Math.ceil(total / PAGE_SIZE)} />`}
         `,
         )}
+        ${problems.data && html`<${Applications} namespace=${request.namespace} />`}
       </div>
       <div class="stack">
         ${counts.length > 0 && html`<${Counts} counts=${counts} />`}
@@ -129,7 +130,8 @@ function Applications({ namespace }) {
   return html`
     <${Card} title="Applications" aside=${html`<a href=${href(["applications"])}>All ${count(data.total)}</a>`} flush>
       <div class="application-links">
-        ${data.applications.map(({ object }) => html`
+        ${data.applications.map(
+          ({ object }) => html`
           <a key=${objectHref(object)} class="row named" data-item href=${objectHref(object)}>
             <span class="tile small ${healthStyle(object.health).tone}" role="img" aria-label=${object.health}><${Icon} name=${object.resource} /></span>
             <span class="two-lines">
@@ -137,7 +139,8 @@ function Applications({ namespace }) {
               <span class="muted truncate">${!namespace && `${object.namespace} · `}${object.summary}</span>
             </span>
           </a>
-        `)}
+        `,
+        )}
       </div>
     <//>
   `;

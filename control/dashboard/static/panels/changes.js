@@ -59,7 +59,18 @@ export function ChangeList({ selection }) {
 
 /** @param {{change: ObjectChange, showNamespace: boolean}} props */
 function Change({ change, showNamespace }) {
-  const { time, user, action, kind, namespace, name, fields, omittedFields, impersonator, operation } = change;
+  const {
+    time,
+    user,
+    action,
+    kind,
+    namespace,
+    name,
+    fields,
+    omittedFields,
+    impersonator,
+    operation,
+  } = change;
   return html`
     <li class="change">
       <time class="muted" title=${dateAndTime(time)}>${timeOfDay(time)}</time>

@@ -13,6 +13,8 @@ import { html } from "../vendor/core.js";
 const REFRESH_MS = 5_000;
 const LOG_LINES = 6;
 const LOG_BYTES_MAX = 8_192;
+/** A step that does not begin like this begins with a user's name, which keeps its case. */
+const ARTICLE = /^(an?|the|its) /;
 
 /** The diagnosis of an object, or nothing if it has no problem. @param {{target: Target}} props */
 export function DiagnosisCard({ target }) {
@@ -31,7 +33,7 @@ export function Diagnosis({ reply: { chain, troubles, others } }) {
         ({ text, time }) => html`
         <li>
           <span class="chain-mark"><${Icon} name="history" /></span>
-          <div class="chain-change"><p>${text}</p>${time > 0 && html`<time class="muted" title=${dateAndTime(time)}>${timeOfDay(time)}</time>`}</div>
+          <div class="chain-change"><p>${ARTICLE.test(text) ? sentence(text) : `${text}.`}</p>${time > 0 && html`<time class="muted" title=${dateAndTime(time)}>${timeOfDay(time)}</time>`}</div>
         </li>
       `,
       )}

@@ -58,8 +58,8 @@ export function EventList({ target, related = [] }) {
             html`<span class="muted"><${Age} time=${lastSeen(event)} suffix=" ago" /></span>`,
             html`<${Status} status=${event.type ?? "Normal"} />`,
             event.reason,
-            html`<span class="muted">${event.involvedObject.kind}</span> ${event.involvedObject.name}`,
-            html`<span class="wrapped">${event.message}</span> ${times > 1 && html`<span class="badge">${times} times</span>`}`,
+            html`<span class="nowrap"><span class="muted">${event.involvedObject.kind}</span> ${event.involvedObject.name}</span>`,
+            html`<div class="wrapped">${event.message} ${times > 1 && html`<span class="muted nowrap">(${times} times)</span>`}</div>`,
           ];
         });
         return html`<${PlainTable} label="Events" titles=${["Last seen", "Type", "Reason", "Object", "Message"]} rows=${rows} />`;

@@ -7,12 +7,12 @@ import { Select, Switch } from "../ui/controls.js";
 import { bytes, cores, rounded } from "../ui/format.js";
 import { Card } from "../ui/layout.js";
 import { EmptyState, Warnings, whenLoaded } from "../ui/states.js";
-import { html } from "../vendor/core.js";
+import { html, useMemo } from "../vendor/core.js";
 import { usePeriod } from "./period.js";
 
 const REFRESH_MS = 10_000;
 const POINTS_MAX = 180;
-const PREVIEW_S = 900;
+const PREVIEW_S = 600;
 /** One for each colour. */
 const PODS_MAX = 6;
 const POWERS_OF_TWO = Array.from({ length: 50 }, (_, power) => 2 ** power);
@@ -102,7 +102,8 @@ export function Graphs({ target }) {
 /** The first three graphs, small, or nothing if there is no data. @param {{target: Target}} props */
 export function GraphPreview({ target }) {
   const { data } = useUsage(target, PREVIEW_S, true);
-  return data && html`<div class="columns">${chartsOf(data, false, 130).slice(0, 3)}</div>`;
+  const charts = useMemo(() => data && chartsOf(data, false, 130).slice(0, 3), [data]);
+  return charts?.length ? html`<div class="columns">${charts}</div>` : null;
 }
 
 /** @param {UsageHistoryReply} reply @param {boolean} byPod @param {number} height */
@@ -123,7 +124,9 @@ function chartsOf({ startTime, stepS, items }, byPod, height) {
         }))
       : lines.map(({ field, label, color }) => ({ label, color, points: items[0]?.[field] ?? [] }));
     const series = candidates.filter(({ points }) => points.length);
-    if (!series.length) return [];
+    const isQuiet =
+      lines[0].field === "restarts" && !series.some(({ points }) => points.some(Boolean));
+    if (!series.length || isQuiet) return [];
     const times = series[0].points.map((_, index) => startTime + index * stepS);
     const caption =
       byPod && lines.length > 1 ? `${title} (${lines[0].label.toLowerCase()})` : title;

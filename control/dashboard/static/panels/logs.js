@@ -1,7 +1,7 @@
 // The merged logs of some pods. Only the lines in view are rendered.
 import { route, setQuery } from "../shell/router.js";
 import { Button, SearchField, Select, Switch } from "../ui/controls.js";
-import { count, dateAndTime, plural, timeOfDay } from "../ui/format.js";
+import { count, date, dateAndTime, plural, timeOfDay } from "../ui/format.js";
 import { EmptyState, ErrorState, Loading, NoMatches, Warnings } from "../ui/states.js";
 import { html, useLayoutEffect, useMemo, useRef, useState } from "../vendor/core.js";
 import { LINES_MAX, useLogLines } from "./log-lines.js";
@@ -71,6 +71,7 @@ function LogLines({ lines, dropped, highlight, byContainer }) {
     setAnchor(isAtEnd ? null : dropped + Math.floor(scrollTop / LINE_PX));
   }
 
+  const showsDates = date(lines[0].timeNs / 1e9) !== date(Date.now() / 1000);
   const first = Math.max(
     anchor === null ? lines.length - LINES_RENDERED : anchor - dropped - LINES_ABOVE,
     0,
@@ -86,7 +87,7 @@ function LogLines({ lines, dropped, highlight, byContainer }) {
         ${lines.slice(first, first + LINES_RENDERED).map(
           (line, index) => html`
           <div key=${dropped + first + index} class="log-line ${line.stderr ? "stderr" : ""}">
-            <time class="muted" title=${dateAndTime(line.timeNs / 1e9)}>${timeOfDay(line.timeNs / 1e9)}</time>
+            <time class="muted" title=${dateAndTime(line.timeNs / 1e9)}>${showsDates && `${date(line.timeNs / 1e9)} `}${timeOfDay(line.timeNs / 1e9)}</time>
             <span class="log-source truncate" title="${line.pod}, container ${line.container}" style=${{ color: colorOf(sources.name(line)) }}>${sources.name(line)}</span>
             <span>${marked(line.text, highlight)}</span>
           </div>

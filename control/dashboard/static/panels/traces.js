@@ -46,6 +46,7 @@ export function Traces({ target }) {
 /** @param {{trace: ChangeTrace}} props */
 function Waterfall({ trace: { spans, omittedPods } }) {
   const totalMs = Math.max(1, ...spans.map(({ startMs, durationMs }) => startMs + durationMs));
+  const objects = new Map(spans.map(({ spanId, object }) => [spanId, object]));
   /** @type {Map<string, number>} */
   const depths = new Map();
   for (const { spanId, parentId } of spans) depths.set(spanId, (depths.get(parentId) ?? -1) + 1);
@@ -58,16 +59,17 @@ function Waterfall({ trace: { spans, omittedPods } }) {
             <th scope="col"><span class="waterfall-axis">${[0, 0.5, 1].map((share) => html`<span>${milliseconds(share * totalMs)}</span>`)}</span></th>
           </tr>
         </thead>
-        <tbody>${spans.map((span) => html`<${SpanRow} key=${span.spanId} span=${span} depth=${depths.get(span.spanId)} totalMs=${totalMs} />`)}</tbody>
+        <tbody>${spans.map((span) => html`<${SpanRow} key=${span.spanId} span=${span} parentObject=${objects.get(span.parentId)} depth=${depths.get(span.spanId)} totalMs=${totalMs} />`)}</tbody>
       </table>
       ${omittedPods > 0 && html`<p class="card-note">The steps of ${plural(omittedPods, "more pod")} are left out.</p>`}
     <//>
   `;
 }
 
-/** @param {{span: TraceSpan, depth: number, totalMs: number}} props */
+/** @param {{span: TraceSpan, parentObject?: string, depth: number, totalMs: number}} props */
 function SpanRow({
   span: { name, object, startMs, durationMs, error, unfinished, attributes },
+  parentObject,
   depth,
   totalMs,
 }) {
@@ -80,7 +82,7 @@ function SpanRow({
     <tr title=${[`${name} ${object}`, ...Object.entries(attributes).map((pair) => pair.join(": "))].join("\n")}>
       <td>
         <div style=${{ paddingLeft: `${depth * INDENT_PX}px` }}>
-          <div class="truncate">${name} <span class="muted">${[object, attributes["holdfast.detail"]].filter(Boolean).join(" · ")}</span></div>
+          <div class="truncate">${name} <span class="muted">${[object !== parentObject && object, attributes["holdfast.detail"]].filter(Boolean).join(" · ")}</span></div>
           ${error && html`<div class="bad toned wrapped">${error}</div>`}
         </div>
       </td>

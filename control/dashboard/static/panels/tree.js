@@ -10,6 +10,8 @@ import { layOut } from "./tree-layout.js";
 const ITEM = { width: 200, height: 84 };
 const GAP = { width: 30, height: 12 };
 const STRETCH = { min: 0.85, max: 1.35 };
+/** A long name is shortened in the middle, because its end tells pods apart. */
+const SUFFIX_LENGTH = 5;
 
 /** @param {{tree: TreeReply, target: Target}} props */
 export function Tree({ tree: { items, omittedPods }, target }) {
@@ -71,7 +73,7 @@ function TreeNode({ item: { object, details }, isCurrent, style }) {
         <span class="tile small"><${Icon} name=${object.resource} /></span>
         <span class="two-lines spacer">
           <span class="muted truncate">${object.kind}</span>
-          <strong class="truncate">${object.name}</strong>
+          <strong class="tree-name"><span class="truncate">${object.name.slice(0, -SUFFIX_LENGTH)}</span>${object.name.slice(-SUFFIX_LENGTH)}</strong>
         </span>
       </span>
       <span class="tree-health toned" role="img" aria-label=${object.health}><${Icon} name=${icon} /></span>

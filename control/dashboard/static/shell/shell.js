@@ -2,7 +2,7 @@
 import { kinds, loadKinds } from "../client/discovery.js";
 import { useAsync } from "../client/hooks.js";
 import { signOut } from "../client/login.js";
-import { hello, reconnecting } from "../client/socket.js";
+import { hello, reconnecting, waiting } from "../client/socket.js";
 import { CurrentPage } from "../pages/routes.js";
 import { Button } from "../ui/controls.js";
 import { Icon } from "../ui/icons.js";
@@ -45,7 +45,7 @@ export function Shell() {
       <button class="skip-link" onClick=${focusMain}>Skip to the content</button>
       <${Sidebar} />
       <${TopBar} />
-      <main key=${page} tabindex="-1" class=${reconnecting.value ? "stale" : ""}>${content}</main>
+      <main key=${page} tabindex="-1" class=${reconnecting.value || waiting.value ? "stale" : ""}>${content}</main>
       ${overlay.value === "palette" && html`<${Palette} />`}
       ${overlay.value === "help" && html`<${HelpDialog} />`}
       <${Toasts} />
@@ -96,8 +96,8 @@ function TopBar() {
       <span class="spacer" />
       <span class="connection" role="status">
         ${
-          reconnecting.value
-            ? html`<span class="badge warning"><span class="spinner" />Reconnecting…</span>`
+          reconnecting.value || waiting.value
+            ? html`<span class="badge warning"><span class="spinner" />${reconnecting.value ? "Reconnecting…" : "Waiting for the cluster…"}</span>`
             : hello.value && html`<span class="dot good" />Live`
         }
       </span>

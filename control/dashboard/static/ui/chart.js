@@ -104,7 +104,8 @@ function optionsOf({ series, format, steps, height }, onHover) {
     axes: [
       {
         ...axis,
-        size: 26,
+        size: 28,
+        gap: 8,
         space: 72,
         grid: { show: false },
         incrs: [60, 120, 300, 600, 900, 1800, 3600, 7200, 14400, 21600, 43200],
@@ -121,9 +122,9 @@ function optionsOf({ series, format, steps, height }, onHover) {
     ],
     series: [
       {},
-      ...series.map(({ color }) => {
+      ...series.map(({ color }, index) => {
         const stroke = themeColor(color);
-        const fill = series.length <= 2 ? stroke.replace(")", ", 0.1)") : undefined;
+        const fill = index === 0 && series.length <= 2 ? stroke.replace(")", ", 0.1)") : undefined;
         return { stroke, fill, width: 1.5, points: { show: false } };
       }),
     ],

@@ -41,8 +41,15 @@ export const milliseconds = (ms) =>
 /** Format Unix seconds as the local time of day. @param {number} time */
 export const timeOfDay = (time) => new Date(time * 1000).toTimeString().slice(0, 8);
 
+/** Format Unix seconds as the local date, such as "2026-01-31". @param {number} time */
+export function date(time) {
+  const local = new Date(time * 1000);
+  const parts = [local.getFullYear(), local.getMonth() + 1, local.getDate()];
+  return parts.map((part) => String(part).padStart(2, "0")).join("-");
+}
+
 /** @param {number} time In Unix seconds. */
-export const dateAndTime = (time) => new Date(time * 1000).toLocaleString();
+export const dateAndTime = (time) => `${date(time)} ${timeOfDay(time)}`;
 
 /** Convert an RFC 3339 timestamp to Unix seconds. @param {string} timestamp */
 export const unixTime = (timestamp) => Date.parse(timestamp) / 1000;

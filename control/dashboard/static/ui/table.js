@@ -79,7 +79,7 @@ export function VirtualTable({
           </tr>
         </thead>
         <tbody>
-          ${gap("before", offset)}
+          ${gap("before", Math.min(offset, total))}
           ${rows.map(
             (row, index) => html`
             <tr key=${rowHref(row)} aria-rowindex=${offset + index + 2} onClick=${followRowLink}>
