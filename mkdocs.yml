@@ -62,6 +62,7 @@ nav:
       - guides/gateway-api.md
       - guides/certificates.md
   - Observing:
+      - guides/dashboard.md
       - guides/usage.md
       - guides/changes.md
       - guides/traces.md
