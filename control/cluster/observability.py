@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from random import Random
+from typing import TYPE_CHECKING
 
 from holdfast.control.cache import Cache
 from holdfast.control.changes.recorder import ChangeRecorder
@@ -17,6 +17,9 @@ from holdfast.control.sessions.sessions import NodeSessions
 from holdfast.control.tracing.exporter import SpanExporter
 from holdfast.control.tracing.tracer import ChangeTracer
 from holdfast.control.usage.ledger import UsageLedger
+
+if TYPE_CHECKING:
+    from random import Random
 
 
 class Observability:
