@@ -2,29 +2,36 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import os
 import sys
 import time
 import zlib
-from collections.abc import Iterable
+from collections.abc import AsyncGenerator, Iterable
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
 import click
 import grpc
 
-from holdfast.api import grpc_status
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import log_search_pb2 as wire
 from holdfast.api.rpc.v1 import log_search_pb2_grpc
-from holdfast.cli import terminal
+from holdfast.cli import session, terminal
 from holdfast.cli.input import resource_args
+from holdfast.cli.log_cursor import LogCursor
 from holdfast.cli.output.diagnosis import sanitize_line
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
 
 COLORS = ("green", "yellow", "blue", "magenta", "cyan", "bright_blue", "bright_magenta")
+RETRY_S = 30.0
+FOLLOW_RETRY_S = 300.0
+"""How long a search tries to reach a leader again, without and with --follow."""
+RETRY_PAUSE_S = 0.5
+_INTERRUPTIONS = (Reason.NOT_LEADER, Reason.UNAVAILABLE, Reason.TIMEOUT)
 _UINT32_MAX = (1 << 32) - 1
 
 
@@ -54,24 +61,63 @@ async def print_matches(
 ) -> None:
     """Print a search's lines, and its warnings on standard error. Raises ApiError."""
     output, bytes_left = terminal.ThreadedWriter(sys.stdout), opts["limit_bytes"] or sys.maxsize
-    color = sys.stdout.isatty() and not os.environ.get("NO_COLOR")
+    color, is_empty = sys.stdout.isatty() and not os.environ.get("NO_COLOR"), True
+    async with contextlib.aclosing(_search(client, request)) as batches:
+        async for lines in batches:
+            text, is_empty = format_lines(lines, color=color, timestamps=opts["timestamps"]), False
+            await output.write(text[:bytes_left])
+            if (bytes_left := bytes_left - len(text)) <= 0:
+                return
+    if is_empty:
+        container = f' of container "{request.container}"' if request.container else ""
+        click.echo(f"No matching lines{container} found.", err=True)
+
+
+async def _search(
+    client: Client, request: wire.LogSearchRequest
+) -> AsyncGenerator[list[wire.LogLine]]:
+    """Yield the lines of a search, and continue it if the leader changes or restarts."""
+    status = await client.status()
+    client.learn([address for member in status.members for address in member.endpoints])
+    cursor, broken_at = LogCursor(request, time.time_ns()), None
+    while True:
+        try:
+            async with contextlib.aclosing(_call(client, request)) as replies:
+                async for reply in replies:
+                    if broken_at is not None:
+                        click.echo("Reconnected.", err=True)
+                        broken_at = None
+                    for warning in reply.warnings:
+                        session.warn(warning)
+                    if lines := cursor.advance(reply.lines, caught_up=reply.caught_up):
+                        yield lines
+            return
+        except ApiError as error:
+            if error.reason not in _INTERRUPTIONS:
+                raise
+            if broken_at is None:
+                broken_at = time.monotonic()
+                session.warn("the search lost its connection to the leader; reconnecting")
+            elif time.monotonic() - broken_at > (FOLLOW_RETRY_S if request.follow else RETRY_S):
+                raise
+        await asyncio.sleep(RETRY_PAUSE_S)
+        request = cursor.resume(time.time_ns())
+
+
+async def _call(
+    client: Client, request: wire.LogSearchRequest
+) -> AsyncGenerator[wire.LogSearchReply]:
+    """Yield the replies of one call to the leader. Raises ApiError."""
     await client.find_leader()
-    call = log_search_pb2_grpc.LogSearchStub(client.channel).Search(
-        request, metadata=client.metadata()
-    )
+    address, stub = client.address, log_search_pb2_grpc.LogSearchStub(client.channel)
+    call = stub.Search(request, metadata=client.metadata())
     try:
         async for reply in call:
-            for warning in reply.warnings:
-                click.echo(f"Warning: {sanitize_line(warning)}", err=True)
-            if text := format_lines(reply.lines, color=color, timestamps=opts["timestamps"]):
-                await output.write(text[:bytes_left])
-                if (bytes_left := bytes_left - len(text)) <= 0:
-                    return
+            yield reply
     except grpc.aio.AioRpcError as error:
         if error.code() is grpc.StatusCode.UNIMPLEMENTED:
-            message = "the control node runs a release without log search: upgrade it"
-            raise ApiError(Reason.NOT_BUILT, message) from None
-        raise grpc_status.from_rpc_error(error) from None
+            raise session.unsupported(client, "logs --search") from None
+        raise client.refusal(error, address) from None
     finally:
         call.cancel()
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import selectors
+from holdfast.api import kinds, selectors
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import readiness
 from holdfast.cli.input import resource_args
@@ -24,6 +24,10 @@ async def resolve_pod(client: Client, word: str, namespace: str) -> Any:
     """
     if "/" not in word:
         return await client.get("pods", word, namespace)
+    try:
+        kinds.by_word(word.partition("/")[0])  # Custom kinds cannot be fetched in the event loop.
+    except ApiError:
+        raise ApiError(Reason.BAD_REQUEST, f'"{word}" is not a pod, workload or Service') from None
     kind, name = resource_args.parse_one((word,))
     if kind.resource == "pods":
         return await client.get("pods", name, namespace)

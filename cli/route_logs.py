@@ -54,7 +54,7 @@ async def print_log(client: Client, route: RouteOwner, opts: dict[str, Any]) -> 
     try:
         async for chunk in call:
             for warning in chunk.warnings:
-                click.echo(f"warning: {warning}", err=True)
+                click.echo(f"Warning: {warning}", err=True)
             data = "".join(_format(line, opts) for line in chunk.lines).encode()[:bytes_left]
             await output.write(data)
             bytes_left -= len(data)

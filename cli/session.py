@@ -16,18 +16,22 @@ import os
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
 from holdfast.api.bulk.batching import CRD_RESOURCE
+from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import completers
 from holdfast.cli.input import discovery
 from holdfast.cli.progress import StatusLine
 
 if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
     from holdfast.api.client import Client
 
+_Reply = TypeVar("_Reply", bound="Message")
 
 SELF_SUBJECT_REVIEWS = "selfsubjectreviews.authentication.k8s.io"
 _OPTIONS = ("namespace_", "context_", "kubeconfig_", "as_user_", "as_group_", "as_uid_")
@@ -186,8 +190,34 @@ class WarningPrinter:
         """Print a warning unless it was printed before."""
         if text not in self._printed:
             self._printed.add(text)
-            printable = "".join(letter if letter.isprintable() else " " for letter in text)
-            click.echo(f"Warning: {printable}", err=True)
+            warn(text)
+
+
+def warn(text: str) -> None:
+    """Print a warning on standard error, without control characters."""
+    printable = "".join(letter if letter.isprintable() else " " for letter in text)
+    click.echo(f"Warning: {printable}", err=True)
+
+
+def unsupported(client: Client, command: str) -> ApiError:
+    """Return the error for a command that the control node is too old for."""
+    message = (
+        f"the control node at {client.address} runs a release that does not support `{command}`"
+    )
+    return ApiError(Reason.METHOD_NOT_ALLOWED, message)
+
+
+async def call(
+    client: Client, method: str, request: Message, reply_type: type[_Reply], command: str
+) -> _Reply:
+    """Call a unary method. `command` is named in the error if the control node lacks the method."""
+    try:
+        reply: _Reply = await client.unary(method, request, reply_type.FromString)
+    except ApiError as error:
+        if error.reason is Reason.METHOD_NOT_ALLOWED:
+            raise unsupported(client, command) from None
+        raise
+    return reply
 
 
 async def review_self(client: Client) -> Any:

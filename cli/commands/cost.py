@@ -82,7 +82,7 @@ def command(target: ClusterTarget, by: str, selector: str, **opts: Any) -> None:
             header, rows = report.table()
             click.echo("\n".join(format_table([] if opts["no_headers"] else header, rows)))
         for warning in warnings:
-            click.echo(f"warning: {warning}", err=True)
+            session.warn(warning)
 
     session.run(target, work)
 

@@ -7,7 +7,6 @@ from urllib.parse import urlencode
 
 import click
 
-from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import session
 from holdfast.cli.session import ClusterTarget
 
@@ -63,15 +62,8 @@ def command(target: ClusterTarget, proxy: bool, port: int | None) -> None:
 async def _login_link(client: Client, origin: str, namespace: str | None) -> str:
     from holdfast.api.rpc.v1 import dashboard_pb2 as wire
 
-    try:
-        login = await client.unary(
-            _CREATE_LOGIN, wire.CreateLoginRequest(), wire.DashboardLogin.FromString
-        )
-    except ApiError as error:
-        if error.reason is not Reason.METHOD_NOT_ALLOWED:
-            raise
-        message = f"the control node at {client.address} runs a release without the dashboard"
-        raise ApiError(error.reason, message) from None
+    request = wire.CreateLoginRequest()
+    login = await session.call(client, _CREATE_LOGIN, request, wire.DashboardLogin, "dashboard")
     parameters = {"code": login.code}
     if namespace:
         parameters["next"] = f"/?{urlencode({'ns': namespace})}"

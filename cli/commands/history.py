@@ -2,23 +2,21 @@
 
 from __future__ import annotations
 
-import json
 import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import completers, session, waits
 from holdfast.cli.input import resource_args
 from holdfast.cli.output import changes as output
+from holdfast.cli.output import printer
 from holdfast.cli.output.diagnosis import format_time
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
-    from holdfast.api.rpc.v1 import changes_pb2 as wire
 
 _LIST = "/holdfast.api.rpc.v1.ChangeHistory/List"
 
@@ -41,7 +39,7 @@ def _filters(function: Callable[..., None]) -> Callable[..., None]:
             show_default=True,
             help="Show at most this many of the newest changes.",
         ),
-        click.option("-o", "--output", type=click.Choice(["json"]), help="The output format."),
+        click.option("-o", "--output", type=click.Choice(["json", "yaml"]), help="Output format."),
     )
     for option in reversed(options):
         function = option(function)
@@ -101,11 +99,13 @@ def _show(target: ClusterTarget, scope: str, opts: dict[str, Any], **selection: 
         raise click.UsageError("names must be UTF-8") from None
 
     async def work(client: Client) -> None:
-        reply, now = await _request(client, request), time.time()
-        oldest_first = [*reversed(reply.changes)]
+        command = "history" if request.name else "changes"
+        reply = await session.call(client, _LIST, request, wire.ChangeHistoryReply, command)
+        oldest_first, now = [*reversed(reply.changes)], time.time()
         if opts["output"]:
             items = [output.to_json(change) for change in oldest_first]
-            click.echo(json.dumps({"changes": items, "more": reply.more}, indent=4))
+            tree = {"changes": items, "more": reply.more}
+            printer.print_json_value(tree, printer.parse(opts["output"]))
         elif oldest_first:
             lines = output.format_changes(oldest_first, namespaces=not request.namespace)
             click.echo("\n".join(lines))
@@ -118,22 +118,6 @@ def _show(target: ClusterTarget, scope: str, opts: dict[str, Any], **selection: 
             click.echo(f"Only the newest {shown} are shown; use --limit for more.", err=True)
         if reply.incomplete_until_time:
             until = format_time(reply.incomplete_until_time, now)
-            text = f"Warning: some changes of the busiest writers up to {until} were not kept."
-            click.echo(text, err=True)
+            session.warn(f"some changes of the busiest writers up to {until} were not kept")
 
     session.run(target, work)
-
-
-async def _request(client: Client, request: wire.ChangeHistoryRequest) -> wire.ChangeHistoryReply:
-    from holdfast.api.rpc.v1 import changes_pb2 as wire
-
-    try:
-        reply: wire.ChangeHistoryReply = await client.unary(
-            _LIST, request, wire.ChangeHistoryReply.FromString
-        )
-    except ApiError as error:
-        if error.reason is not Reason.METHOD_NOT_ALLOWED:
-            raise
-        message = f"the control node at {client.address} runs a release without a change history"
-        raise ApiError(error.reason, message) from None
-    return reply

@@ -121,21 +121,19 @@ def command(target: ClusterTarget, word: str, container_word: str, **opts: Any) 
     if tail is None and opts["selector"] and not is_search:
         tail = SELECTOR_TAIL
     opts["tail"] = None if tail is None or tail < 0 else tail
-    show = _search if is_search else _show
-    session.run(target, lambda client: show(client, target, word, opts))
+    if is_search:
+        from holdfast.cli import log_search
 
-
-async def _search(client: Client, target: ClusterTarget, word: str, opts: dict[str, Any]) -> None:
-    from holdfast.cli import log_search
-
-    request = log_search.build_request(word, target.namespace, opts)
-    await log_search.print_matches(client, request, opts)
+        request = log_search.build_request(word, target.namespace, opts)
+        session.run(target, lambda client: log_search.print_matches(client, request, opts))
+    else:
+        session.run(target, lambda client: _show(client, target, word, opts))
 
 
 async def _show(
     client: Client, target: ClusterTarget, pod_argument: str, opts: dict[str, Any]
 ) -> None:
-    from holdfast.cli import pods, route_logs
+    from holdfast.cli import route_logs
 
     if route := route_logs.parse_route(pod_argument, target.namespace):
         await route_logs.print_log(client, route, opts)
@@ -146,7 +144,7 @@ async def _show(
         if not selected_pods:
             click.echo(f"No resources found in {target.namespace} namespace.", err=True)
     else:
-        selected_pods = [await pods.resolve_pod(client, pod_argument, target.namespace)]
+        selected_pods = [await _resolve_pod(client, pod_argument, target)]
     pod_containers = [(pod, name) for pod in selected_pods for name in _containers(pod, opts)]
     max_requests = opts["max_log_requests"]
     if opts["follow"] and len(pod_containers) > max_requests:
@@ -179,6 +177,19 @@ async def _show(
         for pod, name in pod_containers:
             await print_one_of_several(pod, name)
     errors.exit_if_failed()
+
+
+async def _resolve_pod(client: Client, word: str, target: ClusterTarget) -> Any:
+    """Return the pod that `word` names. If there is none, the error points to --search."""
+    from holdfast.cli import pods
+
+    try:
+        return await pods.resolve_pod(client, word, target.namespace)
+    except ApiError as error:
+        if error.reason is not Reason.NOT_FOUND:
+            raise
+        hint = "to read the logs of deleted pods, add --search"
+        raise ApiError(error.reason, f"{error.message}; {hint}") from None
 
 
 def _parse_time(text: str) -> float:

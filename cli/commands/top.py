@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import json
+import itertools
 import math
+import shutil
 import sys
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
@@ -11,8 +12,9 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.api import kinds
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError
 from holdfast.cli import completers, session, waits
+from holdfast.cli.input import resource_args
 from holdfast.cli.input.pflag import KindGroup
 from holdfast.cli.session import ClusterTarget
 
@@ -25,23 +27,53 @@ _TOP_ROUTES_METHOD = "/holdfast.api.rpc.v1.Routes/Top"
 _HISTORY_METHOD = "/holdfast.api.rpc.v1.UsageHistory/Query"
 _ADVICE_METHOD = "/holdfast.api.rpc.v1.UsageHistory/Advise"
 _SINCE_S_MAX = 86_400
+_DATA_FORMATS = ("json", "yaml")
+_NO_USAGE = "No usage found in this period."
 _LIST_POINTS = 20
 _DETAIL_POINTS = 60
 
 
 class TopGroup(KindGroup):
-    """Runs the subcommand `workload` for `top TYPE/NAME` and `top --advice`."""
+    """Runs `workload` for `top TYPE/NAME` and `top --advice`, and `pod` for `top --since`."""
 
     def get_command(self, ctx: click.Context, name: str) -> click.Command | None:
         """Return the subcommand that parses the arguments after this word."""
-        return super().get_command(ctx, "workload" if "/" in name else name)
+        return super().get_command(ctx, "workload" if _names_workload(name) else name)
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Insert the subcommand's name if it is implied."""
-        is_named = args and "/" not in args[0] and self.get_command(ctx, args[0])
-        if not is_named and any("/" in word or word == "--advice" for word in args):
+        """Put the subcommand's name first, whether it is given or implied."""
+        index = self._first_argument(args)
+        if index is None:
+            flags = {word.partition("=")[0] for word in args}
+            implied = ["workload"] if "--advice" in flags else ["pod"] * ("--since" in flags)
+            args = [*implied, *args]
+        elif _names_workload(args[index]):
             args = ["workload", *args]
+        else:
+            args = [args[index], *args[:index], *args[index + 1 :]]
         return super().parse_args(ctx, args)
+
+    def _first_argument(self, args: list[str]) -> int | None:
+        """Return the index of the first word that is neither a flag nor a flag's value."""
+        with_value = {
+            flag
+            for subcommand in self.commands.values()
+            for option in subcommand.params
+            if isinstance(option, click.Option) and not option.is_flag
+            for flag in option.opts
+        }
+        for index, (previous, word) in enumerate(itertools.pairwise(["", *args])):
+            if not word.startswith("-") and previous not in with_value:
+                return index
+        return None
+
+
+def _names_workload(word: str) -> bool:
+    """Return whether a word is TYPE/NAME, or a TYPE that has no subcommand of its own."""
+    try:
+        return "/" in word or kinds.by_word(word).resource not in ("pods", "nodes")
+    except ApiError:
+        return False
 
 
 @click.group("top", cls=TopGroup)
@@ -49,7 +81,7 @@ def command() -> None:
     """Display the usage of nodes, pods or workloads, or the requests of routes.
 
     `top deploy/web --since 1h` shows a workload's history, and `top --advice` suggests resource
-    requests. Both are short for `top workload`.
+    requests. Both are short for `top workload`. `top --since 1h` shows the history of the pods.
     """
 
 
@@ -80,8 +112,8 @@ def _flags(function: Callable[..., None]) -> Callable[..., None]:
     wide = click.option(
         "-o",
         "--output",
-        type=click.Choice(["wide", "json"]),
-        help='Output format. "wide" adds disk and network usage. "json" requires --since.',
+        type=click.Choice(["wide", *_DATA_FORMATS]),
+        help='Output format. "wide" adds disk and network usage. The others require --since.',
     )
     selector = click.option("-l", "--selector", default="", help="Label selector to filter on.")
     return session.flags(selector(sort_by(no_headers(wide(_since(function))))))
@@ -173,7 +205,9 @@ def routes(target: ClusterTarget, **opts: Any) -> None:
         from holdfast.cli.output import usage
 
         request = RouteUsageRequest(namespace=namespace, by_controller=wide)
-        reply = await _call(client, _TOP_ROUTES_METHOD, request, RouteUsageReply, "top routes")
+        reply = await session.call(
+            client, _TOP_ROUTES_METHOD, request, RouteUsageReply, "top routes"
+        )
         header, rows = usage.route_table(reply.items, wide=wide, namespaces=not namespace)
         if rows:
             click.echo("\n".join(format_table([] if opts["no_headers"] else header, rows)))
@@ -181,29 +215,33 @@ def routes(target: ClusterTarget, **opts: Any) -> None:
             suffix = f" in {namespace} namespace" if namespace else ""
             click.echo(f"No route{suffix} has had requests recently.", err=True)
         if reply.incomplete:
-            click.echo(f"warning: {reply.incomplete}", err=True)
+            session.warn(reply.incomplete)
 
     session.run(target, work)
 
 
 @command.command("workload")
-@click.argument("reference", metavar="[TYPE/NAME]", required=False, default="")
+@click.argument(
+    "words", nargs=-1, metavar="[TYPE NAME | TYPE/NAME]", shell_complete=completers.complete_objects
+)
 @session.flags
 @_since
 @click.option("--advice", is_flag=True, help="Suggest resource requests from the last day's usage.")
 @click.option("-A", "--all-namespaces", is_flag=True, help="Advise on all namespaces.")
 @click.option("--no-headers", is_flag=True, help="Do not print headers.")
-@click.option("-o", "--output", type=click.Choice(["json"]), help="Output format.")
-def workload(target: ClusterTarget, reference: str, **opts: Any) -> None:
+@click.option("-o", "--output", type=click.Choice(_DATA_FORMATS), help="Output format.")
+def workload(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
     """Display the usage of a workload's present and deleted pods, by default for the last hour."""
-    word, slash, name = reference.partition("/")
-    if not name and (slash or not opts["advice"]):
-        raise click.UsageError("give a workload as TYPE/NAME, such as deploy/web")
+    resource = name = ""
+    if opts["advice"] and len(words) == 1 and "/" not in words[0]:
+        resource = kinds.by_word(words[0]).resource
+    elif words or not opts["advice"]:
+        kind, name = resource_args.parse_one(words)
+        resource = kind.resource
     if opts["advice"] and opts["since"]:
         raise click.UsageError("--advice always uses the last day; omit --since")
     if name and opts["all_namespaces"]:
         raise click.UsageError("give a name or --all-namespaces, not both")
-    resource = kinds.by_word(word).resource if reference else ""
     namespace = "" if opts["all_namespaces"] else target.namespace
     show = _show_advice if opts["advice"] else _show_history
     session.run(target, lambda client: show(client, resource, namespace, name, opts))
@@ -212,8 +250,8 @@ def workload(target: ClusterTarget, reference: str, **opts: Any) -> None:
 def _wants_history(opts: dict[str, Any]) -> bool:
     """Return whether --since is given. Raises click.UsageError if other flags contradict it."""
     if not opts["since"]:
-        if opts["output"] == "json":
-            raise click.UsageError("-o json requires --since")
+        if opts["output"] in _DATA_FORMATS:
+            raise click.UsageError(f"-o {opts['output']} requires --since")
         return False
     for option in ("containers", "field_selector", "show_capacity"):
         if opts.get(option):
@@ -234,9 +272,9 @@ async def _list_history(
         name=name,
         label_selector=opts["selector"],
         since_s=opts["since"],
-        points_max=_DETAIL_POINTS if opts["output"] == "json" else _LIST_POINTS,
+        points_max=_DETAIL_POINTS if opts["output"] in _DATA_FORMATS else _LIST_POINTS,
     )
-    reply = await _call(client, _HISTORY_METHOD, request, UsageHistoryReply, "top --since")
+    reply = await session.call(client, _HISTORY_METHOD, request, UsageHistoryReply, "top --since")
     layout = {
         "namespaces": bool(opts.get("all_namespaces")),
         "wide": opts["output"] == "wide",
@@ -246,12 +284,15 @@ async def _list_history(
     header, rows = usage_history.list_table(items, opts["order"] or "", **layout)
     if opts.get("total"):
         request.sum = True
-        total = await _call(client, _HISTORY_METHOD, request, UsageHistoryReply, "top --since")
+        total = await session.call(
+            client, _HISTORY_METHOD, request, UsageHistoryReply, "top --since"
+        )
         for item in total.items:
             item.name = "(total)"
             reply.items.append(item)
         rows += usage_history.list_table(total.items, "", **layout)[1]
-    _print_reply(reply, (header, rows), opts, "No usage has been recorded in this period.")
+    table = usage_history.without_wide_graphs((header, rows), shutil.get_terminal_size().columns)
+    _print_reply(reply, table, opts, _NO_USAGE)
 
 
 async def _show_history(
@@ -262,20 +303,23 @@ async def _show_history(
     from holdfast.api.rpc.v1.usage_history_pb2 import UsageHistoryReply, UsageHistoryRequest
     from holdfast.cli.output import usage_history
 
+    points = _DETAIL_POINTS
+    if sys.stdout.isatty() and not opts["output"]:
+        points = min(points, usage_history.detail_points(shutil.get_terminal_size().columns))
     request = UsageHistoryRequest(
         resource=resource,
         namespace=namespace,
         name=name,
         since_s=opts["since"] or 3600,
-        points_max=_DETAIL_POINTS,
+        points_max=points,
         sum=True,
     )
-    reply = await _call(client, _HISTORY_METHOD, request, UsageHistoryReply, "top --since")
+    reply = await session.call(client, _HISTORY_METHOD, request, UsageHistoryReply, "top --since")
     table: tuple[list[str], list[list[str]]] = ([], [])
     if reply.items and (reply.items[0].cpu_cores or reply.items[0].requests_s):
         period = f"LAST {cells.duration(request.since_s)}"
         table = usage_history.detail_table(reply.items[0], period, graphs=sys.stdout.isatty())
-    _print_reply(reply, table, opts, "No usage has been recorded in this period.")
+    _print_reply(reply, table, opts, _NO_USAGE)
 
 
 async def _show_advice(
@@ -285,7 +329,7 @@ async def _show_advice(
     from holdfast.cli.output import usage_history
 
     request = UsageAdviceRequest(resource=resource, namespace=namespace, name=name)
-    reply = await _call(client, _ADVICE_METHOD, request, UsageAdviceReply, "top --advice")
+    reply = await session.call(client, _ADVICE_METHOD, request, UsageAdviceReply, "top --advice")
     table = usage_history.advice_table(reply.items, namespaces=not namespace)
     footer = usage_history.advice_lines(reply.items, namespaces=not namespace)
     suffix = f" in {namespace} namespace" if namespace else ""
@@ -301,17 +345,20 @@ def _print_reply(
 ) -> None:
     """Print a reply as JSON or as a table, and its warnings on standard error."""
     from holdfast.api.describe.table import format_table
-    from holdfast.cli.output import usage_history
+    from holdfast.cli.output import diagnosis, printer, usage_history
 
     header, rows = table
-    if opts["output"] == "json":
-        click.echo(json.dumps(usage_history.to_json(reply), indent=4))
+    if opts["output"] in _DATA_FORMATS:
+        tree = usage_history.to_json(reply)
+        if "startTime" in tree:
+            tree["startTime"] = diagnosis.format_utc(reply.start_time)
+        printer.print_json_value(tree, printer.parse(opts["output"]))
     elif rows:
         click.echo("\n".join([*format_table([] if opts["no_headers"] else header, rows), *footer]))
     else:
         click.echo(empty_message, err=True)
     for warning in reply.warnings:
-        click.echo(f"warning: {warning}", err=True)
+        session.warn(warning)
 
 
 def _check_name_or_selector(name: str, selector: str) -> None:
@@ -331,20 +378,9 @@ async def _fetch_usage(
         label_selector=opts["selector"],
         field_selector=f"metadata.name={name}" if name else opts.get("field_selector", ""),
     )
-    return list((await _call(client, _LIST_USAGE_METHOD, request, wire.UsageReply, "top")).items)
-
-
-async def _call(client: Client, method: str, request: Any, reply_type: Any, feature: str) -> Any:
-    """Call a method. `feature` is named in the error if the control node is too old for it."""
-    try:
-        return await client.unary(method, request, reply_type.FromString)
-    except ApiError as error:
-        if error.reason is not Reason.METHOD_NOT_ALLOWED:
-            raise
-        message = (
-            f"the control node at {client.address} runs a release that does not support `{feature}`"
-        )
-        raise ApiError(error.reason, message) from None
+    return list(
+        (await session.call(client, _LIST_USAGE_METHOD, request, wire.UsageReply, "top")).items
+    )
 
 
 def _show(
@@ -362,4 +398,4 @@ def _show(
         return
     click.echo("\n".join(format_table([] if opts["no_headers"] else header, rows)))
     for reason in dict.fromkeys(used.unknown for used in items if used.unknown):
-        click.echo(f"warning: {reason}", err=True)
+        session.warn(reason)

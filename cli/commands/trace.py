@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import completers, session
 from holdfast.cli.input import resource_args
 from holdfast.cli.output import printer
+from holdfast.cli.output.diagnosis import format_time, format_utc
 from holdfast.cli.output.waterfall import format_waterfall
 from holdfast.cli.session import ClusterTarget
 
@@ -51,15 +51,9 @@ def command(target: ClusterTarget, words: tuple[str, ...], limit: int, output: s
         request = wire.TracesRequest(
             resource=kind.resource, namespace=target.namespace, name=name, limit=limit
         )
-        try:
-            reply = await client.unary(_LIST, request, wire.TracesReply.FromString)
-        except ApiError as error:
-            if error.reason is not Reason.METHOD_NOT_ALLOWED:
-                raise
-            message = f"the control node at {client.address} runs a release without `trace`"
-            raise ApiError(error.reason, message) from None
+        reply = await session.call(client, _LIST, request, wire.TracesReply, "trace")
         for warning in reply.warnings:
-            session.WarningPrinter().warn(warning)
+            session.warn(warning)
         if output:
             printer.print_json_value(_to_json(reply), printer.parse(output))
         elif reply.traces:
@@ -77,7 +71,7 @@ def command(target: ClusterTarget, words: tuple[str, ...], limit: int, output: s
 def _to_text(reply: TracesReply) -> str:
     columns, blocks = shutil.get_terminal_size((120, 24)).columns, []
     for trace in reply.traces:
-        started = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(trace.start_time))
+        started = format_time(trace.start_time, time.time())
         blocks.append("\n".join(format_waterfall(trace, started, columns)))
     return "\n\n".join(blocks)
 
@@ -85,4 +79,7 @@ def _to_text(reply: TracesReply) -> str:
 def _to_json(reply: TracesReply) -> dict[str, Any]:
     from google.protobuf.json_format import MessageToDict
 
-    return MessageToDict(reply, always_print_fields_with_no_presence=True)
+    tree = MessageToDict(reply, always_print_fields_with_no_presence=True)
+    for trace in tree["traces"]:
+        trace["startTime"] = format_utc(trace["startTime"])
+    return tree

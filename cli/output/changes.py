@@ -5,12 +5,11 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Iterator, Sequence
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api.describe.table import format_table
 from holdfast.api.identity import CONTROLLER_PREFIX
-from holdfast.cli.output.diagnosis import format_time, sanitize_line
+from holdfast.cli.output.diagnosis import format_time, format_utc, sanitize_line
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1 import changes_pb2 as wire
@@ -46,7 +45,7 @@ def format_changes(changes: Sequence[wire.ObjectChange], *, namespaces: bool) ->
 def to_json(change: wire.ObjectChange) -> dict[str, Any]:
     """Return a change for `-o json`. The value of a field that was not set is null."""
     return {
-        "time": datetime.fromtimestamp(change.time, UTC).isoformat(timespec="milliseconds"),
+        "time": format_utc(change.time),
         "user": change.user,
         "impersonator": change.impersonator,
         "action": change.action,

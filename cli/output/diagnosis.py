@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import UTC, datetime
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
@@ -184,6 +185,12 @@ def format_time(timestamp: float, now: float) -> str:
     moment = time.localtime(timestamp)
     is_today = moment[:3] == time.localtime(now)[:3]
     return time.strftime("%H:%M:%S" if is_today else "%Y-%m-%d %H:%M:%S", moment)
+
+
+def format_utc(timestamp: float) -> str:
+    """Return Unix seconds in RFC 3339, for `-o json`."""
+    moment = datetime.fromtimestamp(timestamp, UTC)
+    return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
 def _format_chain(chain: Sequence[wire.CauseStep]) -> Iterator[str]:

@@ -39,13 +39,25 @@ async def request_problems(client: Client, namespace: str) -> wire.ProblemsReply
     finally:
         call.cancel()
     assert isinstance(reply, wire.ProblemsReply), "a stream ends only with an error"
+    if namespace and not reply.total:
+        await _require_namespace(client, namespace)
     return reply
+
+
+async def _require_namespace(client: Client, namespace: str) -> None:
+    """Raise ApiError if the namespace does not exist, so that a typo is not reported as healthy."""
+    try:
+        await client.get("namespaces", namespace, "")
+    except ApiError as error:
+        if error.reason is not Reason.FORBIDDEN:
+            raise
 
 
 def format_problems(reply: wire.ProblemsReply, namespace: str) -> Iterator[str]:
     """Yield a line for each problem. Without a `namespace`, each line names its object's."""
     if not reply.total:
-        yield f"no problems found in {f'namespace {namespace}' if namespace else 'any namespace'}"
+        scope = f"namespace {namespace}" if namespace else "any namespace that you may read"
+        yield f"no problems found in {scope}"
     for problem in reply.problems:
         subject = problem.object
         prefix = f"{subject.namespace}/" if subject.namespace and not namespace else ""

@@ -9,11 +9,15 @@ import math
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
+from holdfast.api.describe.table import format_table
 from holdfast.api.kinds import cells
 from holdfast.api.rpc.v1 import usage_history_pb2 as wire
 from holdfast.cli.output.usage import UNKNOWN, Table
 
 _BARS = "▁▂▃▄▅▆▇█"
+_GRAPHS = ["CPU", "MEMORY"]
+_DETAIL_COLUMNS = 42
+"""The width of `detail_table` without its graphs, if each number has up to seven characters."""
 _NONE = "<none>"
 _MIB = 1 << 20
 
@@ -33,7 +37,7 @@ def list_table(
     """Return a row for each node or pod. `order` is "cpu", "memory", or "" to keep the order."""
     header = ["NAMESPACE"] * namespaces + ["NAME", "CPU(mean)", "CPU(peak)"]
     header += ["MEMORY(mean)", "MEMORY(peak)", "RESTARTS"] + ["RECEIVED/s", "SENT/s"] * wide
-    header += ["CPU", "MEMORY"] * graphs
+    header += _GRAPHS * graphs
     if order:
         field = "cpu_cores" if order == "cpu" else "memory_bytes"
         items = sorted(items, key=lambda item: -(_mean(getattr(item, field)) or 0))
@@ -70,6 +74,19 @@ def detail_table(item: wire.UsageSeries, period: str, *, graphs: bool) -> Table:
     ]
     rows.append(["Restarts", "-", "-", _restarts(item), *[sparkline(item.restarts)] * graphs])
     return ["METRIC", "MEAN", "PEAK", "TOTAL", *[period] * graphs], rows
+
+
+def detail_points(columns: int) -> int:
+    """Return how many points of a graph fit into a row of `detail_table` on a terminal."""
+    return max(columns - _DETAIL_COLUMNS, 10)
+
+
+def without_wide_graphs(table: Table, columns: int) -> Table:
+    """Return a `list_table` without the graphs that would not fit on a terminal."""
+    header, rows = table
+    while header[-1] in _GRAPHS and max(map(len, format_table(header, rows))) > columns:
+        header, rows = header[:-1], [row[:-1] for row in rows]
+    return header, rows
 
 
 def advice_table(items: Iterable[wire.WorkloadAdvice], *, namespaces: bool) -> Table:
@@ -133,7 +150,7 @@ def _reference(workload: wire.WorkloadAdvice) -> str:
 
 def _change(present: int, suggested: int, unit: Callable[[float], str]) -> str:
     text = unit(present) if present else _NONE
-    return f"{text} -> {unit(suggested)}" if suggested and suggested != present else text
+    return f"{text} → {unit(suggested)}" if suggested and suggested != present else text
 
 
 def _known(points: Iterable[float]) -> list[float]:

@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING
 
 import click
 
+from holdfast.api.identity import CONTROLLER_PREFIX
+
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.traces_pb2 import ChangeTrace, TraceSpan
 
@@ -67,6 +69,7 @@ def _title(trace: ChangeTrace, started: str, spans: list[TraceSpan], columns: in
     else:
         outcome = f"failed after {duration}" if root.error else f"took {duration}"
     user = next(filter(None, (span.attributes.get("user.name") for span in spans)), "")
+    user = user.removeprefix(CONTROLLER_PREFIX)
     action = root.name.partition(" ")[0].lower()
     origin = _printable(f"{started}{user and ' by '}{user}")
     identity = f"trace {trace.trace_id}"

@@ -81,6 +81,7 @@ def test_history_of_a_deleted_workload(local_cluster):
     assert {"Pod", "ReplicaSet", "Event"}.isdisjoint(
         change["kind"] for change in changes(local_cluster, "changes", "--since=1h")
     )
+    assert "action: deleted" in local_cluster.run("history", "deploy/web", "-o", "yaml")
     limited = local_cluster.attempt("history", "deploy/web", "--limit=1")
     assert ("deleted" in limited.out, "Only the newest 1" in limited.err) == (True, True)
 

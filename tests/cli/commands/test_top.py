@@ -10,8 +10,13 @@ containers, as in Kubemark.
 from __future__ import annotations
 
 import json
+import re
 
+import pytest
+
+from holdfast.api.describe.table import format_table
 from holdfast.api.rpc.v1 import usage_pb2 as wire
+from holdfast.api.rpc.v1.usage_history_pb2 import UsageSeries
 from holdfast.cli.output import usage, usage_history
 from tests.cli.harness import NODES, Cluster
 
@@ -78,6 +83,27 @@ def test_history(web: Cluster) -> None:
     assert (reply["stepS"], len(points), points[0]) == (1440, 60, None)
 
 
+@pytest.mark.parametrize(
+    ("arguments", "heading"),
+    [
+        ("deploy web", "METRIC"),
+        ("--since 1h deployment web", "METRIC"),
+        ("--since=1h", "NAME"),
+        ("--since 1h -l example.com/tier!=db", "NAME"),
+        ("--since 1h nodes", "NAME"),
+        ("--advice deploy web", "WORKLOAD"),
+        ("deployments --advice", "WORKLOAD"),
+    ],
+)
+def test_the_subcommand_may_be_implied(web: Cluster, arguments: str, heading: str) -> None:
+    assert web.eventually(heading, "top", *arguments.split()).startswith(heading)
+
+
+def test_history_as_yaml_has_a_time_in_utc(web: Cluster) -> None:
+    output = web.run("top", "nodes", "--since=1h", "-o", "yaml")
+    assert re.search(r"^startTime: .?\d{4}-.*T.*Z", output, re.MULTILINE)
+
+
 def test_advice(web: Cluster) -> None:
     rows = web.eventually("8Mi", "top", "--advice").splitlines()
     assert rows[1].split()[:2] == ["deployment/web", "main"]
@@ -100,3 +126,15 @@ def test_invalid_history_arguments_are_rejected(local_cluster: Cluster) -> None:
 def test_sparklines_start_at_zero_and_mark_gaps() -> None:
     assert usage_history.sparkline([float("nan"), 0, 3, 7]) == "·▁▄█"
     assert usage_history.sparkline([0, 0]) == "▁▁"
+
+
+@pytest.mark.parametrize(("columns", "graphs"), [(80, 0), (100, 1), (120, 2)])
+def test_graphs_fit_the_terminal(columns: int, graphs: int) -> None:
+    points = [1 << 30] * usage_history.detail_points(columns)
+    item = UsageSeries(name="web", memory_bytes=points, memory_peak_bytes=points)
+    detail = usage_history.detail_table(item, "LAST 60m", graphs=True)
+    assert max(map(len, format_table(*detail))) <= columns
+    item = UsageSeries(name="web", cpu_cores=[1] * 20, memory_peak_bytes=[1] * 20)
+    table = usage_history.list_table([item], "", namespaces=False, wide=False, graphs=True)
+    header, _ = usage_history.without_wide_graphs(table, columns)
+    assert header[6:] == ["CPU", "MEMORY"][:graphs]

@@ -18,6 +18,8 @@ def test_a_rollout_on_simulated_nodes(web: Cluster) -> None:
     web.eventually(" took ", "trace", "deploy/web")
     result = web.attempt("trace", "deploy/web")
     assert "Scheduler" in result.out and "no steps were reported by node-" in result.err
+    [trace] = json.loads(web.run("trace", "deploy/web", "-o", "json"))["traces"]
+    assert trace["startTime"].endswith("Z")
     assert "have no traces" in web.refused("trace", "service/web")
     assert "not found" in web.refused("trace", "deploy/missing")
 

@@ -168,7 +168,12 @@ def test_expose_and_run(web: Cluster) -> None:
 
 
 def test_logs_and_exec_name_what_is_missing(web: Cluster) -> None:
-    assert web.refused("logs", "gone") == 'pods "gone" not found'
+    assert web.refused("logs", "gone") == (
+        'pods "gone" not found; to read the logs of deleted pods, add --search'
+    )
+    assert web.refused("logs", "foo/web") == '"foo/web" is not a pod, workload or Service'
+    assert 'resource type "foo"' in web.refused("logs", "foo/web", "--search")
+    assert web.attempt("logs", "deploy/web", "--grep=x").err == "No matching lines found.\n"
     error = web.refused("logs", "deployment/web", "-c", "nope")
     assert 'container "nope" is not in pod' in error and "it has main" in error
     web.run("create", "configmap", "plain")

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import signal
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -121,8 +123,32 @@ def test_logs_are_followed_and_found_across_a_rollout(lab: Cluster, tmp_path: Pa
     assert search(lab, "shop", "--search", "--timestamps", "--tail=3") == everything[-3:]
     deleted = min(old_pods)
     assert search(lab, "shop", deleted, "--search", "--tail=1") == goodbyes[:1]
-    assert "not found" in lab.refused("logs", "-n", "shop", deleted)
+    assert "add --search" in lab.refused("logs", "-n", "shop", deleted)
     assert search(lab, "shop", "deploy/web", "--since", "2h") == [LONG_LINE, "hello"]
+
+
+def test_following_continues_after_the_leader_is_killed(lab: Cluster, tmp_path: Path) -> None:
+    old_pods, followed = deploy(lab, "resumed"), tmp_path / "followed"
+    command = [HOLDFAST, "logs", "-n", "resumed", "deploy/web", "-f", "--grep", "^hello$"]
+    with (
+        followed.open("w") as output,
+        subprocess.Popen(
+            [*lab.home.entering, *command], stdout=output, env=lab.environment
+        ) as follower,
+    ):
+        try:
+            until(lambda: followed.read_text().count("hello") == 2, "the history")
+            [leader] = lab.pids("holdfast.control")
+            os.kill(leader, signal.SIGKILL)
+            scale = HOLDFAST, "scale", "deploy/web", "-n", "resumed", "--replicas=3"
+            until(lambda: lab.attempt(*scale).returncode == 0, "the control node's restart")
+            until(lambda: followed.read_text().count("\n") >= 3, "the new pod's line")
+        finally:
+            follower.terminate()
+    all_pods = old_pods | pod_names(lab, "resumed")
+    assert sorted(followed.read_text().splitlines()) == lines(all_pods, "hello")
+    everything = HOLDFAST, "logs", "-n", "resumed", "--search"
+    until(lambda: not lab.attempt(*everything).stderr, "both nodes are connected again")
 
 
 def test_logs_reach_only_those_who_may_read_them(lab: Cluster) -> None:
