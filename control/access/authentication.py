@@ -134,12 +134,14 @@ class Authenticator:
     def revoked(self, credentials: RequestCredentials) -> ApiError | None:
         """Return an error if the certificate of a call in progress has been revoked, or else None.
 
-        A call whose certificate has merely expired may finish.
+        A call whose certificate has merely expired may finish. A session that has ended counts as
+        revoked, because its certificate is no longer known.
         """
         try:
             caller = self.certified_user(credentials)
-        except ApiError:
-            return None  # the call was rejected, or needs no credentials
+        except ApiError as error:
+            # Any other call was rejected, or needs no credentials.
+            return error if is_session(credentials) else None
         return self._revocation_error(caller)
 
     def certified_user(self, credentials: RequestCredentials) -> CertifiedUser:
@@ -192,6 +194,11 @@ def bearer_token(credentials: RequestCredentials) -> str:
     """Return the bearer token in a request's credentials, or "" if it has none."""
     header = canonical_authorization(credentials.authorization or "")
     return header.removeprefix(BEARER) if header.startswith(BEARER) else ""
+
+
+def is_session(credentials: RequestCredentials) -> bool:
+    """Return whether the credentials have the form of a dashboard session's token."""
+    return bearer_token(credentials).startswith(TOKEN_PREFIX)
 
 
 def _select_credential(credentials: RequestCredentials) -> bytes | str:

@@ -8,7 +8,8 @@ the credentials that created it.
 
 Logins and sessions are internal rows, so every control node knows them. A row's name is the hash of
 its secret, and a login's token is encrypted with its code, so the store holds nothing to sign in
-with.
+with. The hash covers the cluster's ID, which a restore changes, so a backup cannot bring back a
+session that has ended.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from __future__ import annotations
 import base64
 import hashlib
 from collections.abc import Callable, Sequence
+from functools import cached_property
 from typing import Any, NamedTuple
 
 import orjson
@@ -75,12 +77,12 @@ class DashboardSessions:
                 "issued_at_ms": credential.issued_at_ms,
                 "expires_at": min(credential.valid_until, self._clock() + SESSION_S),
             }
-        await self._commit(self._insertion(_key(LOGINS, code), row))
+        await self._commit(self._insertion(self._key(LOGINS, code), row))
         return code
 
     def check_login(self, code: str) -> dict[str, Any]:
         """Return a login's row. Raises ApiError (Unauthorized) unless it can be redeemed."""
-        stored = self._engine.row(_key(LOGINS, code))
+        stored = self._engine.row(self._key(LOGINS, code))
         row: dict[str, Any] = orjson.loads(stored.value) if stored else {}
         if not row or self._clock() >= row["expires_at"]:
             raise _used_login_error()
@@ -88,7 +90,7 @@ class DashboardSessions:
 
     async def redeem_login(self, code: str) -> str:
         """Delete a login and return its bearer token. Raises ApiError."""
-        row, key = self.check_login(code), _key(LOGINS, code)
+        row, key = self.check_login(code), self._key(LOGINS, code)
         stored = self._engine.row(key)
         assert stored is not None
         writes = [StoreWrite(key, None, stored.revision)]
@@ -96,14 +98,14 @@ class DashboardSessions:
             token = _cipher(code).decrypt(_NONCE, base64.b64decode(row["token"]), None).decode()
         else:
             token = TOKEN_PREFIX + self._new_secret()
-            writes += self._insertion(_key(SESSIONS, token), row["session"])
+            writes += self._insertion(self._key(SESSIONS, token), row["session"])
         if not await self._commit(writes):
             raise _used_login_error()
         return token
 
     def find(self, token: str) -> CertifiedUser:
         """Return the user of a session. Raises ApiError (Unauthorized) if it has ended."""
-        stored = self._engine.row(_key(SESSIONS, token))
+        stored = self._engine.row(self._key(SESSIONS, token))
         row = orjson.loads(stored.value) if stored else None
         if row is None or self._clock() >= row["expires_at"]:
             message = "the dashboard session has ended: run `holdfast dashboard` for a new link"
@@ -113,7 +115,7 @@ class DashboardSessions:
 
     async def end(self, token: str) -> None:
         """End the session with this token, if there is one."""
-        if self._engine.row(key := _key(SESSIONS, token)) is not None:
+        if self._engine.row(key := self._key(SESSIONS, token)) is not None:
             await self._commit([StoreWrite(key, None, ANY)])
 
     def _insertion(self, key: Key, row: dict[str, Any]) -> list[StoreWrite]:
@@ -143,12 +145,16 @@ class DashboardSessions:
                     return False
         return True
 
+    @cached_property
+    def _cluster_id(self) -> str:
+        return self._engine.status().cluster_id
+
+    def _key(self, resource: str, secret: str) -> Key:
+        text = f"name:{self._cluster_id}:{secret}"
+        return Key(resource, "", hashlib.sha256(text.encode(errors="replace")).hexdigest())
+
     def _new_secret(self) -> str:
         return base64.urlsafe_b64encode(self._random_bytes(SECRET_BYTES)).rstrip(b"=").decode()
-
-
-def _key(resource: str, secret: str) -> Key:
-    return Key(resource, "", hashlib.sha256(b"name:" + secret.encode(errors="replace")).hexdigest())
 
 
 def _cipher(code: str) -> AESGCM:

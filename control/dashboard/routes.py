@@ -12,8 +12,8 @@ from holdfast.api import release
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import dashboard_pb2 as wire
 from holdfast.control.access import RequestCredentials
-from holdfast.control.access.authentication import bearer_token
-from holdfast.control.access.dashboard_sessions import TOKEN_PREFIX, DashboardSessions
+from holdfast.control.access.authentication import is_session
+from holdfast.control.access.dashboard_sessions import DashboardSessions
 from holdfast.control.dashboard import assets
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.oidc import OidcLogins
@@ -83,7 +83,7 @@ class DashboardRoutes:
 
     async def _logout(self, request: RestRequest, _fields: JsonFields) -> dict[str, Any]:
         credentials = RequestCredentials(None, request.credentials.authorization)
-        if bearer_token(credentials).startswith(TOKEN_PREFIX):
+        if is_session(credentials):
             await self._deps.authenticate(credentials)
             await self._deps.leader.call(
                 f"/{SERVICE}/EndSession",
@@ -91,6 +91,7 @@ class DashboardRoutes:
                 wire.EndSessionReply,
                 credentials,
             )
+            await self._deps.cache.engine.barrier()  # A follower must reject the token from now on.
         return {}
 
     async def _start_oidc(self, _request: RestRequest, fields: JsonFields) -> dict[str, Any]:

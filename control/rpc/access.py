@@ -22,6 +22,7 @@ from holdfast.api.identity import ADMINS, Identity, for_gateway, for_node
 from holdfast.api.objects.gateway import NODE_LABEL
 from holdfast.api.rpc.v1 import cluster_pb2 as wire
 from holdfast.control.access import authorize
+from holdfast.control.access.authentication import is_session
 from holdfast.control.access.ca import CertificateAuthority, SecureRandom
 from holdfast.control.access.join_limiter import JoinRateLimiter
 from holdfast.control.access.join_tokens import JoinTokens
@@ -108,7 +109,7 @@ class AccessService:
         for name, certify in (("Renew", self.renew), ("CertifyGateway", self.certify_gateway)):
             handlers[name] = unary(
                 f"Access/{name}",
-                _without_impersonation(authenticate),
+                _with_own_credentials(authenticate),
                 wire.RenewRequest,
                 leader_only(require, certify),
             )
@@ -269,15 +270,19 @@ async def _peer_identity(context: Context) -> Identity:
     return Identity(context.peer().rpartition(":")[0])
 
 
-def _without_impersonation(inner: Authenticate) -> Authenticate:
-    """Wrap an authenticator so that it rejects impersonated requests.
+def _with_own_credentials(inner: Authenticate) -> Authenticate:
+    """Wrap an authenticator so that it rejects impersonated requests and dashboard sessions.
 
-    A certificate issued through impersonation would stay valid after the permission to impersonate
-    was withdrawn.
+    The certificate would stay valid after the permission to impersonate was withdrawn, or after the
+    session has ended.
     """
 
     async def authenticate(context: Context) -> Identity:
-        if credentials_from_context(context).impersonation:
+        credentials = credentials_from_context(context)
+        if is_session(credentials):
+            message = "a certificate cannot be renewed with a dashboard session"
+            raise ApiError(Reason.FORBIDDEN, message)
+        if credentials.impersonation:
             message = "a certificate cannot be renewed through impersonation"
             raise ApiError(Reason.FORBIDDEN, message)
         return await inner(context)

@@ -26,6 +26,7 @@ from holdfast.api.rpc.v1 import cluster_pb2 as wire
 from holdfast.api.tls import bootstrap, certificates, keys, tokens
 from holdfast.api.tls.assertion import Asserter
 from holdfast.api.tls.tokens import JoinTarget
+from holdfast.control.access import RequestCredentials
 from holdfast.control.access.ca import CertificateLifetimes
 from holdfast.control.access.join_limiter import FAILURES_MAX
 from holdfast.control.rpc.access import AccessDependencies, AccessService
@@ -412,3 +413,10 @@ async def test_certificate_lifetime_depends_on_the_identity(tmp_path: Path) -> N
         )
         admin = certificates.from_pem(reply.certificate_pem)
         assert admin.not_after - admin.not_before == auth.ca.lifetimes.admin_s
+
+
+async def test_a_revocation_ends_the_streams_of_unknown_sessions(auth: AccessServer) -> None:
+    """After a logout, nothing says which certificate the session's open terminal stands for."""
+    session = RequestCredentials(None, "Bearer holdfast-session.ended")
+    assert auth.authenticator.revoked(session) is not None
+    assert auth.authenticator.revoked(RequestCredentials(None, "Bearer other")) is None

@@ -15,10 +15,16 @@ import aiohttp
 import pytest
 import yaml
 
+from holdfast.api import kubeconfig
+from holdfast.api.client import Client
+from holdfast.api.errors import ApiError
 from holdfast.api.identity import Identity
+from holdfast.api.rpc.v1 import cluster_pb2
 from holdfast.api.tls import keys
 from holdfast.control.access.ca import open_ca
 from holdfast.control.access.dashboard_sessions import ROWS_PER_USER_MAX
+from holdfast.control.restore import restore
+from holdfast.control.store.replicated.loader import InitialState
 from tests.cli import harness
 from tests.control.dashboard.browser import REPLY_S, browser_for
 
@@ -89,6 +95,32 @@ async def test_the_link_of_a_token_is_as_valid_as_the_token(browser, viewer, run
         assert token.encode() not in path.read_bytes()
     await run("delete", "serviceaccount", "viewer")
     assert await browser.user(token) == 401
+
+
+async def test_a_session_cannot_renew_the_certificate(browser, cluster, tmp_path):
+    tree = yaml.safe_load(cluster.kubeconfig.read_text())
+    tree["users"][0]["user"] = {"token": await browser.sign_in(cluster)}
+    (tmp_path / "kubeconfig").write_text(yaml.safe_dump(tree))
+    request = cluster_pb2.RenewRequest(csr_pem=keys.create_csr(keys.new()))
+    async with Client.connect(kubeconfig.load((tmp_path / "kubeconfig",))) as client:
+        with pytest.raises(ApiError, match="cannot be renewed with a dashboard session"):
+            await client.unary("/holdfast.api.rpc.v1.Access/Renew", request, bytes)
+
+
+def test_a_restore_brings_back_no_session_or_link(cluster, tmp_path):
+    async def sign_in():
+        async with browser_for(cluster) as browser:
+            return await browser.sign_in(cluster), await browser.login_code(cluster)
+
+    async def statuses(target):
+        async with browser_for(target) as browser:
+            return await browser.user(token), (await browser.post("login", code=code))[0]
+
+    token, code = asyncio.run(sign_in())
+    cluster.run("backup", "save", str(tmp_path / "backup"))
+    restore(tmp_path / "backup", tmp_path, InitialState("new", 1, (1,)))
+    with harness.cluster(tmp_path) as restored:
+        assert asyncio.run(statuses(restored)) == (401, 401)
 
 
 def test_a_link_cannot_impersonate(cluster):
