@@ -15,6 +15,8 @@ if TYPE_CHECKING:
     from holdfast.api.client import Client
 
 _CREATE_LOGIN = "/holdfast.api.rpc.v1.Dashboard/CreateLogin"
+_PORT = 6480
+"""Not 8001, where `kubectl proxy` serves applications' pages: they could read the page's token."""
 _VALIDITY = "The link works once, within 5 minutes, and gives the browser your permissions."
 
 
@@ -29,7 +31,7 @@ _VALIDITY = "The link works once, within 5 minutes, and gives the browser your p
 @click.option(
     "--port",
     type=click.IntRange(0, 65535),
-    help="The local port for --proxy. 0 picks a free one. Default: 8001.",
+    help=f"The local port for --proxy. 0 picks a free one. Default: {_PORT}.",
 )
 def command(target: ClusterTarget, proxy: bool, port: int | None) -> None:
     """Print a link that signs a browser in to the web dashboard, with your permissions.
@@ -51,7 +53,7 @@ def command(target: ClusterTarget, proxy: bool, port: int | None) -> None:
             click.echo("If the browser does not trust the certificate, add --proxy.", err=True)
             return
         ca_pem = kubeconfig.endpoint(config, target.context).ca_pem
-        async with await relay_to(server, ca_pem, 8001 if port is None else port) as listener:
+        async with await relay_to(server, ca_pem, _PORT if port is None else port) as listener:
             local = f"http://127.0.0.1:{listener.sockets[0].getsockname()[1]}"
             click.echo(await _login_link(client, local, target.namespace_flag))
             click.echo(f"{_VALIDITY}\nForwarding to {server}. Press Ctrl-C to stop.", err=True)

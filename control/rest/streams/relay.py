@@ -83,6 +83,8 @@ async def client_response(
         return UpgradeResponse(
             (), partial(_copy_both_ways, connection), agreed=headers, close=close
         )
+    # With this header, a backend's service worker could take over the dashboard's pages.
+    headers.popall("Service-Worker-Allowed", None)
     content_type = headers.pop("Content-Type", "application/octet-stream")
     is_short = (
         "Content-Length" in backend_headers

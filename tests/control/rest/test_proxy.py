@@ -22,7 +22,8 @@ async def _app(request: web.Request) -> web.StreamResponse:
     if request.path == "/moved":
         return web.Response(status=302, headers={"Location": "/there"})
     if request.path == "/headers":
-        return web.json_response([name.lower() for name in request.headers])
+        names = [name.lower() for name in request.headers]
+        return web.json_response(names, headers={"Service-Worker-Allowed": "/"})
     if request.path != "/socket":
         return web.Response(body=await request.read(), content_type=request.content_type)
     socket = web.WebSocketResponse(protocols=["chat"])
@@ -61,6 +62,7 @@ async def test_requests_and_websockets_are_proxied(tmp_path: Path, scheme: str) 
         sent = {"authorization": "Bearer admin", "impersonate-user": "b", "x-own": "c"}
         async with client.get(f"{prefix}/headers", headers=sent) as response:
             assert sent.keys() & await response.json() == {"x-own"}
+            assert "Service-Worker-Allowed" not in response.headers
         wrong_scheme_prefix = prefix.replace(scheme, "http" if tls else "https")
         async with client.get(f"{wrong_scheme_prefix}/") as response:
             assert response.status == 503
