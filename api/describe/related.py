@@ -83,12 +83,11 @@ async def _fetch_non_events(
         related.ranges = (await client.list("limitranges", name)).objects
         related.quotas = (await client.list("resourcequotas", name)).objects
     elif kind.resource in OWNERS:
-        selector = selectors.from_message(message.spec.selector)
+        labels = str(selectors.from_message(message.spec.selector))
         related.pods = [
             pod
-            for pod in (await client.list("pods", namespace)).objects
-            if selector.matches(pod.metadata.labels)
-            and owners.is_controlled_by(pod.metadata, message.metadata.uid)
+            for pod in (await client.list("pods", namespace, labels=labels)).objects
+            if owners.is_controlled_by(pod.metadata, message.metadata.uid)
         ]
     elif kind.resource == claims.CLAIMS:
         listing = await client.list("pods", namespace)

@@ -42,6 +42,8 @@ UNAUTHENTICATED_MAX = 32
 SOCKETS_PER_USER_MAX = 64
 REQUESTS_MAX = 32
 """The most requests that one socket may have open."""
+REQUEST_BYTES_MAX = 4 << 20
+"""The most bytes that the open requests of one socket may have together."""
 PING_S = 15.0
 """How often the token is verified again, and a message tells the page that the socket works."""
 SEND_S = 60.0
@@ -123,6 +125,7 @@ class DashboardSockets:
 class _OpenRequest(NamedTuple):
     task: asyncio.Task[None]
     table: LiveTable | None
+    size_bytes: int
 
 
 class _PageSocket:
@@ -152,7 +155,7 @@ class _PageSocket:
             async with self._tasks:
                 self._tasks.create_task(self._ping())
                 while (data := await self._socket.receive()) is not None:
-                    await self._dispatch(JsonFields.parse(data))
+                    await self._dispatch(JsonFields.parse(data), len(data))
                     await asyncio.sleep(0)  # Buffered messages would not yield the event loop.
                 raise ConnectionResetError
         except ExceptionGroup as errors:
@@ -172,15 +175,15 @@ class _PageSocket:
         except TimeoutError:
             raise ConnectionResetError from None
 
-    async def _dispatch(self, message: JsonFields) -> None:
+    async def _dispatch(self, message: JsonFields, size_bytes: int) -> None:
         number = message.integer("id", 0, 1 << 53, -1)
         try:
-            self._start(number, message)
+            self._start(number, message, size_bytes)
         except ApiError as error:
             self._cancel(number)
             await self._send_error(number, error)
 
-    def _start(self, number: int, message: JsonFields) -> None:
+    def _start(self, number: int, message: JsonFields, size_bytes: int) -> None:
         table: LiveTable | None = None
         work: _Work | None = None
         if "table" in message.tree:
@@ -201,8 +204,12 @@ class _PageSocket:
             return
         if len(self._requests) >= REQUESTS_MAX:
             raise ApiError(Reason.TOO_MANY_REQUESTS, f"{REQUESTS_MAX} requests are open already")
+        open_bytes = sum(request.size_bytes for request in self._requests.values())
+        if open_bytes + size_bytes > REQUEST_BYTES_MAX:
+            text = f"the open requests may have at most {REQUEST_BYTES_MAX} bytes together"
+            raise ApiError(Reason.TOO_MANY_REQUESTS, text)
         self._requests[number] = _OpenRequest(
-            self._tasks.create_task(self._run_request(number, work)), table
+            self._tasks.create_task(self._run_request(number, work)), table, size_bytes
         )
 
     def _cancel(self, number: int) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
 from holdfast.api.errors import ApiError, Reason
@@ -37,6 +37,9 @@ INTERVAL_S = 0.1
 """The shortest time between two updates that changes cause."""
 REFRESH_S = 10.0
 """How often an unchanged list is authorized and rendered again, for cells such as "3 (5m ago)"."""
+
+_Namespaces = dict[str, None]
+"""A sorted set of namespaces. The name "" stands for all of them."""
 
 
 class TableQuery(NamedTuple):
@@ -112,7 +115,7 @@ class LiveTable:
         if query.sort_column >= len(self._kind.columns):
             message = f"sortColumn must be less than {len(self._kind.columns)}"
             raise ApiError(Reason.BAD_REQUEST, message)
-        self._namespaces: list[str] = []  # [""] for all of them
+        self._namespaces: _Namespaces = {}
         self._order: RowOrder | None = None
         self._changed: dict[Key, None] = {}
         self._wakeup = asyncio.Event()
@@ -133,24 +136,30 @@ class LiveTable:
         self._namespaces = await self._readable_namespaces()
         recording.record_started()
         is_plain = self._selection.whole and not self.query.search and self.query.sort_column < 0
-        with contextlib.ExitStack() as stack:
-            stack.callback(self._viewer.subscribe(resource, self._on_updates))
-            if not is_plain:
-                stack.enter_context(self._budget.reserve(self._count()))
-                await self._load()
-            await self._follow(send)
+        while True:
+            with contextlib.ExitStack() as stack:
+                stack.callback(self._viewer.subscribe(resource, self._on_updates))
+                if not is_plain:
+                    stack.enter_context(self._budget.reserve(self._count()))
+                    await self._load()
+                self._namespaces = await self._follow(send)
 
-    async def _follow(self, send: Send) -> None:
+    async def _follow(self, send: Send) -> _Namespaces:
+        """Send the rows until the namespaces that the user may list change, and return those."""
         sent, loop = None, asyncio.get_running_loop()
+        refresh_at = loop.time() + REFRESH_S
         while True:
             self._wakeup.clear()
             started = loop.time()
             await self._apply_changes()
-            for namespace in self._namespaces:
-                self._authorize(namespace)
             was_moved = self._moved.is_set()
             self._moved.clear()
             data = await self._render()
+            # Authorize after rendering, so that no row is newer than the permission to see it.
+            if started >= refresh_at or await self._allowed(self._namespaces) != self._namespaces:
+                refresh_at = started + REFRESH_S
+                if (namespaces := await self._readable_namespaces()) != self._namespaces:
+                    return namespaces
             cost_s = loop.time() - started
             if was_moved or data != sent:
                 await send(sent := data)
@@ -159,24 +168,33 @@ class LiveTable:
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._wakeup.wait(), REFRESH_S)
 
-    async def _readable_namespaces(self) -> list[str]:
+    async def _readable_namespaces(self) -> _Namespaces:
         """Return the selected namespace. If not all may be listed, return those that may."""
-        namespace, viewer = self._selection.namespace, self._viewer
+        namespace, cache = self._selection.namespace, self._viewer.cache
         if not namespace and self._kind.namespaced and not self._may_list(""):
-            slices, names = Slices(), []
-            for entry in viewer.cache.list("namespaces"):
-                if self._may_list(entry.key.name):
-                    names.append(entry.key.name)
-                await slices.pause()
+            names = await self._allowed(entry.key.name for entry in cache.list("namespaces"))
             if names:
                 return names
         self._authorize(namespace)
-        return [namespace]
+        return {namespace: None}
+
+    async def _allowed(self, namespaces: Iterable[str]) -> _Namespaces:
+        allowed: _Namespaces = {}
+        slices = Slices()
+        for namespace in namespaces:
+            if self._may_list(namespace):
+                allowed[namespace] = None
+            await slices.pause()
+        return allowed
 
     def _may_list(self, namespace: str) -> bool:
-        viewer, resource = self._viewer, self._kind.resource
         return decide(
-            viewer.identity, "list", resource, namespace=namespace, view=viewer.cache
+            self._viewer.identity,
+            "list",
+            self._kind.resource,
+            namespace=namespace,
+            fields_required=self._selection.required,
+            view=self._viewer.cache,
         ).allowed
 
     def _authorize(self, namespace: str) -> None:
@@ -193,7 +211,7 @@ class LiveTable:
         namespaces = self._namespaces
         for update in updates:
             entry = update.new or update.old
-            if entry and (not namespaces[0] or entry.key.namespace in namespaces):
+            if entry and ("" in namespaces or entry.key.namespace in namespaces):
                 if self._order is not None and len(self._changed) <= CHANGED_KEYS_MAX:
                     self._changed[entry.key] = None
                 self._wakeup.set()
@@ -208,11 +226,12 @@ class LiveTable:
             column = self._kind.columns[index] if index >= 0 else None
             self._order, self._changed = RowOrder(self._selection, self.query.search, column), {}
             entries: list[CacheEntry] = []
+            slices = Slices()
             for name in self._namespaces:
                 entries += viewer.cache.candidates(
                     self._kind.resource, name, self._selection.required
                 )
-            slices = Slices()
+                await slices.pause()
             for _ in self._order.load(entries, viewer.clock()):
                 await slices.pause()
 

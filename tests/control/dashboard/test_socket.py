@@ -8,7 +8,7 @@ import json
 import pytest
 import yaml
 
-from holdfast.control.dashboard.sockets import REQUESTS_MAX
+from holdfast.control.dashboard.sockets import REQUEST_BYTES_MAX, REQUESTS_MAX
 
 DEPLOYMENT = """
 apiVersion: apps/v1
@@ -108,6 +108,22 @@ async def test_a_viewer_sees_one_namespace_until_the_binding_is_deleted(browser,
     async with asyncio.timeout(30):
         while not is_audited():  # noqa: ASYNC110
             await asyncio.sleep(0.05)
+
+
+@pytest.mark.parametrize("sort_column", [-1, 0])
+async def test_a_list_goes_on_when_one_of_its_namespaces_is_lost(browser, viewer, run, sort_column):
+    other = f"{viewer.namespace}-other"
+    binding = yaml.safe_load(await run("get", "rolebinding", "viewer", "-o", "yaml"))
+    binding["metadata"] = {"name": "viewer", "namespace": other}
+    await run("create", "namespace", other)
+    await run("create", "-n", other, "-f", "-", stdin=json.dumps(binding))
+    await run("create", "-n", other, "configmap", "hidden")
+    async with browser.page(await browser.sign_in(viewer)) as page:
+        number = await page.send(table={"resource": "configmaps", "sortColumn": sort_column})
+        await page.until(number, lambda data: "hidden" in names(data))
+        await run("delete", "-n", other, "rolebinding", "viewer")
+        await run("create", "configmap", "later")
+        assert "hidden" not in names(await page.until(number, lambda data: "later" in names(data)))
 
 
 async def test_custom_resources_are_listed_edited_and_still_garbage_collected(page, cluster, run):
@@ -210,3 +226,11 @@ async def test_the_open_requests_of_a_socket_are_limited(page):
     assert (await page.error(**query))[0] == 429
     await page.send(id=numbers[0], cancel=True)
     assert (await page.until(await page.send(**query), bool))["total"] == 2
+
+
+async def test_the_size_of_the_open_requests_is_limited(page):
+    query = {"resource": "nodes", "name": "node-0", "padding": "x" * (REQUEST_BYTES_MAX // 2)}
+    number = await page.send(object=query)
+    assert (await page.error(object=query))[0] == 429
+    await page.send(id=number, cancel=True)
+    assert (await page.until(await page.send(object=query), bool))["object"]
