@@ -9,6 +9,7 @@ import socket
 import ssl
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qs
 
@@ -105,7 +106,14 @@ class Browser:
 
 @contextlib.asynccontextmanager
 async def browser_for(cluster: Cluster) -> AsyncIterator[Browser]:
-    ca_pem = kubeconfig.load((cluster.kubeconfig,)).ca_pem
+    async with browser_at(cluster.port - 1, cluster.kubeconfig) as browser:
+        yield browser
+
+
+@contextlib.asynccontextmanager
+async def browser_at(port: int, config: Path) -> AsyncIterator[Browser]:
+    """Yield a browser for a REST port on the loopback address. It trusts a kubeconfig's CA."""
+    ca_pem = kubeconfig.load((config,)).ca_pem
     sockets = []
 
     def new_socket(address_info: Any) -> socket.socket:
@@ -114,7 +122,7 @@ async def browser_for(cluster: Cluster) -> AsyncIterator[Browser]:
 
     tls = ssl.create_default_context(cadata=ca_pem.decode())
     connector = aiohttp.TCPConnector(ssl=tls, socket_factory=new_socket)
-    origin = f"https://127.0.0.1:{cluster.port - 1}"
+    origin = f"https://127.0.0.1:{port}"
     async with aiohttp.ClientSession(origin, connector=connector) as http:
         yield Browser(http)
     # aiohttp does not wait for the TLS shutdown of a connection that it closed earlier.

@@ -22,6 +22,7 @@ from holdfast.api import kubeconfig
 from holdfast.api.client import Client
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
+from tests.control.dashboard.browser import PageSocket, browser_at
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
 from tests.machines.light.waiting import UNTIL_S, until
 
@@ -236,6 +237,46 @@ def test_leadership_is_handed_over_on_request(local_cluster: Cluster) -> None:
     status = local_cluster.holdfast("cluster", "status")
     assert status.count("voter") == 2
     assert status.count("leader") == 1
+
+
+def test_the_dashboard_works_on_a_follower_and_across_leader_changes(
+    local_cluster: Cluster,
+) -> None:
+    with local_cluster.home.entered():
+        asyncio.run(use_dashboard(local_cluster, follower(local_cluster)))
+
+
+async def use_dashboard(local_cluster: Cluster, name: str) -> None:
+    """Keep one page open on a control node while it follows, leads, and follows again."""
+    link = local_cluster.holdfast("dashboard")
+    other = next(member for member in roles(local_cluster) if member != name)
+    port = 6443 + 10 * (int(name.rpartition("-")[2]) - 1)
+    async with browser_at(port, Path(local_cluster.environment["KUBECONFIG"])) as browser:
+        status, reply = await browser.post("login", code=link.partition("code=")[2].split()[0])
+        assert status == 200, reply
+        async with browser.page(token := reply["token"]) as page:
+            table = await page.send(table={"resource": "configmaps", "search": "from-page"})
+            await create_and_see(page, table, 1)
+            for total, successor in enumerate((name, other), 2):
+                transfer_leadership(local_cluster, successor)
+                await create_and_see(page, table, total)
+        assert (await browser.post("logout", token))[0] == 200
+        assert await browser.user(token) == 401
+
+
+def transfer_leadership(local_cluster: Cluster, successor: str) -> None:
+    def leads() -> bool:
+        local_cluster.attempt(HOLDFAST, "member", "transfer", successor)
+        return leader(local_cluster) == successor
+
+    until(leads, f"{successor} leads")
+
+
+async def create_and_see(page: PageSocket, table: int, total: int) -> None:
+    """Create a ConfigMap through the page, and wait until its open list has `total` rows."""
+    text = f"{{apiVersion: v1, kind: ConfigMap, metadata: {{name: from-page-{total}}}}}"
+    await page.send(edit={"yaml": text, "apply": True})
+    await page.until(table, lambda data: data["total"] == total)
 
 
 def test_cluster_grows_shrinks_and_is_recovered() -> None:
