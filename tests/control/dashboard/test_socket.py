@@ -234,3 +234,11 @@ async def test_the_size_of_the_open_requests_is_limited(page):
     assert (await page.error(object=query))[0] == 429
     await page.send(id=number, cancel=True)
     assert (await page.until(await page.send(object=query), bool))["object"]
+
+
+async def test_the_description_of_a_replica_set_counts_only_its_pods(page, cluster, run):
+    await run("apply", "-f", "-", "--wait", stdin=DEPLOYMENT)
+    name = await run("get", "replicasets", "-o", "jsonpath={.items[0].metadata.name}")
+    await run("apply", "-f", "-", "--wait", stdin=DEPLOYMENT.replace("web", "other"))
+    target = {"resource": "replicasets.apps", "namespace": cluster.namespace, "name": name}
+    await page.until(await page.send(object=target), lambda data: "2 Running" in data["describe"])
