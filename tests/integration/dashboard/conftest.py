@@ -22,6 +22,8 @@ ROLLOUT_S = 360
 @pytest.fixture(scope="session")
 def lab() -> Iterator[Cluster]:
     with cluster() as lab, node_address(lab):
+        # Chromium cancels its requests when an address appears, as one would on each pod's link.
+        lab.run("sh", "-c", "echo 1 > /proc/sys/net/ipv6/conf/default/addr_gen_mode || true")
         lab.holdfast("up", "--detach")
         lab.holdfast("annotate", "node", "--all", "holdfast.dev/cost=0.12$/h")
         shop = ROOT / "examples/shop"

@@ -48,7 +48,7 @@ spec:
               echo "connecting to $PAYMENTS_URL"
               case $PAYMENTS_URL in
               https://*) httpd -p 8080 ;;
-              *) echo "fatal: PAYMENTS_URL has no scheme" >&2; exit 1 ;;
+              *) echo "fatal: PAYMENTS_URL has no scheme"; exit 1 ;;
               esac
               order=1000
               while sleep 2; do echo "order $((order += 1)) paid in $((RANDOM % 90 + 20)) ms"; done

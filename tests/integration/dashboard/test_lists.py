@@ -1,4 +1,4 @@
-"""Test the dashboard's lists and logs: windows, search, keys, and users' text that looks like HTML."""
+"""Test the dashboard's lists and logs: windows, search, keys, and text that looks like HTML."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ COUPONS = 400
 
 
 def apply(lab: Cluster, namespace: str, *objects: object) -> None:
-    """Create a namespace with some objects."""
-    lab.holdfast("create", "namespace", namespace)
+    """Create some objects, and their namespace if it is missing."""
+    objects = ({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}, *objects)
     lab.holdfast(
         "apply", "-n", namespace, "-f", "-", stdin="\n---\n".join(map(json.dumps, objects))
     )
@@ -115,6 +115,7 @@ def test_markup_stays_text(lab: Cluster, admin: BrowserTab) -> None:
 
 
 def test_logs_are_bounded_searched_and_outlive_their_pod(lab: Cluster, admin: BrowserTab) -> None:
+    apply(lab, "counting")
     admin.open("/logs?ns=counting")
     admin.shows("No log lines")
     apply(lab, "counting", pod("counter", "seq 12000 | sed 's,.*,line &.,'; sleep 999"))

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
+import re
 import signal
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -12,9 +15,18 @@ from playwright.sync_api import expect
 from tests import issuer as issuers
 from tests.cli import harness
 from tests.machines.light.browsers import BrowserTab
-from tests.machines.light.clusters import Cluster
+from tests.machines.light.clusters import HOLDFAST, Cluster
+from tests.machines.light.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
+
+CONNECTION_ERROR = re.compile("Failed to load resource|WebSocket connection")
+RECORD_STATUSES = """() => {
+    const status = document.querySelector("[role=status]");
+    window.statuses = new Set();
+    new MutationObserver(() => statuses.add(status.textContent))
+        .observe(status, {childList: true, characterData: true, subtree: true});
+}"""
 
 
 def test_a_link_works_once_and_signing_out_ends_its_session(
@@ -59,7 +71,9 @@ def test_oidc_leads_back_to_the_requested_page(
         (tmp_path / "oidc-ca.pem").write_text(issuer.ca)
         flags = [f"--oidc-issuer-url={issuer.url}", f"--oidc-client-id={issuers.CLIENT}"]
         flags += ["--oidc-username-claim=email", f"--oidc-ca-file={tmp_path}/oidc-ca.pem"]
-        with harness.cluster(tmp_path, *flags) as other:
+        # The harness runs an event loop, and Playwright's already runs in this thread.
+        with ThreadPoolExecutor(1) as thread, contextlib.ExitStack() as stack:
+            other = thread.submit(stack.enter_context, harness.cluster(tmp_path, *flags)).result()
             address = f"https://127.0.0.1:{other.port - 1}/dashboard/#/resources"
             visitor.page.goto(address)
             visitor.page.get_by_role("button", name="Sign in with 127.0.0.1").click()
@@ -81,12 +95,13 @@ def test_an_answer_from_an_identity_provider_needs_a_login_from_this_tab(
 def test_a_page_resumes_after_the_control_node_restarts(lab: Cluster, admin: BrowserTab) -> None:
     admin.open("/resources/configmaps?ns=staging")
     admin.shows("kube-root-ca.crt")
+    admin.page.evaluate(RECORD_STATUSES)
     [pid] = lab.pids("holdfast.control")
     os.kill(pid, signal.SIGKILL)
-    expect(admin.page.get_by_role("status")).to_contain_text("Reconnecting")
-    admin.shows("kube-root-ca.crt")
-    expect(admin.page.get_by_role("status")).to_contain_text("Live")
+    admin.page.wait_for_function("() => statuses.has('Reconnecting…')")
+    logs = (HOLDFAST, "logs", "-n", "shop", "db-0")
+    until(lambda: lab.attempt(*logs).returncode == 0, "the node has reconnected")
     lab.holdfast("create", "configmap", "-n", "staging", "after-restart")
     admin.shows("after-restart")
-    admin.errors[:] = [error for error in admin.errors if "net::ERR_" not in error]
-    admin.errors[:] = [error for error in admin.errors if "WebSocket connection" not in error]
+    expect(admin.page.get_by_role("status")).to_have_text("Live")
+    admin.errors[:] = [error for error in admin.errors if not CONNECTION_ERROR.match(error)]

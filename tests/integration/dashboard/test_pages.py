@@ -43,17 +43,19 @@ PAGES = {
 """For each page, its address and texts that it must show to both users."""
 
 
-@pytest.mark.parametrize("name", PAGES)
 @pytest.mark.parametrize("user", ["admin", "viewer"])
-def test_a_page_shows_its_content(request: pytest.FixtureRequest, user: str, name: str) -> None:
+def test_every_page_shows_its_content(request: pytest.FixtureRequest, user: str) -> None:
     tab: BrowserTab = request.getfixturevalue(user)
-    fragment, *texts = PAGES[name]
-    tab.open(fragment)
-    tab.shows(*texts)
-    tab.inspect(f"{user}-{name}")
+    for name, (fragment, *texts) in PAGES.items():
+        tab.open(fragment)
+        tab.shows(*texts)
+        tab.inspect(f"{user}-{name}")
 
 
 def test_the_overview_leads_with_causes(admin: BrowserTab) -> None:
+    details = admin.page.get_by_role("button", name="Details of checkout").first
+    if details.get_attribute("aria-expanded") == "false":
+        details.click()
     admin.shows(
         "changed data.PAYMENTS_URL", "fatal: PAYMENTS_URL has no scheme", "reports", "Cluster load"
     )

@@ -27,7 +27,7 @@ ORIGIN = "https://127.0.0.1:6443"
 """The REST API of `holdfast up`, inside the cluster's network namespace."""
 FAILED_REQUEST = re.compile(r"Failed to load resource: .* status of (40[01349]|422|429)")
 """Chromium logs every refused request, including those whose error the page shows."""
-RUN_AXE = """async () => (await axe.run()).violations
+RUN_AXE = """async () => (await axe.run({resultTypes: ["violations"]})).violations
     .filter(({impact}) => ["serious", "critical"].includes(impact))
     .flatMap(({id, nodes}) => nodes.map((node) => `${id}: ${node.html} ${node.failureSummary}`))"""
 
@@ -82,7 +82,7 @@ class BrowserTab:
             violations += self.page.evaluate(RUN_AXE)
             if directory := os.environ.get("HOLDFAST_SCREENSHOTS"):
                 self.page.screenshot(path=Path(directory, f"{name}-{theme}.png"))
-        assert not violations, "\n".join(violations)
+        assert not violations, "\n".join([name, *violations])
 
 
 @contextlib.contextmanager

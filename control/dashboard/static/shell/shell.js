@@ -104,7 +104,7 @@ function TopBar() {
       <${Button} variant="quiet" icon="keyboard" label="Keyboard shortcuts" onClick=${() => (overlay.value = "help")} />
       <${Button} variant="quiet" icon=${isDark ? "sun" : "moon"} label=${isDark ? "Use the light theme" : "Use the dark theme"} onClick=${toggleTheme} />
       <span class="user" title=${[user, ...(hello.value?.groups ?? [])].join("\n")}>
-        <${Icon} name="user" /><span class="truncate">${user}</span>
+        <${Icon} name="user" /><span class="truncate">${user.replace(/^system:serviceaccount:/, "")}</span>
       </span>
       <${Button} variant="quiet" icon="signOut" label="Sign out" onClick=${signOut} />
     </header>
