@@ -57,7 +57,7 @@ function moveFocus(step) {
 export function HelpDialog() {
   const shortcuts = [
     { keys: ["Ctrl", "K"], text: "Go to a page or an object" },
-{ keys: [":"], text: "The same, with one key" },
+    { keys: [":"], text: "The same, with one key" },
     { keys: ["/"], text: "Search this page" },
     { keys: ["j"], text: "Next item" },
     { keys: ["k"], text: "Previous item" },
