@@ -187,7 +187,7 @@ SUITES = (
         10,
         "Prometheus, usage, logs, traces, changes and the causes of failures on real pods",
         tests=("tests/integration/observability",),
-        packages=("promtool:prometheus",),
+        packages=("promtool:prometheus", "chromium:chromium", "npm:npm"),
     ),
     LongSuite(
         "dashboard",

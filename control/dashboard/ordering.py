@@ -22,6 +22,7 @@ RUN_ROWS = 1000
 """How many rows are sorted in one step. It takes about a millisecond."""
 _NUMBER = re.compile(r"([0-9]{1,18})")
 _DURATION_PART = re.compile(r"([0-9]{1,18})([smhdy])")
+_EVENT_TIMES = ("First Seen", "Last Seen")
 _UNIT_S = {"s": 1, "m": 60, "h": 3600, "d": 86400, "y": 365 * 86400}
 
 SortValue = tuple[Any, ...] | float
@@ -98,7 +99,7 @@ class RowOrder:
         if column is AGE:
             return -int(message.metadata.creationTimestamp.seconds)
         text = column.getter(message, now)
-        if column.type == "date":
+        if column.type == "date" or column.name in _EVENT_TIMES:
             parts = _DURATION_PART.findall(text)
             return sum(int(number) * _UNIT_S[unit] for number, unit in parts) - now
         return _natural_order(text[:256])

@@ -371,7 +371,11 @@ def _describe_obstacle(table: NodeTable, shape: PodShape, reason: str, slots: Sl
             return f"{resource}: there is none"
         missing = amount - table.free[row, slots]
         qualifier = "" if missing.min() == missing.max() else "at least "
-        shortfall = requests.format_amount(resource, int(missing.min()))
+        least = int(missing.min())
+        if resource == requests.MEMORY:  # Free memory is an odd number of KiB.
+            unit = 1 << 30 if least >= 10 << 30 else 1 << 20
+            least = -(-least // unit) * unit
+        shortfall = requests.format_amount(resource, least)
         return f"{resource}: {qualifier}{shortfall} more than is free"
     reason = reason.removeprefix("node(s) ")
     return _NODE_STATES.get(reason, reason)

@@ -6,9 +6,11 @@ import time
 from collections.abc import Iterator
 
 import pytest
+from playwright.sync_api import expect
 
 from tests.integration.observability import failures
 from tests.integration.observability.failures import FAILURES, NAMESPACE, EverydayFailure
+from tests.machines.light.browsers import browser_tab, chromium
 from tests.machines.light.clusters import Cluster, cluster
 from tests.machines.light.waiting import until
 
@@ -46,6 +48,17 @@ def test_each_root_cause_is_listed_once_and_the_lost_node_first(lab: Cluster) ->
     expected = sorted(failure.path for failure in FAILURES)
     until(lambda: sorted(failures.listed_causes(lab)) == expected, "exactly the failures")
     assert next(iter(failures.listed_causes(lab))) == f"node/{failures.LOST_NODE}"
+
+
+def test_the_first_page_of_the_dashboard_names_each_root_cause(lab: Cluster) -> None:
+    with chromium(lab) as browser, browser_tab(browser) as tab:
+        tab.open(lab.holdfast("dashboard").partition("#")[2].strip())
+        for failure in FAILURES:
+            name = tab.page.get_by_role("link", name=failure.subject.partition("/")[2], exact=True)
+            header = tab.page.locator(".problem-header").filter(has=name)
+            for text in failure.cause:
+                expect(header.filter(has_text=text), failure.title).to_have_count(1)
+        tab.inspect("failures")
 
 
 def test_a_viewer_gets_the_problems_of_one_namespace(lab: Cluster) -> None:

@@ -24,7 +24,8 @@ const SELECTOR = /^[\w./-]+(==?|!=)[\w.-]+(,[\w./-]+(==?|!=)[\w.-]+)*$/;
  * @param {string} namespace
  */
 export function useObjectTable(kind, namespace, fieldSelector = "") {
-  const { q: search = "", sort = "", desc } = route.value.query;
+  // The first column of Events is their time.
+  const { q: search = "", sort = kind.resource === "events" ? "0" : "", desc } = route.value.query;
   const source = { resource: kind.resource, namespace, fieldSelector };
   const query = {
     ...source,
@@ -97,7 +98,7 @@ function columnsOf({ kind, query, widths }, { columns, rows }) {
         : undefined,
       onSort: () =>
         setQuery({
-          sort: index < 0 ? "" : String(index),
+          sort: String(index),
           desc: isSorted && !query.descending ? "1" : "",
         }),
     };
