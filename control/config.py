@@ -96,6 +96,8 @@ class ControlConfig:
     """How long changes to objects are kept, or 0 to record none."""
     change_history_mib: int = CHANGE_HISTORY_MIB
     """The size limit of the change history in the store."""
+    usage_history: bool = True
+    """Whether to keep and serve the last day's usage."""
 
     @property
     def endpoints(self) -> tuple[str, ...]:

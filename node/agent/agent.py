@@ -52,6 +52,7 @@ from holdfast.node.operations.executor import OperationExecutor
 from holdfast.node.pod_manager import PodManager
 from holdfast.node.stats import full_volumes
 from holdfast.node.stats.collector import StatsCollector
+from holdfast.node.stats.history import NodeHistory
 from holdfast.node.stats.subscriptions import SubscriptionReporter
 from holdfast.node.streams import termination_log
 from holdfast.node.streams.dial import StreamDialer
@@ -93,6 +94,8 @@ class AgentSettings(NamedTuple):
     plugin_directories: tuple[Path, ...] = ()
     """Where device plugins can register, in addition to the directory that pods mount as
     /var/lib/kubelet/device-plugins."""
+    usage_history: bool = True
+    """Whether to keep the last day's resource usage."""
 
 
 class NodeAgent:
@@ -164,8 +167,9 @@ class NodeAgent:
         self._network_problems: str | None = None  # None until a proxy has connected.
         self._proxy_revision = 0
         self.uplink: Uplink | None = None
+        history = NodeHistory() if settings.usage_history else None
         self.stats = StatsCollector(
-            deps, self.pods.machines, timers.now, self._report_usage, self.pods.deliver
+            deps, self.pods.machines, timers.now, self._report_usage, self.pods.deliver, history
         )
         self._usage: NodeUsage | None = None
         self._subscriptions = SubscriptionReporter(
@@ -266,7 +270,12 @@ class NodeAgent:
 
         self._deps.objects.connect(client, ca_pem)
         dialer = StreamDialer(
-            client, self._deps, self.pods.machines, self._images_imported, self._operations.serve
+            client,
+            self._deps,
+            self.pods.machines,
+            self._images_imported,
+            self._operations.serve,
+            self.stats.history,
         )
         hooks = SessionHooks(
             host.is_shutting_down,
