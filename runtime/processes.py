@@ -147,9 +147,12 @@ class TaskService:
         container_spec = await self._oci_spec(container_id)
         spec = AnyMessage(type_url=_SPEC_TYPE, value=build_process_spec(container_spec, command))
         process = TaskProcess(self._tasks, self._call, container_id, self._directory)
+        start_task = asyncio.create_task(process.start(spec, command))
         try:
-            await process.start(spec, command)
+            # If the start of a terminal is cancelled, the pod's other commands hang.
+            await asyncio.shield(start_task)
         except BaseException:
+            await asyncio.gather(start_task, return_exceptions=True)
             await process.close()
             raise
         return process
