@@ -42,6 +42,15 @@ interface LiveObject {
   describe: string;
 }
 
+interface WorkloadRevision {
+  revision: number;
+  cause: string;
+  outcome: string;
+  images: string[];
+  created: number;
+  current: boolean;
+}
+
 interface Proposal {
   text: string;
   lines: string[];

@@ -1,0 +1,162 @@
+// The YAML editor. Nothing is applied before the user has seen the difference and the plan.
+import { Confirmation } from "../actions/confirmation.js";
+import { may } from "../client/rights.js";
+import { request } from "../client/socket.js";
+import { YamlView } from "../panels/documents.js";
+import { leaveGuard, navigate } from "../shell/router.js";
+import { Button, CopyButton } from "../ui/controls.js";
+import { Dialog } from "../ui/dialog.js";
+import { plural, sentence } from "../ui/format.js";
+import { Card } from "../ui/layout.js";
+import { EmptyState, Loading, Notice, Warnings } from "../ui/states.js";
+import { html, useLayoutEffect, useState } from "../vendor/core.js";
+import { CodeEditor, Difference } from "./code.js";
+import { discardDraft, draftOf, keepDraft } from "./drafts.js";
+
+const WARNING = "Warning: ";
+/** The parts of an object's YAML that change without anyone editing it. */
+const VOLATILE = /^status:.*\n( .*\n|\n)*|^  (resourceVersion|generation): .*\n/gm;
+
+/** @typedef {{yaml: string, original: string, namespace: string}} Edit */
+/** @typedef {{edit: Edit, results: string[], plan: string[]}} Review */
+
+/** @param {{target: Target, text: string}} props `text` is "" if the object does not exist. */
+export function YamlPanel({ target, text }) {
+  const [isRevealed, setRevealed] = useState(false);
+  const mayEdit = may("patch", target.resource, target.namespace, target.name);
+  if (target.resource === "secrets" && !isRevealed)
+    return html`
+      <${Card}>
+        <${EmptyState} icon="secrets" title="This Secret's values are hidden">
+          Its YAML contains them, encoded in base64 but not encrypted.
+          <span class="suggested"><${Button} icon="reveal" onClick=${() => setRevealed(true)}>Show the values<//></span>
+        <//>
+      <//>
+    `;
+  if (mayEdit === undefined) return html`<${Loading} />`;
+  if (!mayEdit) return html`<${YamlView} text=${text} />`;
+  return html`<${Editor} target=${target} text=${text} namespace=${target.namespace} />`;
+}
+
+/**
+ * The editor follows `text` until the user changes it.
+ * @param {{target: Target, text: string, namespace: string, onApplied?: () => void}} props A target
+ *   without a name creates objects, by default in `namespace`.
+ */
+export function Editor({ target, text, namespace, onApplied }) {
+  const draft = draftOf(target);
+  const isNew = !target.name;
+  const [busy, setBusy] = useState(false);
+  const [error, setError] = useState("");
+  const [review, setReview] = useState(/** @type {Review | null} */ (null));
+  const [isDiscarding, setDiscarding] = useState(false);
+
+  async function plan() {
+    const latest = draftOf(target);
+    if (busy || !(latest || isNew)) return;
+    const original = isNew ? "" : (latest?.original ?? text);
+    const edit = { yaml: latest?.text ?? text, original, namespace };
+    setBusy(true);
+    setError("");
+    await request({ edit: { ...edit, apply: false } }).then(
+      (reply) => setReview({ edit, ...reply }),
+      (failure) => setError(sentence(failure.message)),
+    );
+    setBusy(false);
+  }
+
+  /** @param {string} edited */
+  const onChange = (edited) =>
+    keepDraft(target, { original: draftOf(target)?.original ?? text, text: edited });
+  function discard() {
+    discardDraft();
+    setError("");
+    setDiscarding(false);
+  }
+
+  return html`
+    <div class="toolbar">
+      <${Button} variant="primary" icon="check" busy=${busy} disabled=${!draft && !isNew} onClick=${plan}>${isNew ? "Review" : "Review changes"}<//>
+      <${Button} disabled=${!draft} onClick=${() => setDiscarding(true)}>Discard<//>
+      <span role="status">${draft && html`<span class="badge warning">Not applied</span>`}</span>
+      <span class="spacer" />
+      <span class="muted key-hint"><kbd>Ctrl</kbd> <kbd>S</kbd> reviews</span>
+      <span class="muted key-hint"><kbd>Esc</kbd> then <kbd>Tab</kbd> leaves the editor</span>
+      <${CopyButton} text=${draft?.text ?? text} />
+    </div>
+    ${draft && !isNew && html`<${ChangedMeanwhile} original=${draft.original} live=${text} />`}
+    ${error && html`<${Notice} tone="bad">${error}<//>`}
+    <${CodeEditor} text=${draft?.text ?? text} onChange=${onChange} onSave=${plan} />
+    ${review && html`<${ReviewDialog} review=${review} name=${target.name} live=${text} onApplied=${onApplied} onClose=${() => setReview(null)} />`}
+    ${isDiscarding && html`<${DiscardDialog} onDiscard=${discard} onClose=${() => setDiscarding(false)} />`}
+    ${draft && html`<${LeaveWarning} />`}
+  `;
+}
+
+/** @param {{original: string, live: string, brief?: boolean}} props */
+function ChangedMeanwhile({ original, live, brief }) {
+  const [isShown, setShown] = useState(false);
+  const [before, after] = [original, live].map((text) => text.replace(VOLATILE, ""));
+  if (!live)
+    return html`<${Notice} tone="bad">This object was deleted while you were editing it. Copy your text if you need it.<//>`;
+  if (before === after) return null;
+  return html`
+    <${Notice}>
+      This object has changed since you began editing. Applying keeps those changes, except in fields that you changed too.${" "}
+      ${!brief && html`<button class="text-button" onClick=${() => setShown(true)}>Show what changed</button>`}
+    <//>
+    ${isShown && html`<${Dialog} wide title="Changes since you began editing" onClose=${() => setShown(false)}><${Difference} before=${before} after=${after} /><//>`}
+  `;
+}
+
+/** @param {{review: Review, name: string, live: string, onApplied?: () => void, onClose: () => void}} props */
+function ReviewDialog({ review: { edit, results, plan }, name, live, onApplied, onClose }) {
+  const [isApplying, setApplying] = useState(false);
+  async function run() {
+    setApplying(true);
+    const applied = await request({ edit: { ...edit, apply: true } }).finally(() =>
+      setApplying(false),
+    );
+    discardDraft();
+    onApplied?.();
+    return applied.results.join(", ");
+  }
+  const warnings = plan.filter((line) => line.startsWith(WARNING));
+  const effects = plan.filter((line) => !line.startsWith(WARNING));
+  return html`
+    <${Confirmation} wide title=${name ? `Apply your changes to ${name}?` : `Create ${plural(results.length, "object")}?`} verb=${name ? "Apply" : "Create"} run=${run} onClose=${onClose}>
+      ${name && !isApplying && html`<${ChangedMeanwhile} brief original=${edit.original} live=${live} />`}
+      <h3>Difference</h3>
+      <${Difference} before=${edit.original} after=${edit.yaml} />
+      <h3>Plan</h3>
+      <pre class="code output" tabindex="0" role="region" aria-label="Plan">${[...results, ...effects].join("\n")}</pre>
+      <${Warnings} warnings=${warnings.map((line) => line.slice(WARNING.length))} />
+    <//>
+  `;
+}
+
+/** While this is rendered, leaving the page or its tab needs a confirmation. */
+function LeaveWarning() {
+  const [destination, setDestination] = useState("");
+  useLayoutEffect(() => {
+    leaveGuard.value = setDestination;
+    return () => void (leaveGuard.value = null);
+  }, []);
+  function leave() {
+    leaveGuard.value = null;
+    discardDraft();
+    navigate(destination);
+  }
+  return (
+    destination && html`<${DiscardDialog} onDiscard=${leave} onClose=${() => setDestination("")} />`
+  );
+}
+
+/** @param {{onDiscard: () => void, onClose: () => void}} props */
+function DiscardDialog({ onDiscard, onClose }) {
+  const footer = html`
+    <${Button} autofocus onClick=${onClose}>Keep editing<//>
+    <${Button} variant="danger" onClick=${onDiscard}>Discard<//>
+  `;
+  return html`<${Dialog} title="Discard your edits?" footer=${footer} onClose=${onClose}><p>They have not been applied, and will be lost.</p><//>`;
+}
