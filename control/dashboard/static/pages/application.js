@@ -1,10 +1,13 @@
 // The page of a workload: its tree, rollout and objectives, and tabs for everything about it.
+import { ActionBar } from "../actions/bar.js";
 import { useCall, useLive } from "../client/hooks.js";
 import { may } from "../client/rights.js";
+import { draftOf } from "../editor/drafts.js";
+import { YamlPanel } from "../editor/panel.js";
 import { Advice } from "../panels/advice.js";
 import { ChangeList } from "../panels/changes.js";
 import { DiagnosisCard } from "../panels/diagnosis.js";
-import { DescribeView, YamlView } from "../panels/documents.js";
+import { DescribeView } from "../panels/documents.js";
 import { EventList } from "../panels/events.js";
 import { GraphPreview, Graphs } from "../panels/graphs.js";
 import { LogViewer } from "../panels/logs.js";
@@ -12,6 +15,7 @@ import { Rollout, Scaler } from "../panels/status.js";
 import { Traces } from "../panels/traces.js";
 import { Tree } from "../panels/tree.js";
 import { href } from "../shell/router.js";
+import { WorkloadTerminal } from "../terminal/panel.js";
 import { PageHeader } from "../ui/layout.js";
 import { whenLoaded } from "../ui/states.js";
 import { Tabs } from "../ui/tabs.js";
@@ -70,6 +74,12 @@ export function ApplicationPage({ kind, target }) {
         html`<${EventList} target=${{ ...target, kind: kind.kind }} related=${related} />`,
     },
     {
+      id: "terminal",
+      title: "Terminal",
+      shown: !isMissing && may("create", "pods/exec", target.namespace),
+      render: () => whenLoaded(tree, () => html`<${WorkloadTerminal} related=${related} />`),
+    },
+    {
       id: "describe",
       title: "Describe",
       shown: !isMissing,
@@ -78,8 +88,8 @@ export function ApplicationPage({ kind, target }) {
     {
       id: "yaml",
       title: "YAML",
-      shown: !isMissing,
-      render: () => html`<${YamlView} text=${live.data?.yaml} />`,
+      shown: !isMissing || Boolean(draftOf(target)),
+      render: () => html`<${YamlPanel} target=${target} text=${live.data?.yaml} />`,
     },
   ];
   const crumbs = [
@@ -90,6 +100,7 @@ export function ApplicationPage({ kind, target }) {
     <${PageHeader} title=${target.name} icon=${target.resource} crumbs=${crumbs}
       badge=${health && html`<${HealthBadge} health=${health.health} />`}
       subtitle=${[kind.kind, health?.summary, tree.data?.application?.images.join(", ")].filter(Boolean).join(" · ")}>
+      ${object && html`<${ActionBar} kind=${kind} target=${target} object=${object} scalers=${tree.data?.scalers} />`}
     <//>
     ${isMissing && html`<${MissingNotice} kind=${kind} />`}
     ${whenLoaded(live, () => html`<${Tabs} tabs=${tabs} />`)}

@@ -9,6 +9,7 @@ import { EmptyState, NoMatches, whenLoaded } from "../ui/states.js";
 import { VirtualTable, useReplyOffset, useWindow } from "../ui/table.js";
 import { Age, HealthBadge, healthStyle } from "../ui/text.js";
 import { html } from "../vendor/core.js";
+import { CreateButton } from "./create.js";
 
 /** @type {import("../ui/table.js").Column<ApplicationSummary>[]} */
 const COLUMNS = [
@@ -63,6 +64,7 @@ export function ApplicationsPage() {
   return html`
     <${PageHeader} title="Applications" badge=${loaded.data && html`<span class="badge">${count(loaded.data.total)}</span>`}>
       <${SearchField} label="Search applications" value=${search} onChange=${(/** @type {string} */ q) => setQuery({ q })} />
+      <${CreateButton} />
     <//>
     ${whenLoaded(loaded, ({ applications, total }) => {
       if (!total && search) return html`<${Card}><${NoMatches} search=${search} /><//>`;

@@ -1,10 +1,13 @@
 // The page of any object that is not a workload.
+import { ActionBar } from "../actions/bar.js";
 import { kindOf } from "../client/discovery.js";
 import { useLive } from "../client/hooks.js";
 import { may } from "../client/rights.js";
+import { draftOf } from "../editor/drafts.js";
+import { YamlPanel } from "../editor/panel.js";
 import { ChangeList } from "../panels/changes.js";
 import { DiagnosisCard } from "../panels/diagnosis.js";
-import { DescribeView, YamlView } from "../panels/documents.js";
+import { DescribeView } from "../panels/documents.js";
 import { EventList } from "../panels/events.js";
 import { Graphs } from "../panels/graphs.js";
 import { NodeLoad } from "../panels/load.js";
@@ -13,6 +16,7 @@ import { NodePods } from "../panels/objects.js";
 import { ObjectSummary } from "../panels/summary.js";
 import { Traces } from "../panels/traces.js";
 import { href } from "../shell/router.js";
+import { PodTerminal } from "../terminal/panel.js";
 import { PageHeader } from "../ui/layout.js";
 import { Notice, whenLoaded } from "../ui/states.js";
 import { Tabs } from "../ui/tabs.js";
@@ -74,6 +78,12 @@ export function ObjectPage({ kind, target }) {
       render: () => html`<${EventList} target=${{ ...target, kind: kind.kind }} />`,
     },
     {
+      id: "terminal",
+      title: "Terminal",
+      shown: exists && isPod && may("create", "pods/exec", namespace, name),
+      render: () => html`<${PodTerminal} target=${target} pod=${object} />`,
+    },
+    {
       id: "describe",
       title: "Describe",
       shown: exists,
@@ -82,8 +92,8 @@ export function ObjectPage({ kind, target }) {
     {
       id: "yaml",
       title: "YAML",
-      shown: exists,
-      render: () => html`<${YamlView} text=${live.data?.yaml} />`,
+      shown: exists || Boolean(draftOf(target)),
+      render: () => html`<${YamlPanel} target=${target} text=${live.data?.yaml} />`,
     },
   ];
   const list = isNode ? ["nodes"] : ["resources", kind.resource];
@@ -92,6 +102,7 @@ export function ObjectPage({ kind, target }) {
   return html`
     <${PageHeader} title=${name} icon=${target.resource} crumbs=${crumbs} badge=${object && html`<${StateBadge} object=${object} />`}
       subtitle=${namespace ? `${kind.kind} in ${namespace}` : kind.kind}>
+      ${object && html`<${ActionBar} kind=${kind} target=${target} object=${object} />`}
     <//>
     ${live.data && !exists && html`<${MissingNotice} kind=${kind} />`}
     ${whenLoaded(live, () => html`<${Tabs} tabs=${tabs} />`)}

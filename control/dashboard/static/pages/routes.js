@@ -7,6 +7,7 @@ import { html } from "../vendor/core.js";
 import { ApplicationPage } from "./application.js";
 import { ApplicationsPage } from "./applications.js";
 import { ChangesPage } from "./changes.js";
+import { CreatePage } from "./create.js";
 import { KindsPage } from "./kinds.js";
 import { ListPage } from "./list.js";
 import { LogsPage } from "./logs.js";
@@ -22,6 +23,7 @@ const SECTIONS = new Map([
   ["logs", LogsPage],
   ["changes", ChangesPage],
   ["resources", KindsPage],
+  ["create", CreatePage],
 ]);
 
 export function CurrentPage() {

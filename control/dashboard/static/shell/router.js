@@ -6,8 +6,8 @@ import { computed, signal } from "../vendor/core.js";
 /** Stands for the namespace of a cluster-scoped object in a path. */
 const NO_NAMESPACE = "-";
 
-function parse() {
-  const [, path, query] = location.hash.match(/^#?([^?]*)\??(.*)$/s) ?? [];
+function parse(fragment = location.hash) {
+  const [, path, query] = fragment.match(/^#?([^?]*)\??(.*)$/s) ?? [];
   return {
     path: path.split("/").filter(Boolean).map(decode),
     /** @type {Record<string, string | undefined>} */
@@ -25,7 +25,23 @@ function decode(segment) {
 }
 
 export const route = signal(parse());
-addEventListener("hashchange", () => (route.value = parse()));
+addEventListener("hashchange", ({ oldURL }) => {
+  if (isHeld(location.hash || "#/")) history.pushState(null, "", oldURL);
+  else route.value = parse();
+});
+
+/** While this is set, it receives the fragment of another page or tab, which is not shown. */
+export const leaveGuard = signal(/** @type {((fragment: string) => void) | null} */ (null));
+
+/** @param {string} fragment */
+function isHeld(fragment) {
+  const [from, to] = [route.peek(), parse(fragment)].map(
+    ({ path, query }) => `${path}?${query.tab}`,
+  );
+  const guard = from === to ? null : leaveGuard.peek();
+  guard?.(fragment);
+  return Boolean(guard);
+}
 
 /** The object that the path names, or null. */
 export const routeTarget = computed(() => {
@@ -68,6 +84,7 @@ export function objectHref({ resource, namespace, name }, query) {
  * @param {{replace?: boolean}} [options] `replace` adds no entry to the browser's history.
  */
 export function navigate(fragment, { replace = false } = {}) {
+  if (isHeld(fragment)) return;
   history[replace ? "replaceState" : "pushState"](null, "", location.pathname + fragment);
   route.value = parse();
 }

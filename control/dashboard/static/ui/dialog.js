@@ -24,11 +24,11 @@ export function useModal(onClose) {
 
 /**
  * The element with the attribute `autofocus` gets the focus. With `onSubmit`, Enter in a field and
- * a button of the type "submit" call it.
+ * a button of the type "submit" call it. A `persistent` dialog closes only through its footer.
  * @param {{title: string, onClose: () => void, onSubmit?: () => void, footer?: Markup,
- *   wide?: boolean, children: Markup}} props
+ *   wide?: boolean, persistent?: boolean, children: Markup}} props
  */
-export function Dialog({ title, onClose, onSubmit, footer, wide, children }) {
+export function Dialog({ title, onClose, onSubmit, footer, wide, persistent, children }) {
   const titleId = useId();
   /** @param {Event} event */
   function submit(event) {
@@ -36,11 +36,12 @@ export function Dialog({ title, onClose, onSubmit, footer, wide, children }) {
     onSubmit?.();
   }
   return html`
-    <dialog class="dialog ${wide ? "wide" : ""}" aria-labelledby=${titleId} ...${useModal(onClose)}>
+    <dialog class="dialog ${wide ? "wide" : ""}" aria-labelledby=${titleId} closedby=${persistent ? "none" : undefined}
+      ...${useModal(onClose)} ...${persistent && { onMouseDown: undefined }}>
       <form onSubmit=${submit}>
         <div class="dialog-header">
           <h2 id=${titleId}>${title}</h2>
-          <${Button} variant="quiet" icon="close" label="Close" onClick=${onClose} />
+          <${Button} variant="quiet" icon="close" label="Close" disabled=${persistent} onClick=${onClose} />
         </div>
         <div class="dialog-body">${children}</div>
         ${footer && html`<div class="dialog-footer">${footer}</div>`}

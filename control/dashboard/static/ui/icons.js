@@ -62,6 +62,15 @@ const PATHS = {
   user: "M8 8a4 4 0 1 0 8 0 4 4 0 1 0-8 0M4.5 21c0-8 15-8 15 0",
   signOut: "M9 4H4v16h5M10 12h11M17 8l4 4-4 4",
   scale: SCALE,
+  restart: "M20.5 12a8.5 8.5 0 1 1-3-6.5l3 3M20.5 3.5v5h-5",
+  undo: "M9 14L4 9l5-5M4 9h10.5a5.5 5.5 0 0 1 0 11H11",
+  delete: "M4 7h16M9 7V4h6v3M6 7l1 14h10l1-14M10 11v6M14 11v6",
+  cordon: `${CIRCLE}M5.7 5.7l12.6 12.6`,
+  drain: "M4 13v7h16v-7M12 15V4M8 8l4-4 4 4",
+  terminal: "M3 4h18v16H3zM7 9l3 3-3 3M13 15h4",
+  reveal: "M2 12c5-9 15-9 20 0-5 9-15 9-20 0zM9 12a3 3 0 1 0 6 0 3 3 0 1 0-6 0",
+  plus: "M12 5v14M5 12h14",
+  minus: "M5 12h14",
 };
 
 /**
