@@ -151,6 +151,15 @@ async def streams(world: ScenarioCluster) -> None:
     output, code = await execute(["sh"], tty=True, typed=typed)
     assert code == 4
     assert b"33 77" in output, output
+    for delay_s in (0.005, 0.01, 0.02, 0.04, 0.08):  # Clients leave while their terminals start.
+        request = sessions_pb2.ExecRequest(
+            namespace="default", pod="talks", command=["sh"], stdin=True, tty=True
+        )
+        call = stub.Exec()
+        await call.write(sessions_pb2.ExecMessage(request=request))
+        await asyncio.sleep(delay_s)
+        call.cancel()
+    assert (await execute(["sh"], tty=True, typed=b"exit 6\n"))[1] == 6
 
 
 async def surroundings(world: ScenarioCluster) -> None:
