@@ -16,7 +16,7 @@ _WORDS = (
     r"|authorization(?!\.k8s\.io)|(api|private|access|signing|encryption|license).?key|[_.-]key\b"
 )
 _NAME = re.compile(rf"{_WORDS}|secret(?!s?(name|ref|keyref))|^key$")
-_TEXT = re.compile(rf'{_WORDS}|secret(?!s"|s?(name|ref|keyref))|://[^/@\s:]*:[^/@\s]+@')
+_TEXT = re.compile(rf'{_WORDS}|secret(?!s"|s?(name|ref|keyref))|://[^/@\s]+@')
 _REFERENCES = ("image", "name", "secretName")
 """The fields that name another thing, such as the image "token-service:1"."""
 _PUBLIC_IN_SECRETS = (

@@ -57,6 +57,7 @@ def reference(name: str, key: str) -> dict:
         ),
         (variable("STRIPE_KEY", "a"), pod(), "env[STRIPE_KEY].value", HIDDEN),
         (pod(), variable("URL", "postgres://app:x@db/app"), "env[URL].value", HIDDEN),
+        (pod(), variable("URL", "https://ghp_x@git.example/app"), "env[URL].value", HIDDEN),
         (pod(args=["--password", "x"]), pod(args=["-v"]), "args", HIDDEN),
     ],
 )
