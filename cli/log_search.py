@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import sys
 import time
 import zlib
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
 
 COLORS = ("green", "yellow", "blue", "magenta", "cyan", "bright_blue", "bright_magenta")
 _UINT32_MAX = (1 << 32) - 1
+_CONTROL = re.compile(r"(\x1b\[[0-9;]*m)|[\x00-\x08\x0a-\x1f\x7f-\x9f]")
+"""A sequence that sets colors, or else a control character other than a tab."""
 
 
 def build_request(word: str, namespace: str, opts: dict[str, Any]) -> wire.LogSearchRequest:
@@ -54,7 +57,8 @@ async def print_matches(
 ) -> None:
     """Print a search's lines, and its warnings on standard error. Raises ApiError."""
     output, bytes_left = terminal.ThreadedWriter(sys.stdout), opts["limit_bytes"] or sys.maxsize
-    color = sys.stdout.isatty() and not os.environ.get("NO_COLOR")
+    is_terminal, timestamps = sys.stdout.isatty(), opts["timestamps"]
+    color = is_terminal and not os.environ.get("NO_COLOR")
     await client.find_leader()
     call = log_search_pb2_grpc.LogSearchStub(client.channel).Search(
         request, metadata=client.metadata()
@@ -63,7 +67,9 @@ async def print_matches(
         async for reply in call:
             for warning in reply.warnings:
                 click.echo(f"Warning: {sanitize_line(warning)}", err=True)
-            if text := format_lines(reply.lines, color=color, timestamps=opts["timestamps"]):
+            if text := format_lines(
+                reply.lines, color=color, timestamps=timestamps, is_terminal=is_terminal
+            ):
                 await output.write(text[:bytes_left])
                 if (bytes_left := bytes_left - len(text)) <= 0:
                     return
@@ -76,17 +82,26 @@ async def print_matches(
         call.cancel()
 
 
-def format_lines(lines: Iterable[wire.LogLine], *, color: bool, timestamps: bool) -> bytes:
+def format_lines(
+    lines: Iterable[wire.LogLine], *, color: bool, timestamps: bool, is_terminal: bool = False
+) -> bytes:
     """Return the lines as they are printed, each with its pod and container."""
     return b"".join(
         b"%s %s%s\n"
         % (
             _prefix(line.pod, line.container, color=color),
             _timestamp(line.time_ns) if timestamps else b"",
-            line.text,
+            _escape(line.text) if is_terminal else line.text,
         )
         for line in lines
     )
+
+
+def _escape(data: bytes) -> bytes:
+    """Return a line that cannot overwrite its prefix or other lines. Its colors end with it."""
+    text = data.removesuffix(b"\r").decode(errors="backslashreplace")
+    text = _CONTROL.sub(lambda match: match[1] or f"\\x{ord(match[0]):02x}", text)
+    return (f"{text}\x1b[0m" if "\x1b" in text else text).encode()
 
 
 @lru_cache(maxsize=4096)

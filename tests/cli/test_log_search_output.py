@@ -17,3 +17,14 @@ def test_escape_sequences_in_names_stay_text():
     line = LogLine(pod="\x1b[2Jweb", container="a\nb", text=b"x")
     printed = log_search.format_lines([line], color=False, timestamps=False)
     assert printed == b"[pod/ [2Jweb/a b] x\n"
+
+
+def test_a_line_cannot_control_the_terminal_or_pose_as_another():
+    text = "\x1b[31mcafé\x1b[0m\t\r[pod/db/db] \x1b]0;title\x07\x9b2J\n".encode() + b"\x9b"
+    lines = [LogLine(pod="web", container="main", text=text)]
+    printed = log_search.format_lines(lines, color=False, timestamps=False, is_terminal=True)
+    assert printed.decode() == (
+        "[pod/web/main] \x1b[31mcafé\x1b[0m\t\\x0d[pod/db/db] \\x1b]0;title\\x07\\x9b2J\\x0a\\x9b"
+        "\x1b[0m\n"
+    )
+    assert text in log_search.format_lines(lines, color=False, timestamps=False)
