@@ -59,6 +59,13 @@ class ClusterLogNodes:
             if session is None or not session.greeting.is_hollow:
                 yield name
 
+    def find_pod(self, namespace: str, name: str) -> tuple[str, float] | None:
+        """Return the node of a bound pod, and when the pod was created in Unix seconds."""
+        entry = self._cache.get("pods", namespace, name)
+        if entry is None or not entry.message.spec.nodeName:
+            return None
+        return entry.message.spec.nodeName, entry.message.metadata.creationTimestamp.seconds
+
     async def open(self, node: str, ticket: sessions_pb2.Ticket) -> DialBackStream:
         """Open a stream. Raises ApiError with a message that names the node."""
         session = self._sessions.get(node)

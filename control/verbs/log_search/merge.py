@@ -31,6 +31,8 @@ OPENING_MAX = 128
 REPLY_BYTES = 64 << 10
 LINE_OVERHEAD_BYTES = 96
 TAIL_BYTES_MAX = 32 << 20
+OVERLAP_S = 10.0
+"""How long after a pod's creation its predecessor may seem to log, because clocks differ."""
 
 _time_of = attrgetter("time_ns")
 
@@ -39,6 +41,10 @@ class LogNodes(Protocol):
     """The nodes that may have logs."""
 
     def names(self) -> Iterable[str]: ...
+
+    def find_pod(self, namespace: str, name: str) -> tuple[str, float] | None:
+        """Return the node of a bound pod, and when the pod was created in Unix seconds."""
+        ...
 
     async def open(self, node: str, ticket: sessions_pb2.Ticket) -> DialBackStream:
         """Open a stream. Raises ApiError with a message that names the node."""
@@ -62,6 +68,7 @@ class LogMerge:
         self._following = asyncio.Event() if query.request.follow else None
         self._opening = asyncio.Semaphore(OPENING_MAX)
         self._slices = Slices()
+        self._suspect_nodes: set[str] = set()
 
     @property
     def has_pods(self) -> bool:
@@ -179,10 +186,25 @@ class LogMerge:
                 feed.problems = []
             if feed.lines:
                 runs.append(feed.take(bisect.bisect_right(feed.lines, bound_ns, key=_time_of)))
+                warnings += self._check_origin(feed.node, runs[-1])
         yield wire.LogSearchReply(warnings=warnings)
         for reply in _pack(heapq.merge(*runs, key=_time_of)):
             yield reply
             await self._slices.pause()
+
+    def _check_origin(self, node: str, lines: Iterable[wire.LogLine]) -> list[str]:
+        """Return a warning the first time that a node speaks for a pod of another node.
+
+        The lines are kept, because they may be those of a predecessor that has not stopped.
+        """
+        if node in self._suspect_nodes:
+            return []
+        for name, time_ns in {line.pod: line.time_ns for line in lines}.items():
+            owner, created_at = self._nodes.find_pod(self._query.request.namespace, name) or ("", 0)
+            if owner not in ("", node) and time_ns > (created_at + OVERLAP_S) * 1e9:
+                self._suspect_nodes.add(node)
+                return [f'node "{node}" sent lines of pod "{name}", which runs on node "{owner}"']
+        return []
 
     async def _tail(
         self, replies: AsyncIterator[wire.LogSearchReply], count: int

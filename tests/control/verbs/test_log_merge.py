@@ -40,6 +40,9 @@ class ScriptedNodes(dict):
     def names(self):
         return list(self)
 
+    def find_pod(self, _namespace, name):
+        return ("a", 100.0) if name == "bound" else None
+
     async def open(self, node, ticket):
         if self[node] is None:
             raise ApiError(Reason.UNAVAILABLE, f'node "{node}" is not connected')
@@ -68,6 +71,19 @@ def interleaved():
 async def test_lines_are_merged_by_time_and_missing_nodes_are_named():
     received = [event async for event in events(interleaved())]
     assert received == ['node "c" is not connected', *range(1, 10), "caught up"]
+
+
+@pytest.mark.parametrize(
+    ("node", "time_s", "is_named"), [("a", 200, False), ("b", 90, False), ("b", 200, True)]
+)
+async def test_a_node_that_speaks_for_another_nodes_pod_is_named(node, time_s, is_named):
+    nodes = ScriptedNodes({node: ScriptedNode()})
+    for caught_up in (False, True):
+        line = wire.LogLine(time_ns=time_s * 10**9, pod="bound")
+        nodes[node].script.put_nowait(wire.NodeLogBatch(lines=[line], caught_up=caught_up))
+    warning = 'node "b" sent lines of pod "bound", which runs on node "a"'
+    expected = [*[warning] * is_named, *[time_s * 10**9] * 2, "caught up"]
+    assert [event async for event in events(nodes)] == expected
 
 
 async def test_the_tail_is_that_of_all_nodes_together():
