@@ -143,6 +143,15 @@ def record_proxied(attributes: AuditAttributes) -> None:
         call.begin(attributes)
 
 
+def record_read(verb: str, resource: str, namespace: str = "", name: str = "") -> None:
+    """Record a request for facts about objects, such as their history. Its bodies are not logged.
+
+    `resource` is a name such as "deployments.apps", or "" for objects of several kinds.
+    """
+    plural, _, group = resource.partition(".")
+    record_proxied(AuditAttributes(verb, "", group, plural or "*", namespace, name))
+
+
 def record_annotation(key: str, value: str) -> None:
     """Record an audit annotation from admission. Duplicates from retried writes are ignored."""
     call = _CURRENT_CONTEXT.get()

@@ -16,6 +16,7 @@ from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import changes_pb2 as wire
 from holdfast.control.access import authorize, decide
 from holdfast.control.access.attributes import AccessAttributes
+from holdfast.control.audit import recording
 from holdfast.control.cache import Cache, served_kinds
 from holdfast.control.changes import reader, rows
 from holdfast.control.changes.recorder import ChangeRecorder
@@ -56,6 +57,8 @@ class ChangeHistoryService:
         self, request: wire.ChangeHistoryRequest, identity: Identity
     ) -> wire.ChangeHistoryReply:
         """Return the selected changes to objects that the caller may read. Raises ApiError."""
+        verb = "get" if request.name else "list"
+        recording.record_read(verb, request.resource, request.namespace, request.name)
         if not self._recorder.age_s_max:
             text = "the change history is switched off (--change-history-hours is 0)"
             raise ApiError(Reason.BAD_REQUEST, text)

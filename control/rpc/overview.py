@@ -93,6 +93,7 @@ class OverviewService:
         self, request: wire.OverviewRequest, identity: Identity, reauthenticate: Reauthenticate
     ) -> AsyncIterator[bytes]:
         """Stream what is wrong, and why."""
+        recording.record_read("watch", "", request.namespace)
         _validate(request)
         lister = problems.ProblemLister(request)
 
@@ -108,6 +109,7 @@ class OverviewService:
         self, request: wire.OverviewRequest, identity: Identity, reauthenticate: Reauthenticate
     ) -> AsyncIterator[bytes]:
         """Stream the list of workloads."""
+        recording.record_read("watch", "", request.namespace)
         _validate(request)
 
         async def summarize(scope: OverviewScope, identity: Identity) -> Message:
@@ -121,13 +123,15 @@ class OverviewService:
     ) -> AsyncIterator[bytes]:
         """Stream the objects of one workload. The stream ends with NotFound if it is deleted."""
         names = {name: known for known in workloads.OWNERS for name in (known, known.split(".")[0])}
-        if request.resource not in names:
+        resource = names.get(request.resource, request.resource)
+        recording.record_read("watch", resource, request.namespace, request.name)
+        if resource not in names:
             raise ApiError(
                 Reason.BAD_REQUEST, f"resource must be one of {', '.join(workloads.OWNERS)}"
             )
         if not request.namespace or not request.name:
             raise ApiError(Reason.BAD_REQUEST, "specify the workload's namespace and name")
-        resource = request.resource = names[request.resource]
+        request.resource = resource
 
         async def summarize(scope: OverviewScope, identity: Identity) -> Message:
             namespace, name = request.namespace, request.name
@@ -140,6 +144,7 @@ class OverviewService:
         self, request: wire.OverviewRequest, identity: Identity, reauthenticate: Reauthenticate
     ) -> AsyncIterator[bytes]:
         """Stream the requested and used resources of the nodes."""
+        recording.record_read("watch", "nodes")
         _validate(request)
 
         async def summarize(scope: OverviewScope, identity: Identity) -> Message:

@@ -1,7 +1,8 @@
 """The Traces service, which serves `holdfast trace` from the leader's memory.
 
-A caller needs `get` on the object. The spans of pods also need `list` on pods, and the names of
-ReplicaSets `list` on those. The trace of a pod includes its workload if the caller may get that.
+A caller needs `get` on the object. The spans of pods also need `list` on pods, the names of
+ReplicaSets `list` on those, and a probe's output `list` on Events. The trace of a pod includes its
+workload if the caller may get that.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import traces_pb2 as wire
 from holdfast.control.access import authorize, decide
 from holdfast.control.access.attributes import AccessAttributes
+from holdfast.control.audit import recording
 from holdfast.control.cache import Cache
 from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.rpc.interceptors import Authenticate, flow_controlled, leader_only, unary
@@ -61,6 +63,7 @@ class TracesService:
 
     async def list(self, request: wire.TracesRequest, identity: Identity) -> wire.TracesReply:
         """Return the traces of an object's latest changes."""
+        recording.record_read("get", request.resource, request.namespace, request.name)
         cache, tracer = self._cache, self._tracer
         key = Key(by_resource(cache, request.resource).resource, request.namespace, request.name)
         if key.resource not in KINDS:
@@ -70,6 +73,9 @@ class TracesService:
             raise ApiError(Reason.BAD_REQUEST, "specify the object's namespace and name")
         authorize(identity, "get", key.resource, namespace=key.namespace, name=key.name, view=cache)
         changes = tracer.tracker.changes_of(key) if tracer else []
+        if namespace := cache.get("namespaces", "", key.namespace):
+            # An earlier namespace of this name may have had other owners.
+            changes = [change for change in changes if change.revision > namespace.created]
         if not changes and cache.get(*key) is None:
             raise not_found(key.resource, key.name)
         if tracer is None:
@@ -101,7 +107,8 @@ class TracesService:
             pods = [pod for pod in pods if pod.owner == key.name]
         has_workload = may("get", change.key.resource, change.key.name)
         subject = f"{KINDS[key.resource].lower()}/{key.name}"
-        return TraceScope(pods, subject, has_workload, may("list", REPLICA_SETS))
+        has_replica_sets, has_events = may("list", REPLICA_SETS), may("list", "events")
+        return TraceScope(pods, subject, has_workload, has_replica_sets, has_events)
 
 
 def _attributes(request: wire.TracesRequest) -> AccessAttributes:

@@ -43,6 +43,8 @@ class TraceScope(NamedTuple):
     """What the first span concerns if the reader may not see the workload."""
     has_workload: bool = True
     has_replica_sets: bool = True
+    has_events: bool = False
+    """Whether to include a probe's output, which only Events show and which may be anything."""
 
 
 @dataclass(slots=True)
@@ -186,7 +188,7 @@ def _pod_step(
     if schedulable_at and pod.needs_scheduler:
         steps.append(_Step("Scheduler", subject, schedulable_at, pod.bound_at))
     if pod.node:
-        steps += _node_steps(pod, subject)
+        steps += _node_steps(pod, subject, scope)
     if pod.listed_at:
         steps.append(_Step("EndpointSlice", subject, pod.ready_at, pod.listed_at))
     if pod.awaits_proxies:
@@ -209,7 +211,7 @@ def _pod_step(
     return group
 
 
-def _node_steps(pod: PodRecord, subject: str) -> list[_Step]:
+def _node_steps(pod: PodRecord, subject: str, scope: TraceScope) -> list[_Step]:
     """Return the steps from the pod's binding until it is ready."""
     if not pod.steps:
         return [_Step("Node", subject, pod.bound_at, pod.ready_at)]
@@ -231,5 +233,6 @@ def _node_steps(pod: PodRecord, subject: str) -> list[_Step]:
     if all(step.ended_at for step in steps):
         since = max((pod.bound_at, *(step.ended_at for step in steps)))
         ready_at = pod.ready_at and max(pod.ready_at, since)
-        steps.append(_Step("Ready", subject, since, ready_at, "" if ready_at else pod.probe_error))
+        failure = pod.probe_error if scope.has_events else pod.probe_error.partition(": ")[0]
+        steps.append(_Step("Ready", subject, since, ready_at, "" if ready_at else failure))
     return steps

@@ -42,6 +42,7 @@ class PodPlacement(NamedTuple):
     labels: Mapping[str, str]
     deleted_at: float = 0.0
     """In Unix seconds, or 0.0 while it exists."""
+    deleted_revision: int = 0
 
     @property
     def workload(self) -> str:
@@ -106,6 +107,7 @@ class UsageLedger:
             if update.new is None and update.old and (pod := placement_of(update.old.message)):
                 now = self._clock()
                 # The labels are copied, because a part of a message keeps all of it in memory.
-                deleted.append(pod._replace(labels=dict(pod.labels), deleted_at=now))
+                pod = pod._replace(labels=dict(pod.labels))
+                deleted.append(pod._replace(deleted_at=now, deleted_revision=update.revision))
                 if deleted[0].deleted_at < now - DAY_S:
                     deleted.popleft()

@@ -19,6 +19,7 @@ from holdfast.api.rpc.v1 import usage_history_pb2 as wire
 from holdfast.api.usage import rings
 from holdfast.api.usage.rings import Aggregation, TimeGrid
 from holdfast.control.access import authorize
+from holdfast.control.audit import recording
 from holdfast.control.cache import Cache
 from holdfast.control.timeslice import Slices
 from holdfast.control.usage import advice
@@ -81,9 +82,9 @@ class UsageHistoryHandler:
         """Return the series of the selected nodes or pods, or their sum."""
         await self._require()
         if request.resource == "nodes":
-            authorize(identity, "list", "nodes.metrics.k8s.io", view=self._cache)
+            self._authorize(identity, "nodes.metrics.k8s.io", "")
         else:
-            authorize(identity, "list", POD_METRICS, namespace=request.namespace, view=self._cache)
+            self._authorize(identity, POD_METRICS, request.namespace)
         _check_query(request)
         points_max = min(request.points_max or POINTS_DEFAULT, POINTS_MAX)
         grid, slices = rings.grid_until(self._clock(), request.since_s, points_max), Slices()
@@ -120,7 +121,7 @@ class UsageHistoryHandler:
     ) -> wire.UsageAdviceReply:
         """Return suggested requests for the containers of the selected workloads."""
         await self._require()
-        authorize(identity, "list", POD_METRICS, namespace=request.namespace, view=self._cache)
+        self._authorize(identity, POD_METRICS, request.namespace)
         reply, slices = wire.UsageAdviceReply(), Slices()
         workloads = await self._select_workloads(request, identity, slices)
         keys = sorted(workloads)[:ITEMS_MAX]
@@ -161,6 +162,10 @@ class UsageHistoryHandler:
             await slices.pause()
         return reply
 
+    def _authorize(self, identity: Identity, resource: str, namespace: str) -> None:
+        recording.record_read("list", resource, namespace)
+        authorize(identity, "list", resource, namespace=namespace, view=self._cache)
+
     async def _node_groups(self, request: wire.UsageHistoryRequest, slices: Slices) -> _Groups:
         if request.name and self._cache.get("nodes", "", request.name) is None:
             raise not_found("nodes", request.name)
@@ -174,12 +179,19 @@ class UsageHistoryHandler:
         return groups
 
     async def _pods(self, namespace: str, since: float, slices: Slices) -> list[PodPlacement]:
-        """Return the pods that exist, and those that were deleted after `since`."""
+        """Return the pods that exist, and those that were deleted after `since`.
+
+        Those of an earlier namespace of the same name are left out, as its owners may differ.
+        """
         # Both are read before the first pause, so that a pod is in exactly one of them.
         deleted, entries = list(self._ledger.deleted_pods), self._cache.list("pods", namespace)
-        pods = [
-            pod for pod in deleted if pod.deleted_at > since and namespace in ("", pod.namespace)
-        ]
+        pods = []
+        for old in deleted:
+            if old.deleted_at > since and namespace in ("", old.namespace):
+                current = self._cache.get("namespaces", "", old.namespace)
+                if current is None or current.created < old.deleted_revision:
+                    pods.append(old)
+                await slices.pause()
         for entry in entries:
             if pod := placement_of(entry.message):
                 pods.append(pod)
@@ -256,7 +268,9 @@ class UsageHistoryHandler:
             key = (pod.namespace, pod.controller)
             if key in history and key not in counted:
                 counted.add(key)
-                for index, total, failed in history.counts(key, grid):
+                namespace = self._cache.get("namespaces", "", pod.namespace)
+                since = namespace.message.metadata.creationTimestamp.seconds if namespace else 0
+                for index, total, failed in history.counts(key, grid, since):
                     totals[index] += total
                     failures[index] += failed
             await slices.pause()

@@ -59,10 +59,12 @@ class GatewayRequestHistory:
         if len(self._histories) > CONTROLLERS_MAX or oldest.coarse.end < second - DAY_S:
             del self._histories[oldest_key]
 
-    def counts(self, key: ControllerKey, grid: TimeGrid) -> Iterator[tuple[int, float, float]]:
-        """Yield the index of a step with some of its requests and failed requests."""
+    def counts(
+        self, key: ControllerKey, grid: TimeGrid, since: float = 0.0
+    ) -> Iterator[tuple[int, float, float]]:
+        """Yield the index of a step with some of its requests and failed requests after `since`."""
         if history := self._histories.get(key):
-            for start, _, (total, failed) in history.ring_for(grid).rows(grid.start):
+            for start, _, (total, failed) in history.ring_for(grid).rows(max(grid.start, since)):
                 if grid.start <= start < grid.end:
                     yield (start - grid.start) // grid.step_s, total, failed
 

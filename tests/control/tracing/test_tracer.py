@@ -148,6 +148,20 @@ async def test_a_step_spans_its_attempts_and_only_its_node_reports_it(world: Tra
     assert "Sandbox" not in [span.name for span in world.traces()[0].spans]
 
 
+async def test_the_output_of_a_probe_is_only_for_those_who_may_read_events(
+    world: TracedWorld,
+) -> None:
+    await world.deploy(image="broken")
+    world.report(kind=PodStep.CONTAINER, ended_ago_us=0)
+    world.report(kind=PodStep.PROBE, error="readiness probe failed: DB_PASSWORD=hunter2")
+    (change,) = world.tracer.tracker.changes_of(Key(DEPLOYMENTS, "default", "web"))
+    change.pods[0].problem = ""
+    exported = str(build_trace(change, TraceScope(change.pods), lambda _: (), world.now))
+    assert "readiness probe failed" in exported and "hunter2" not in exported
+    scope = TraceScope(change.pods, has_events=True)
+    assert "hunter2" in str(build_trace(change, scope, lambda _: (), world.now))
+
+
 async def test_a_change_that_never_finishes_is_closed(world: TracedWorld) -> None:
     await world.deploy(image="broken")
     assert not world.tracer.tracker.close_finished(world.now + tracker.OPEN_S_MAX - 1)

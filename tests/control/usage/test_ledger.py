@@ -44,6 +44,7 @@ async def test_the_ledger_survives_a_restart_and_marks_the_time_without_a_term(t
     assert restored.deleted_pods == ledger.deleted_pods
     grid = TimeGrid(START, 60, 3)
     assert list(restored.requests.counts(("a", labels.controller), grid)) == [(0, 120, 6)]
+    assert not list(restored.requests.counts(("a", labels.controller), grid, since=START + 60))
     busy, idle, unknown = restored.requests.rates([120, 0, 0], grid, START + 180)
     assert (busy, idle, math.isnan(unknown)) == (2, 0, True)
 
