@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import re
 import sys
 import time
 import zlib
@@ -33,6 +34,8 @@ FOLLOW_RETRY_S = 300.0
 RETRY_PAUSE_S = 0.5
 _INTERRUPTIONS = (Reason.NOT_LEADER, Reason.UNAVAILABLE, Reason.TIMEOUT)
 _UINT32_MAX = (1 << 32) - 1
+_CONTROL = re.compile(r"(\x1b\[[0-9;]*m)|[\x00-\x08\x0a-\x1f\x7f-\x9f]")
+"""A sequence that sets colors, or else a control character other than a tab."""
 
 
 def build_request(word: str, namespace: str, opts: dict[str, Any]) -> wire.LogSearchRequest:
@@ -61,10 +64,12 @@ async def print_matches(
 ) -> None:
     """Print a search's lines, and its warnings on standard error. Raises ApiError."""
     output, bytes_left = terminal.ThreadedWriter(sys.stdout), opts["limit_bytes"] or sys.maxsize
-    color, is_empty = sys.stdout.isatty() and not os.environ.get("NO_COLOR"), True
+    is_terminal, timestamps, is_empty = sys.stdout.isatty(), opts["timestamps"], True
+    color = is_terminal and not os.environ.get("NO_COLOR")
     async with contextlib.aclosing(_search(client, request)) as batches:
         async for lines in batches:
-            text, is_empty = format_lines(lines, color=color, timestamps=opts["timestamps"]), False
+            is_empty = False
+            text = format_lines(lines, color=color, timestamps=timestamps, is_terminal=is_terminal)
             await output.write(text[:bytes_left])
             if (bytes_left := bytes_left - len(text)) <= 0:
                 return
@@ -122,17 +127,26 @@ async def _call(
         call.cancel()
 
 
-def format_lines(lines: Iterable[wire.LogLine], *, color: bool, timestamps: bool) -> bytes:
+def format_lines(
+    lines: Iterable[wire.LogLine], *, color: bool, timestamps: bool, is_terminal: bool = False
+) -> bytes:
     """Return the lines as they are printed, each with its pod and container."""
     return b"".join(
         b"%s %s%s\n"
         % (
             _prefix(line.pod, line.container, color=color),
             _timestamp(line.time_ns) if timestamps else b"",
-            line.text,
+            _escape(line.text) if is_terminal else line.text,
         )
         for line in lines
     )
+
+
+def _escape(data: bytes) -> bytes:
+    """Return a line that cannot overwrite its prefix or other lines. Its colors end with it."""
+    text = data.removesuffix(b"\r").decode(errors="backslashreplace")
+    text = _CONTROL.sub(lambda match: match[1] or f"\\x{ord(match[0]):02x}", text)
+    return (f"{text}\x1b[0m" if "\x1b" in text else text).encode()
 
 
 @lru_cache(maxsize=4096)
