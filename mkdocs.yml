@@ -28,7 +28,6 @@ nav:
       - guides/upgrade.md
       - guides/backup.md
       - guides/node-failure.md
-      - guides/monitoring.md
       - guides/troubleshooting.md
   - Running applications:
       - guides/shop.md
@@ -63,10 +62,11 @@ nav:
       - guides/certificates.md
   - Observing:
       - guides/dashboard.md
+      - guides/logs.md
       - guides/usage.md
       - guides/changes.md
       - guides/traces.md
-      - guides/logs.md
+      - guides/monitoring.md
   - Security:
       - guides/security.md
       - guides/admission.md
