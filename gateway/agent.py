@@ -15,7 +15,8 @@ import grpc.aio
 
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.metrics.exposition import DurationHistogram, MetricFamily, MetricsText
+from holdfast.api.metrics.exposition import MetricFamily, MetricsText
+from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.api.rpc.v1 import gateways_pb2_grpc
 from holdfast.api.rpc.v1.gateways_pb2 import GatewayReport, RoutingUpdate
 from holdfast.gateway.dataplane import DataPlane
@@ -47,7 +48,7 @@ class RoutingAgent:
         self._stream_number = 0
         self._backlog_stream_number = 0
         self._applied_sequence = 0
-        self._apply_durations = DurationHistogram()
+        self._apply_durations = BucketCounts()
         # Each of these is set by a change. One loop waits for it and clears it.
         self._unapplied = asyncio.Event()
         self._unreported = asyncio.Event()

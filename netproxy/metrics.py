@@ -10,12 +10,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sized
 from dataclasses import dataclass, field
 
-from holdfast.api.metrics.exposition import (
-    DurationHistogram,
-    MetricFamily,
-    MetricsText,
-    format_labels,
-)
+from holdfast.api.metrics.exposition import MetricFamily, MetricsText, format_labels
+from holdfast.api.metrics.histogram import BucketCounts
 
 _SYNC_DURATION = MetricFamily(
     "kubeproxy_sync_proxy_rules_duration_seconds", "Duration of updating the packet rules."
@@ -35,7 +31,7 @@ def _family(name: str, help_text: str) -> MetricFamily:
 class SyncCounters:
     """The counters of the sync loop for Services."""
 
-    durations: DurationHistogram = field(default_factory=DurationHistogram)
+    durations: BucketCounts = field(default_factory=BucketCounts)
     synced_at: float = 0.0
     """In Unix seconds."""
     failures: int = 0
@@ -82,7 +78,7 @@ class DnsCounters:
 class PolicyCounters:
     """The counters of NetworkPolicy enforcement."""
 
-    durations: DurationHistogram = field(default_factory=DurationHistogram)
+    durations: BucketCounts = field(default_factory=BucketCounts)
     is_enforced: bool = True
     """Whether the last sync put all policies in force."""
     denied_ingress: int = 0

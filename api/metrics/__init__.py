@@ -2,5 +2,5 @@
 
 `exposition` writes the text format, `process` measures the calling process, and `unix_socket` takes
 a program's metrics to the node agent. These programs do not use prometheus_client, which would add
-megabytes to each of them whether or not anything scrapes the node.
+megabytes to each of them whether or not anything scrapes the node. Control nodes share `histogram`.
 """

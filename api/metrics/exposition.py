@@ -5,12 +5,11 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from bisect import bisect_left
-from collections.abc import Sequence
 from typing import NamedTuple
 
+from holdfast.api.metrics.histogram import BucketCounts
+
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
-DURATION_BOUNDS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 120.0)
 _ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
 
 
@@ -19,20 +18,6 @@ class MetricFamily(NamedTuple):
 
     name: str
     help: str
-
-
-class DurationHistogram:
-    """Counts durations in buckets. `bounds_s` are the ascending upper bounds."""
-
-    def __init__(self, bounds_s: Sequence[float] = DURATION_BOUNDS_S) -> None:
-        self.bounds_s = bounds_s
-        self.counts = [0] * (len(bounds_s) + 1)  # Not cumulative. The last bucket has no bound.
-        self.sum_s = 0.0
-
-    def observe(self, duration_s: float) -> None:
-        """Count one duration."""
-        self.counts[bisect_left(self.bounds_s, duration_s)] += 1
-        self.sum_s += duration_s
 
 
 def format_labels(**labels: str) -> str:
@@ -56,16 +41,16 @@ class MetricsText:
         self._family(family, kind).append(self._line(family.name, labels, value))
 
     def add_histogram(
-        self, family: MetricFamily, histogram: DurationHistogram, labels: str = ""
+        self, family: MetricFamily, histogram: BucketCounts, labels: str = ""
     ) -> None:
         """Add a histogram's buckets, sum and count."""
         lines, total = self._family(family, "histogram"), 0
-        bounds = (*(f"{bound:g}" for bound in histogram.bounds_s), "+Inf")
+        bounds = (*(f"{bound:g}" for bound in histogram.bounds), "+Inf")
         for bound, count in zip(bounds, histogram.counts, strict=True):
             total += count
             bucket = f'{labels},le="{bound}"'.removeprefix(",")
             lines.append(self._line(f"{family.name}_bucket", bucket, total))
-        lines.append(self._line(f"{family.name}_sum", labels, histogram.sum_s))
+        lines.append(self._line(f"{family.name}_sum", labels, histogram.sum))
         lines.append(self._line(f"{family.name}_count", labels, total))
 
     def encode(self) -> bytes:

@@ -15,8 +15,8 @@ from __future__ import annotations
 import heapq
 from enum import StrEnum
 
+from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.control.controllers.reconcile import ReconcileKey
-from holdfast.control.histogram import BucketCounts
 
 BACKOFF_BASE_S = 0.01
 BACKOFF_MAX_S = 30.0

@@ -16,10 +16,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api.metrics.histogram import BucketCounts, doubling_bounds
 from holdfast.api.objects import events, readiness
 from holdfast.api.objects.storage.claims import CLAIMS
 from holdfast.control.cache.indexes import NODE_AT
-from holdfast.control.histogram import BucketCounts, doubling_bounds
 from holdfast.control.scheduler import intents, scores, volumebinding
 from holdfast.control.scheduler.affinity_terms import traits_of
 from holdfast.control.scheduler.gang_placement import GangPlacer, GangResult

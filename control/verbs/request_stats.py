@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.control.histogram import BucketCounts
+from holdfast.api.metrics.histogram import BucketCounts
 
 if TYPE_CHECKING:
     from holdfast.api.kinds import Kind

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
@@ -28,9 +27,10 @@ from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1.sessions_pb2 import PolicyCheck, PolicyCheckResult
 from holdfast.api.rpc.v1.usage_pb2 import Followed, NodeUsage
 from holdfast.node import admission, checkpoints, directories, host
-from holdfast.node.agent import log_rotation, reclaim, shutdown
+from holdfast.node.agent import reclaim, shutdown
 from holdfast.node.agent.cni import CniConfigurator, PodNetwork
 from holdfast.node.agent.executor import InstructionExecutor
+from holdfast.node.agent.observability import AgentObservability
 from holdfast.node.agent.pleg import Inventory, Pleg, take_inventory
 from holdfast.node.agent.policy_gate import PolicyGate
 from holdfast.node.agent.proxy_listener import ProxyListener
@@ -43,19 +43,15 @@ from holdfast.node.fencing.manager import FencingManager
 from holdfast.node.images import image_gc
 from holdfast.node.images.gc_policy import ImageGcPolicy
 from holdfast.node.images.image_gc import ImageGarbageCollector
-from holdfast.node.logs import archive
 from holdfast.node.machine import adoption, events
 from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S
 from holdfast.node.machine.instructions import RecordPodEvent
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle
-from holdfast.node.metrics.exporter import NodeExporter
 from holdfast.node.nodestatus import NETWORK_UNAVAILABLE, PRESSURE_REASONS, NodeDescription
 from holdfast.node.operations.executor import OperationExecutor
 from holdfast.node.pod_manager import PodManager
-from holdfast.node.stats import full_volumes
 from holdfast.node.stats.collector import StatsCollector
-from holdfast.node.stats.history import NodeHistory
 from holdfast.node.stats.subscriptions import SubscriptionReporter
 from holdfast.node.streams import termination_log
 from holdfast.node.streams.dial import StreamDialer
@@ -155,7 +151,9 @@ class NodeAgent:
         self.pleg = Pleg(
             deps, self.pods.machines, deliver, self._set_runtime_error, self._pods_synced
         )
-        self._exporter = NodeExporter(deps, self.pods.machines, self.pleg.relist_durations, proxies)
+        self._records = AgentObservability(
+            deps, self.pods.machines, self.writer.record, self.pleg.relist_durations, proxies
+        )
         self._fencing = self._fencing_manager(deps)
         self._policy_gate = PolicyGate(self._check_policies, timers.now)
         self.executor = InstructionExecutor(
@@ -171,7 +169,7 @@ class NodeAgent:
         self._network_problems: str | None = None  # None until a proxy has connected.
         self._proxy_revision = 0
         self.uplink: Uplink | None = None
-        history = NodeHistory() if settings.usage_history else None
+        history = self._records.history if settings.usage_history else None
         self.stats = StatsCollector(
             deps, self.pods.machines, timers.now, self._report_usage, self.pods.deliver, history
         )
@@ -248,15 +246,12 @@ class NodeAgent:
                 group.create_task(self.eviction.run())
                 group.create_task(self._deps.drivers.registry.run())
                 group.create_task(self._devices.run())
+                group.create_task(self._records.run())
                 group.create_task(self._run_periodically(REFRESH_EVERY_S, self._refresh_volumes))
-                group.create_task(self._run_periodically(full_volumes.EVERY_S, self._check_volumes))
-                group.create_task(self._run_periodically(log_rotation.EVERY_S, self._rotate_logs))
-                group.create_task(self._run_periodically(archive.EVERY_S, self._maintain_logs))
                 group.create_task(self._run_periodically(image_gc.EVERY_S, self._collect_images))
                 group.create_task(self._run_periodically(HEALTH_EVERY_S, self._report_images))
         finally:
             self._timers.stop()
-            self._deps.log_archive.stop()
             await self._operations.stop()
             await self.executor.stop()
             await self.writer.stop()
@@ -282,7 +277,7 @@ class NodeAgent:
             self._images_imported,
             self._operations.serve,
             self.stats.history,
-            metrics=self._exporter.serve,
+            metrics=self._records.exporter.serve,
         )
         hooks = SessionHooks(
             host.is_shutting_down,
@@ -375,7 +370,7 @@ class NodeAgent:
         return self.uplink is not None and await self.uplink.session.lease()
 
     def _on_pod_changed(self, machine: PodMachine) -> None:
-        self._exporter.pod_starts.observe(machine)
+        self._records.exporter.pod_starts.observe(machine)
         self.writer.changed(machine)
 
     def _on_pod_gone(self, uid: str) -> None:
@@ -396,7 +391,7 @@ class NodeAgent:
         if self._stopping and not machine.busy():
             machine.suspend()
         if not sandboxes:
-            self._exporter.pod_starts.begin(machine.uid, now)
+            self._records.exporter.pod_starts.begin(machine.uid, now)
             features, dns = self._features, self._deps.node_context.dns
             for instruction in admission.admit(
                 machine, features, dns, now, self.pods.machines.values()
@@ -411,7 +406,7 @@ class NodeAgent:
             try:
                 self._runtime_config = await self._deps.runtime.setup()
                 self._deps.apply_runtime_config(self._runtime_config)
-                self._exporter.sandbox_image = self._runtime_config.sandbox_image
+                self._records.exporter.sandbox_image = self._runtime_config.sandbox_image
                 await self._learn_runtime_version()
                 await self._enforce_allocatable()
                 self._features = host.detect_features(self._runtime_config)
@@ -556,23 +551,11 @@ class NodeAgent:
             except (VolumeError, ApiError, OSError) as error:
                 log.warning("volumes not refreshed", pod=machine.pod.metadata.name, why=str(error))
 
-    async def _check_volumes(self) -> None:
-        pod_directory = self._deps.node_context.pod_directory
-        await full_volumes.report(self.pods.machines, pod_directory, self.writer.record)
-
     async def _remove_volume(self, volume: core.PersistentVolume) -> None:
         data = self._deps.node_context.data
         if await asyncio.to_thread(pvc.is_used, volume, data):
             raise OSError("a terminating pod still uses the volume")
         await asyncio.to_thread(pvc.remove_volume_data, volume, data)
-
-    async def _rotate_logs(self) -> None:
-        deps, machines = self._deps, list(self.pods.machines.values())
-        await log_rotation.rotate_all(deps.runtime, deps.node_context, machines, deps.log_archive)
-
-    async def _maintain_logs(self) -> None:
-        if self._deps.log_archive.is_due(now := time.time()):
-            await asyncio.to_thread(self._deps.log_archive.maintain, now)
 
     async def _report_images(self) -> None:
         """Update the Node's image list, which the scheduler uses, after pulls and image GC."""

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 import structlog
 
-from holdfast.api.metrics.exposition import DurationHistogram
+from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.node.agent import containers, sandboxes
 from holdfast.node.cgroups import ContainerCgroup
 from holdfast.node.dependencies import ContainerOwner, NodeDependencies
@@ -114,7 +114,7 @@ class Pleg:
         self._deliver = deliver
         self._on_runtime_error = on_runtime_error
         self._pods_synced = pods_synced
-        self.relist_durations = DurationHistogram()
+        self.relist_durations = BucketCounts()
         self._relist_now = asyncio.Event()
 
     async def run(self) -> None:

@@ -14,12 +14,8 @@ from pathlib import Path
 
 from holdfast.api import gateway_files
 from holdfast.api.metrics import kubelet, unix_socket
-from holdfast.api.metrics.exposition import (
-    DurationHistogram,
-    MetricFamily,
-    MetricsText,
-    format_labels,
-)
+from holdfast.api.metrics.exposition import MetricFamily, MetricsText, format_labels
+from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.api.metrics.process import add_process_metrics
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.node.dependencies import NodeDependencies
@@ -49,7 +45,7 @@ class NodeExporter:
         self,
         deps: NodeDependencies,
         machines: Mapping[str, PodMachine],
-        relist_durations: DurationHistogram,
+        relist_durations: BucketCounts,
         proxies: Path,
     ) -> None:
         self.pod_starts = pods.PodStartTimer(machines)

@@ -8,12 +8,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
-from holdfast.api.metrics.exposition import (
-    DurationHistogram,
-    MetricFamily,
-    MetricsText,
-    format_labels,
-)
+from holdfast.api.metrics.exposition import MetricFamily, MetricsText, format_labels
+from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.node.machine.containers import ContainerStage
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle, SandboxState
@@ -54,7 +50,7 @@ class PodStartTimer:
     def __init__(self, machines: Mapping[str, PodMachine]) -> None:
         self._machines = machines
         self._seen_at: dict[str, float] = {}  # By UID, for the pods that have yet to start.
-        self._durations = DurationHistogram(_START_BOUNDS_S)
+        self._durations = BucketCounts(_START_BOUNDS_S)
 
     def begin(self, uid: str, now: float) -> None:
         """Record a pod that has no containers yet, and forget those that left without starting."""

@@ -7,12 +7,8 @@ from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable
 from typing import Any, cast
 
-from holdfast.api.metrics.exposition import (
-    DurationHistogram,
-    MetricFamily,
-    MetricsText,
-    format_labels,
-)
+from holdfast.api.metrics.exposition import MetricFamily, MetricsText, format_labels
+from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.runtime.interface import ContainerRuntimeError, Runtime
 
 OPERATION_TYPES = {
@@ -48,7 +44,7 @@ class InstrumentedRuntime:
 
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
-        self._durations: defaultdict[str, DurationHistogram] = defaultdict(DurationHistogram)
+        self._durations: defaultdict[str, BucketCounts] = defaultdict(BucketCounts)
         self._errors: Counter[str] = Counter()
 
     def __getattr__(self, name: str) -> Any:

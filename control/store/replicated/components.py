@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import NamedTuple, Protocol
 
-from holdfast.control.histogram import BucketCounts
+from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.control.raft.errors import ProposalDroppedError
 from holdfast.control.raft.messages import HardState, RaftSnapshot
 from holdfast.control.raft.shell.driver import RaftDriver

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from operator import attrgetter
 from typing import NamedTuple
 
-from holdfast.control.histogram import BucketCounts, doubling_bounds
+from holdfast.api.metrics.histogram import BucketCounts, doubling_bounds
 from holdfast.control.raft.messages import HardState, RaftSnapshot
 from holdfast.control.raft.shell.interfaces import LogBatch, LogFullError
 from holdfast.control.store.engine import DiskFullError

@@ -8,7 +8,8 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from holdfast.api.metrics import unix_socket
-from holdfast.api.metrics.exposition import DurationHistogram, MetricFamily, MetricsText
+from holdfast.api.metrics.exposition import MetricFamily, MetricsText
+from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.node.metrics.containers import CgroupMeasurement, CgroupSubject, cadvisor_text
 from holdfast.node.stats.cgroup_metrics import CgroupMetricsReader, DiskIo
 
@@ -102,7 +103,7 @@ def test_an_image_name_stays_one_label():
 
 
 def test_histogram_buckets_are_cumulative():
-    histogram, text = DurationHistogram((1, 2)), MetricsText()
+    histogram, text = BucketCounts((1, 2)), MetricsText()
     for duration_s in (1, 1.5, 9):
         histogram.observe(duration_s)
     text.add_histogram(MetricFamily("wait_seconds", "Waits."), histogram)

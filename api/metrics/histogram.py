@@ -1,4 +1,4 @@
-"""A histogram of plain numbers, cheap enough for hot paths. `control.monitoring` exports it.
+"""A histogram of plain numbers, cheap enough for hot paths.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -6,6 +6,8 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from bisect import bisect_left
+
+DEFAULT_BOUNDS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 120.0)
 
 
 class BucketCounts:
@@ -16,7 +18,7 @@ class BucketCounts:
 
     __slots__ = ("bounds", "counts", "sum")
 
-    def __init__(self, bounds: tuple[float, ...]) -> None:
+    def __init__(self, bounds: tuple[float, ...] = DEFAULT_BOUNDS_S) -> None:
         self.bounds = bounds
         self.counts = [0] * (len(bounds) + 1)
         self.sum = 0.0

@@ -1,0 +1,77 @@
+"""The agent's records of what happened: its metrics, usage history, log files and full volumes.
+
+`node.agent.agent` builds them here, passes them to the stats collector and the stream dialer, and
+runs their periodic work. Pods do not depend on that work, so its failures are only logged.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Mapping
+from pathlib import Path
+
+from holdfast.api.metrics.histogram import BucketCounts
+from holdfast.api.side_work import log_failure
+from holdfast.node.agent import log_rotation
+from holdfast.node.dependencies import NodeDependencies
+from holdfast.node.logs import archive
+from holdfast.node.machine.instructions import RecordPodEvent
+from holdfast.node.machine.pod import PodMachine
+from holdfast.node.metrics.exporter import NodeExporter
+from holdfast.node.stats import full_volumes
+from holdfast.node.stats.history import NodeHistory
+
+
+class AgentObservability:
+    """The recorders of one node. `history` stays empty unless the stats collector is given it.
+
+    `machines` holds each pod's state machine by UID, `record` records an Event about a pod, and
+    `proxies` is the socket on which this host's proxies report.
+    """
+
+    def __init__(
+        self,
+        deps: NodeDependencies,
+        machines: Mapping[str, PodMachine],
+        record: Callable[[PodMachine, RecordPodEvent], None],
+        relist_durations: BucketCounts,
+        proxies: Path,
+    ) -> None:
+        self.exporter = NodeExporter(deps, machines, relist_durations, proxies)
+        self.history = NodeHistory()
+        self._deps = deps
+        self._machines = machines
+        self._record = record
+
+    async def run(self) -> None:
+        """Rotate and archive logs, and report full volumes, until cancelled."""
+        try:
+            async with asyncio.TaskGroup() as group:
+                for every_s, work, failure in (
+                    (log_rotation.EVERY_S, self._rotate_logs, "logs not rotated"),
+                    (archive.EVERY_S, self._maintain_archive, "log archive not maintained"),
+                    (full_volumes.EVERY_S, self._check_volumes, "volumes not checked"),
+                ):
+                    group.create_task(_repeat(every_s, work, failure))
+        finally:
+            self._deps.log_archive.stop()
+
+    async def _rotate_logs(self) -> None:
+        deps, machines = self._deps, list(self._machines.values())
+        await log_rotation.rotate_all(deps.runtime, deps.node_context, machines, deps.log_archive)
+
+    async def _maintain_archive(self) -> None:
+        if self._deps.log_archive.is_due(now := time.time()):
+            await asyncio.to_thread(self._deps.log_archive.maintain, now)
+
+    async def _check_volumes(self) -> None:
+        pod_directory = self._deps.node_context.pod_directory
+        await full_volumes.report(self._machines, pod_directory, self._record)
+
+
+async def _repeat(every_s: float, work: Callable[[], Awaitable[None]], failure: str) -> None:
+    while True:
+        with log_failure(failure):
+            await work()
+        await asyncio.sleep(every_s)
