@@ -19,6 +19,7 @@ import structlog
 
 from holdfast.api.objects import conditions, rollouts
 from holdfast.api.rpc.v1 import changes_pb2 as wire
+from holdfast.api.side_work import log_failure
 from holdfast.control.changes import backlog, differences, rows
 from holdfast.control.changes.backlog import ChangeBacklog, QueuedWrite
 from holdfast.control.changes.rows import ChangeSeries, HistoryRow
@@ -95,7 +96,8 @@ class ChangeRecorder:
                 self._has_work.clear()
                 abandoned, self._abandoned = self._abandoned, []
                 for commit in abandoned:
-                    self._backlog.add(commit)
+                    with log_failure("change not recorded"):
+                        self._backlog.add(commit)
                 await self._round(ROUND_WEIGHT)
                 if self._backlog or self._unsaved or self._size_bytes > self._bytes_max:
                     continue
@@ -133,6 +135,8 @@ class ChangeRecorder:
                     await self._save()
             except StoreError as error:
                 log.debug("change history not stored, retrying", why=str(error))
+            except Exception:  # a missing record must not stop the control node
+                log.exception("change history not stored")
 
     async def _record(self, weight: int) -> None:
         slices = Slices()

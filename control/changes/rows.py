@@ -12,6 +12,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import hashlib
+import math
 import struct
 import zlib
 from collections import Counter, deque
@@ -97,9 +98,12 @@ def encode(first_time: float, last_time: float, content: bytes = b"") -> bytes:
 
 
 def decode(entry: CacheEntry) -> HistoryRow:
-    """Return a cached row, without decompressing it."""
-    first_time, last_time = _HEADER.unpack_from(entry.data)
-    namespace_uid, writer, _ = entry.key.name.split("/")
+    """Return a cached row, without decompressing it. A row of another form counts as expired."""
+    try:
+        first_time, last_time = _HEADER.unpack_from(entry.data)
+        namespace_uid, writer, _ = entry.key.name.split("/")
+    except (struct.error, ValueError):
+        return HistoryRow(-math.inf, -math.inf, entry.key, "", "", entry.data)
     return HistoryRow(last_time, first_time, entry.key, namespace_uid, writer, entry.data)
 
 

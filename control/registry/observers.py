@@ -67,5 +67,5 @@ class ObservedCommit(NamedTuple):
 CommitObserver = Callable[[ObservedCommit], None]
 """Called in the task that made the request, after the cache has applied the commit.
 
-It must not await or raise.
+It must not await. If it raises, the error is logged and the write succeeds.
 """

@@ -23,6 +23,7 @@ from holdfast.api.identity import Identity
 from holdfast.api.ip_families import IPV4
 from holdfast.api.kinds import is_custom
 from holdfast.api.objects.quotas.names import QUOTAS
+from holdfast.api.side_work import log_failure
 from holdfast.control.cache import Cache, CacheEntry
 from holdfast.control.registry import batch_preparation, batches, outcomes
 from holdfast.control.registry.addresses.ranges import AddressRanges
@@ -378,7 +379,8 @@ class Registry:
                 if self.observers and not request.dry_run:
                     observed = ObservedCommit(request, positions, drafts, write_outcomes, floor)
                     for observe in self.observers:
-                        observe(observed)
+                        with log_failure("commit not observed"):
+                            observe(observed)
             return drafts, write_outcomes
         except asyncio.CancelledError:
             if ticket is not None:

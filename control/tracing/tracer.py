@@ -1,14 +1,18 @@
 """Feeds the leader's commits and its nodes' reports to a `ChangeTracker`, and exports the traces.
 
-Traces live in memory for one term. A trace is exported once, when its change is closed.
+Traces live in memory for one term. A trace is exported once, when its change is closed. An
+unexpected error discards them, because it must not reach the store or a node's session.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Sequence
+import contextlib
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
+
+import structlog
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.otlp_spans import ExportedSpan
@@ -36,6 +40,10 @@ WRITE_SPANS_MAX = 100
 _SOURCE = SpanSource("holdfast-control")
 _RETRIED = (Reason.ALREADY_EXISTS, Reason.CONFLICT)
 
+_UpdateHandler = Callable[[ChangeTracker, Sequence["CacheUpdate"], float], None]
+
+log = structlog.get_logger()
+
 
 class ChangeTracer:
     """Traces changes while `lead` runs. It is the sessions' `ProgressObserver`."""
@@ -59,9 +67,9 @@ class ChangeTracer:
 
     async def lead(self, _term: int = 0) -> None:
         """Trace changes until cancelled, and then forget them."""
-        tracker = self.tracker = self._new_tracker()
-        handlers = dict.fromkeys(KINDS, tracker.workloads_changed)
-        handlers |= {PODS: tracker.pods_changed, SLICES: tracker.slices_changed}
+        self.tracker = self._new_tracker()
+        handlers: dict[str, _UpdateHandler] = dict.fromkeys(KINDS, ChangeTracker.workloads_changed)
+        handlers |= {PODS: ChangeTracker.pods_changed, SLICES: ChangeTracker.slices_changed}
         unsubscribers = [
             self._cache.subscribe(resource, partial(self._on_updates, handler))
             for resource, handler in handlers.items()
@@ -70,8 +78,9 @@ class ChangeTracer:
             while True:
                 await self._has_open_changes.wait()
                 await asyncio.sleep(CLOSE_EVERY_S)
-                await self._export(tracker.close_finished(self.clock()))
-                if not tracker.open:
+                with self._discarding_on_error():
+                    await self._export(self.tracker.close_finished(self.clock()))
+                if not self.tracker.open:
                     self._has_open_changes.clear()
         finally:
             for unsubscribe in unsubscribers:
@@ -101,17 +110,26 @@ class ChangeTracer:
 
     def steps_reported(self, node: str, steps: Iterable[PodStep]) -> None:
         """Handle a node's report on the starts of its pods."""
-        self.tracker.steps_reported(node, steps, self.clock())
+        with self._discarding_on_error():
+            self.tracker.steps_reported(node, steps, self.clock())
 
     def proxy_applied(self, proxy: str, revision: int, ago_s: float) -> None:
         """Note that a proxy applied an EndpointSlice revision `ago_s` seconds ago."""
         now = self.clock()
-        self.tracker.proxy_applied(proxy, revision, now - ago_s, now)
+        with self._discarding_on_error():
+            self.tracker.proxy_applied(proxy, revision, now - ago_s, now)
 
-    def _on_updates(
-        self, handler: Callable[[Sequence[CacheUpdate], float], None], updates: list[CacheUpdate]
-    ) -> None:
-        handler(updates, self.clock())
+    @contextlib.contextmanager
+    def _discarding_on_error(self) -> Iterator[None]:
+        try:
+            yield
+        except Exception:
+            log.exception("traces discarded")
+            self.tracker = self._new_tracker()
+
+    def _on_updates(self, handler: _UpdateHandler, updates: list[CacheUpdate]) -> None:
+        with self._discarding_on_error():
+            handler(self.tracker, updates, self.clock())
         if self.tracker.open:
             self._has_open_changes.set()
 

@@ -68,6 +68,8 @@ async def serve(listeners: Iterable[socket.socket], client: Client) -> None:
             if (failure := error.details() or "") != last_failure:
                 log.warning("the leader did not serve the kubelet port", why=failure)
                 last_failure = failure
+        except Exception:  # A scrape must not stop the agent.
+            log.exception("connection to the kubelet port not relayed")
 
     async def accept(listener: socket.socket) -> None:
         while True:

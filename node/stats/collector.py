@@ -16,6 +16,7 @@ from typing import NamedTuple
 import structlog
 
 from holdfast.api.rpc.v1.usage_pb2 import NodeUsage
+from holdfast.api.side_work import log_failure
 from holdfast.api.usage.files import HistoryFile
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.machine.containers import ContainerStage
@@ -111,7 +112,8 @@ class StatsCollector:
         self._report(usage)
         # The first sample's rates are means since each start, not recent usage.
         if self.history is not None and previous_sample is not None:
-            self.history.add_sample(usage, self._machines, now)
+            with log_failure("usage not added to the history"):
+                self.history.add_sample(usage, self._machines, now)
         for uid, pod in sample.pods.items():
             machine = self._machines.get(uid)
             if machine is not None and (

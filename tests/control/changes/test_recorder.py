@@ -18,6 +18,7 @@ from holdfast.control.changes import backlog, rows
 from holdfast.control.config import ControlConfig
 from holdfast.control.main import ControlNode
 from holdfast.control.registry import Intent, IntentVerb
+from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
 from tests.control.changes.histories import DAY_S, DEV, config_map, deployment, recording
 from tests.control.controllers.world import World
 from tests.node.test_fleet import free_port, until
@@ -110,6 +111,27 @@ async def test_changes_share_a_row_and_expire(world):
         world.now += DAY_S + 100
         await history.put(config_map("new"))
         assert summary(await history.read()) == [("created", "", "new")]
+
+
+async def test_malformed_rows_are_ignored_and_removed(world):
+    malformed = {"a/b/c": b"short", "other-form": rows.encode(world.now, world.now)}
+    writes = [
+        StoreWrite(Key(rows.RESOURCE, "default", name), value, ANY)
+        for name, value in malformed.items()
+    ]
+    await world.engine.commit(Commit(b"", writes))
+    async with recording(world) as history:
+        assert not (await history.read()).changes
+        await history.put(config_map("a"))
+        assert summary(await history.read()) == [("created", "", "a")]
+        assert world.cache.count(rows.RESOURCE) == 1
+
+
+async def test_a_failing_observer_fails_neither_the_write_nor_the_history(world):
+    async with recording(world) as history:
+        world.registry.observers.insert(0, lambda _: 1 / 0)
+        await history.put(config_map("a"))
+        assert summary(await history.read()) == [("created", "", "a")]
 
 
 async def test_switching_it_off_removes_the_history(world):

@@ -26,9 +26,12 @@ class TracedWorld(World):
     def __init__(self) -> None:
         super().__init__()
         self.applied = {"n1": 1, "n2": 1}
-        bits = random.Random(1).getrandbits
+        self.bits = random.Random(1).getrandbits
         self.tracer = ChangeTracer(
-            self.cache, lambda: self.now, bits, lambda: min(self.applied.values())
+            self.cache,
+            lambda: self.now,
+            lambda count: self.bits(count),
+            lambda: min(self.applied.values()),
         )
         self.registry.observers.append(self.tracer.on_commit)
 
@@ -167,6 +170,15 @@ async def test_a_wait_for_a_dependency_is_a_step(world: TracedWorld) -> None:
     await world.wait(5)
     span = world.span("Dependencies")
     assert span.unfinished and "service/db" in span.attributes["holdfast.detail"]
+
+
+async def test_an_error_costs_only_the_traces(world: TracedWorld) -> None:
+    bits, world.bits = world.bits, lambda count: count // 0
+    await world.deploy(name="untraced")
+    assert (len(world.all(PODS)), world.traces(name="untraced")) == (1, [])
+    world.bits = bits
+    await world.deploy()
+    assert len(world.traces()) == 1
 
 
 async def test_the_number_of_traces_of_an_object_is_bounded(world: TracedWorld) -> None:
