@@ -210,7 +210,9 @@ class UplinkSession:
         return outcomes(written.reply)
 
     async def report(self, message: sessions_pb2.NodeMessage) -> None:
-        """Send a message that needs no response. It is lost if the session has ended."""
+        """Send a message that needs no response. It is lost while there is no session."""
+        if not self.connected:  # A new stream must carry nothing but its Hello until the Welcome.
+            return
         with contextlib.suppress(ApiError):
             await self._send(message)
 

@@ -30,6 +30,8 @@ class FakeSessionsService(sessions_pb2_grpc.SessionsServicer):
         self.received = []
         self.streams = 0
         self.leader = None  # If set, clients are redirected to this leader.
+        self.may_welcome = asyncio.Event()
+        self.may_welcome.set()
         self.answer = None  # Builds the reply to a batch number. If None, writes end the stream.
         self.leaving = asyncio.Queue()  # Heartbeats that ask for a pod to be drained.
 
@@ -38,6 +40,7 @@ class FakeSessionsService(sessions_pb2_grpc.SessionsServicer):
         await context.read()
         if self.leader is not None:
             await abort(context, not_leader("another leads", [self.leader]))
+        await self.may_welcome.wait()
         await context.write(wire.ControlMessage(welcome={"beat_interval_ms": INTERVAL_MS}))
         while (message := await context.read()) is not grpc.aio.EOF:
             self.received.append(message)
@@ -214,6 +217,22 @@ async def test_policy_checks_pass_with_an_older_control_node(tmp_path):
     assert result == wire.PolicyCheckResult()
     assert statuses[-1] == wire.PolicyStatus(revision=7)
     assert not any(message.HasField("policy_check") for message in harness.service.received)
+
+
+async def test_no_report_is_sent_before_the_welcome(tmp_path):
+    async with session(tmp_path) as env:
+        env.service.may_welcome.clear()
+        with pytest.raises(ApiError):  # This ends the first stream.
+            await env.session.batch([write()])
+        while env.service.streams < 2:  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+        await env.session.report(wire.NodeMessage(pod_steps={}))
+        env.opened.clear()
+        env.service.answer = success_reply
+        env.service.may_welcome.set()
+        await env.opened.wait()
+        await env.session.batch([write()])
+        assert not any(message.HasField("pod_steps") for message in env.service.received)
 
 
 async def test_without_a_session_nothing_is_sent():
