@@ -81,12 +81,19 @@ class HistoryFile:
     def _write(self, records: Iterable[Any]) -> None:
         temporary = self._path.with_suffix(".tmp")
         with self._write_lock:
-            descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-            with os.fdopen(descriptor, "wb") as raw, gzip.open(raw, "wt", compresslevel=1) as file:
-                file.write(json.dumps(_HEADER) + "\n")
-                for record in records:
-                    file.write(json.dumps(record, default=_encode_bytes) + "\n")
-            temporary.replace(self._path)
+            try:
+                _write_records(temporary, records)
+                temporary.replace(self._path)
+            finally:
+                temporary.unlink(missing_ok=True)  # A partial file would keep a full disk full.
+
+
+def _write_records(path: Path, records: Iterable[Any]) -> None:
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+    with os.fdopen(descriptor, "wb") as raw, gzip.open(raw, "wt", compresslevel=1) as file:
+        file.write(json.dumps(_HEADER) + "\n")
+        for record in records:
+            file.write(json.dumps(record, default=_encode_bytes) + "\n")
 
 
 def _encode_bytes(data: bytes) -> dict[str, str]:

@@ -83,7 +83,8 @@ class _Totals:
         grid, integrals = self._grid, self._integrals
         seconds = [0.0] * grid.points
         peaks = {column: [0.0] * grid.points for column in _PEAKS}
-        for start, end, values in history.ring_for(grid).rows(grid.start):
+        after = min(grid.start, self._current_from - 1)  # A short grid may begin after that row.
+        for start, end, values in history.ring_for(grid).rows(after):
             index = -1
             until = grid.end if end >= self._current_from else end
             for index, overlap_s in grid.overlaps(start, until):
@@ -92,7 +93,7 @@ class _Totals:
                     integrals[column][index] += values[column] * overlap_s
                 for column, points in peaks.items():
                     points[index] = max(points[index], values[column])
-            if index >= 0:
+            if index >= 0 and end > grid.start:
                 index = min(index, (end - 1 - grid.start) // grid.step_s)
                 for column in _COUNTS:
                     integrals[column][index] += values[column]

@@ -82,6 +82,23 @@ async def test_a_damaged_file_is_ignored(machine, tmp_path):
     assert not restored.pods
 
 
+async def test_a_failed_save_leaves_no_partial_file(tmp_path):
+    (tmp_path / files.FILE_NAME).mkdir()
+    await files.HistoryFile(tmp_path, NodeHistory()).save()
+    assert not (tmp_path / files.FILE_NAME).with_suffix(".tmp").exists()
+
+
+async def test_a_period_that_begins_after_the_last_sample_has_the_present_usage(machine):
+    history = NodeHistory()
+    sample(history, machine, "a", 10)
+    machine.containers[0].restarts = 1
+    sample(history, machine, "a", 20)
+    request = NodeHistoryRequest(start_time=START + 20, step_s=10, points=1, now=START + 21)
+    request.groups.add(uids=["a"])
+    [series] = (await history_queries.answer(history, request, START + 21)).series
+    assert (series.cpu_cores[0] > 0, series.restarts[0]) == (True, 0)
+
+
 def test_ended_pods_are_bounded_by_number_and_age(machine):
     history = NodeHistory()
     for number in range(ENDED_PODS_MAX + 10):
