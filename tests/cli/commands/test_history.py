@@ -93,12 +93,12 @@ def test_secret_values_are_hidden_and_only_readers_see_changes(local_cluster):
         {"path": path, "before": "", "after": "", "redacted": True}
         for path in ("data.login", "metadata.annotations.note")
     ]
-    local_cluster.run("apply", "-f", "-", stdin=BINDING % ("view", "view", "viewer"))
+    local_cluster.run("apply", "-f", "-", stdin=BINDING % ("view", "view", "historian"))
     local_cluster.run("create", "configmap", "public")
-    visible = changes(local_cluster, "changes", "-A", "--as=viewer")
+    visible = changes(local_cluster, "changes", "-A", "--as=historian")
     assert {change["namespace"] for change in visible} == {local_cluster.namespace}
     assert {"keys", "public"} & {change["name"] for change in visible} == {"public"}
-    assert "cannot get" in local_cluster.refused("history", "secret/keys", "--as=viewer")
+    assert "cannot get" in local_cluster.refused("history", "secret/keys", "--as=historian")
 
 
 def test_impersonation_and_the_filter_by_user(local_cluster):
@@ -154,6 +154,7 @@ def test_why_names_the_quota(shared_cluster):
     cluster.run("create", "quota", "other", "--hard=secrets=5")
     cluster.run("create", "quota", "small", "--hard=pods=1")
     cluster.run("scale", "deployment/web", "--replicas=2")
+    cluster.eventually("created ResourceQuota small", "why", "deployment/web")
     output = cluster.eventually("from 1 to 2", "why", "deployment/web")
     assert "created ResourceQuota small" in output
     assert "ResourceQuota other" not in output

@@ -69,6 +69,12 @@ class ScrapedCluster:
         for work in (node.uplink.run(), relay.serve([listener], client)):
             self.stack.push_async_callback(cancel, asyncio.create_task(work))
         await milestones.registered.wait()
+
+        async def can_be_scraped():
+            endpoints = (await self.admin.get("nodes", name)).status.daemonEndpoints
+            return endpoints.kubeletEndpoint.Port and node.uplink.session.connected
+
+        await until(can_be_scraped, "the node's port and session")
         return f"https://127.0.0.1:{port}", endpoint
 
     async def token(self, name, resource="", nodes=()):
