@@ -5,9 +5,11 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api.meta.v1 import meta_pb2
+from holdfast.api.objects.templates import HASH_LABEL
 
 if TYPE_CHECKING:
     from holdfast.api.kinds import Kind
@@ -19,6 +21,20 @@ def controller_of(item: meta_pb2.ObjectMeta) -> meta_pb2.OwnerReference | None:
         if owner.controller:
             return owner
     return None
+
+
+def workload_of(controller: str, pod_labels: Mapping[str, str]) -> str:
+    """Return the Deployment or CronJob behind a pod's controller, or else the controller.
+
+    Both have the form KIND/NAME. Only the name is used, because the controller may be gone.
+    """
+    kind, _, name = controller.partition("/")
+    parent, _, suffix = name.rpartition("-")
+    if kind == "ReplicaSet" and suffix == pod_labels.get(HASH_LABEL):
+        return f"Deployment/{parent}"
+    if kind == "Job" and suffix.isdigit() and len(suffix) == 8:  # minutes since 1970
+        return f"CronJob/{parent}"
+    return controller
 
 
 def is_controlled_by(item: meta_pb2.ObjectMeta, uid: str) -> bool:

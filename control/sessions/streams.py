@@ -67,6 +67,18 @@ class DialBackStream:
         frame.ClearField("ticket")
         return frame
 
+    async def read_reply(self, bytes_max: int) -> bytes | None:
+        """Return the data up to a frame with `end`, or None if it is incomplete or too large.
+
+        Raises ApiError as `read` does.
+        """
+        data = bytearray()
+        while len(data) <= bytes_max and (frame := await self.read()) is not None:
+            data += frame.data
+            if frame.end:
+                return bytes(data)
+        return None
+
     async def _end(self) -> None:
         """Handle the end of the node's frames.
 

@@ -8,14 +8,12 @@ workload that never ran there.
 from __future__ import annotations
 
 import itertools
-import re
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api.objects import owners
-from holdfast.api.objects.templates import HASH_LABEL
 from holdfast.api.usage.files import HistoryFile
 from holdfast.api.usage.rings import DAY_S
 from holdfast.control.manager import Component
@@ -26,8 +24,6 @@ if TYPE_CHECKING:
     from holdfast.control.cache import Cache, CacheUpdate
 
 DELETED_PODS_MAX = 10_000
-_SCHEDULED_MINUTE = re.compile(r"\d{8,}")
-"""The suffix that a CronJob gives to its Jobs."""
 
 
 class PodPlacement(NamedTuple):
@@ -45,17 +41,8 @@ class PodPlacement(NamedTuple):
 
     @property
     def workload(self) -> str:
-        """The Deployment or CronJob behind the controller, or else the controller.
-
-        It is derived from the controller's name, because that object may be gone.
-        """
-        kind, _, name = self.controller.partition("/")
-        parent, _, suffix = name.rpartition("-")
-        if kind == "ReplicaSet" and suffix == self.labels.get(HASH_LABEL):
-            return f"Deployment/{parent}"
-        if kind == "Job" and _SCHEDULED_MINUTE.fullmatch(suffix):
-            return f"CronJob/{parent}"
-        return self.controller
+        """The Deployment or CronJob behind the controller, or else the controller."""
+        return owners.workload_of(self.controller, self.labels)
 
 
 def placement_of(pod: core.Pod) -> PodPlacement | None:

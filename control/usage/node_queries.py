@@ -30,12 +30,9 @@ async def ask_by_ticket(
 ) -> NodeHistoryReply:
     """Return a node's reply, from a stream that it dials. Raises ApiError."""
     stream = await streams.open(node, Ticket(usage_history=request))
-    data = bytearray()
     try:
-        while (frame := await stream.read()) is not None and len(data) <= REPLY_BYTES_MAX:
-            data += frame.data
-            if frame.end:
-                return NodeHistoryReply.FromString(bytes(data))
+        if (data := await stream.read_reply(REPLY_BYTES_MAX)) is not None:
+            return NodeHistoryReply.FromString(data)
     except DecodeError:
         pass
     finally:

@@ -39,11 +39,8 @@ async def fetch(streams: PodStreams, request: wire.NodeMetricsRequest, identity:
 
 
 async def _read(node_stream: DialBackStream) -> bytes:
-    data = bytearray()
-    while len(data) <= GZIPPED_BYTES_MAX and (frame := await node_stream.read()) is not None:
-        if frame.end:
-            return bytes(data)
-        data += frame.data
+    if (data := await node_stream.read_reply(GZIPPED_BYTES_MAX)) is not None:
+        return data
     message = f'the metrics of node "{node_stream.node}" are incomplete or too large'
     raise ApiError(Reason.UNAVAILABLE, message)
 

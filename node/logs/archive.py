@@ -23,6 +23,7 @@ from typing import BinaryIO, NamedTuple
 import structlog
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects.owners import workload_of
 from holdfast.node.directories import PRIVATE_MODE
 from holdfast.node.logs import retention, segments
 from holdfast.node.logs.retention import ArchiveBudget, ArchivedFile
@@ -61,13 +62,7 @@ class LoggedPod(NamedTuple):
 
         This works after the ReplicaSet or Job in between has been deleted.
         """
-        kind, _, name = self.owner.partition("/")
-        stem, _, suffix = name.rpartition("-")
-        if kind == "ReplicaSet" and suffix == self.labels.get("pod-template-hash"):
-            return f"Deployment/{stem}"
-        if kind == "Job" and suffix.isdigit() and len(suffix) == 8:  # minutes since 1970
-            return f"CronJob/{stem}"
-        return self.owner or f"Pod/{self.name}"
+        return workload_of(self.owner, self.labels) or f"Pod/{self.name}"
 
 
 def describe_pod(pod: core.Pod) -> LoggedPod:
