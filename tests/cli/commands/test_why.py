@@ -35,7 +35,7 @@ def test_suggested_command_fixes_an_unschedulable_pod(local_cluster: Cluster) ->
 def test_invalid_arguments_are_rejected(local_cluster: Cluster) -> None:
     assert local_cluster.refused("why", "pod/none") == 'pods "none" not found'
     assert local_cluster.refused("why", "service/web") == 'services "web" not found'
-    assert "TYPE/NAME" in local_cluster.refused("why", code=2)
+    assert "TYPE/NAME" in local_cluster.refused("why", "pods", code=2)
 
 
 def test_a_missing_namespace_is_not_reported_as_healthy(local_cluster: Cluster) -> None:
