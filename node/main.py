@@ -31,7 +31,8 @@ from holdfast.api.tls import bootstrap, certificates, credentials, tokens
 from holdfast.api.tls.assertion import Asserter
 from holdfast.node import host, teardown
 from holdfast.node.agent import cni
-from holdfast.node.agent.agent import AgentSettings, NodeAgent
+from holdfast.node.agent.agent import NodeAgent
+from holdfast.node.agent.settings import AgentSettings
 from holdfast.node.cgroups import CgroupManager
 from holdfast.node.config import NodeConfig
 from holdfast.node.dependencies import NodeDependencies

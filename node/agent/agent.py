@@ -16,7 +16,6 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
 from pathlib import Path
-from typing import NamedTuple
 
 import structlog
 
@@ -34,17 +33,16 @@ from holdfast.node.agent.observability import AgentObservability
 from holdfast.node.agent.pleg import Inventory, Pleg, take_inventory
 from holdfast.node.agent.policy_gate import PolicyGate
 from holdfast.node.agent.proxy_listener import ProxyListener
+from holdfast.node.agent.settings import AgentSettings
 from holdfast.node.csi import csinode, layout
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.deviceplugins.manager import DeviceManager
 from holdfast.node.eviction.manager import EvictionCallbacks, EvictionManager
-from holdfast.node.eviction.thresholds import EvictionSettings, EvictionSignal
+from holdfast.node.eviction.thresholds import EvictionSignal
 from holdfast.node.fencing.manager import FencingManager
 from holdfast.node.images import image_gc
-from holdfast.node.images.gc_policy import ImageGcPolicy
 from holdfast.node.images.image_gc import ImageGarbageCollector
 from holdfast.node.machine import adoption, events
-from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S
 from holdfast.node.machine.instructions import RecordPodEvent
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle
@@ -52,6 +50,7 @@ from holdfast.node.nodestatus import NETWORK_UNAVAILABLE, PRESSURE_REASONS, Node
 from holdfast.node.operations.executor import OperationExecutor
 from holdfast.node.pod_manager import PodManager
 from holdfast.node.stats.collector import StatsCollector
+from holdfast.node.stats.history import NodeHistory
 from holdfast.node.stats.subscriptions import SubscriptionReporter
 from holdfast.node.streams import termination_log
 from holdfast.node.streams.dial import StreamDialer
@@ -77,24 +76,6 @@ INVENTORY_RETRY_S = 0.5
 """The delay before startup retries to reach the runtime and list its containers."""
 
 log = structlog.get_logger()
-
-
-class AgentSettings(NamedTuple):
-    """The node agent's tunable settings."""
-
-    image_gc: ImageGcPolicy = ImageGcPolicy()
-    """The thresholds for image garbage collection."""
-    eviction: EvictionSettings = EvictionSettings(())
-    """The eviction thresholds. By default no pod is evicted."""
-    crash_max_s: float = CRASH_MAX_S
-    """The longest CrashLoopBackOff delay."""
-    crash_first_s: float = CRASH_FIRST_S
-    """The first CrashLoopBackOff delay."""
-    plugin_directories: tuple[Path, ...] = ()
-    """Where device plugins can register, in addition to the directory that pods mount as
-    /var/lib/kubelet/device-plugins."""
-    usage_history: bool = True
-    """Whether to keep the last day's resource usage."""
 
 
 class NodeAgent:
@@ -151,9 +132,7 @@ class NodeAgent:
         self.pleg = Pleg(
             deps, self.pods.machines, deliver, self._set_runtime_error, self._pods_synced
         )
-        self._records = AgentObservability(
-            deps, self.pods.machines, self.writer.record, self.pleg.relist_durations, proxies
-        )
+        self._records = self._observability(proxies, settings)
         self._fencing = self._fencing_manager(deps)
         self._policy_gate = PolicyGate(self._check_policies, timers.now)
         self.executor = InstructionExecutor(
@@ -169,7 +148,7 @@ class NodeAgent:
         self._network_problems: str | None = None  # None until a proxy has connected.
         self._proxy_revision = 0
         self.uplink: Uplink | None = None
-        history = self._records.history if settings.usage_history else None
+        history = self._records.history
         self.stats = StatsCollector(
             deps, self.pods.machines, timers.now, self._report_usage, self.pods.deliver, history
         )
@@ -184,6 +163,16 @@ class NodeAgent:
     def _operations(self) -> OperationExecutor:
         return OperationExecutor(
             self._deps, self._synced_pods, self.pods.deliver, self._leave_services
+        )
+
+    def _observability(self, proxies: Path, settings: AgentSettings) -> AgentObservability:
+        return AgentObservability(
+            self._deps,
+            self.pods.machines,
+            self.writer.record,
+            self.pleg.relist_durations,
+            proxies,
+            NodeHistory() if settings.usage_history else None,
         )
 
     def _proxy_listener(self, socket: Path) -> ProxyListener:
@@ -276,7 +265,7 @@ class NodeAgent:
             self.pods.machines,
             self._images_imported,
             self._operations.serve,
-            self.stats.history,
+            self._records.history,
             metrics=self._records.exporter.serve,
         )
         hooks = SessionHooks(

@@ -24,7 +24,7 @@ from holdfast.node.stats.history import NodeHistory
 
 
 class AgentObservability:
-    """The recorders of one node. `history` stays empty unless the stats collector is given it.
+    """The recorders of one node. `history` is None if it is disabled.
 
     `machines` holds each pod's state machine by UID, `record` records an Event about a pod, and
     `proxies` is the socket on which this host's proxies report.
@@ -37,9 +37,10 @@ class AgentObservability:
         record: Callable[[PodMachine, RecordPodEvent], None],
         relist_durations: BucketCounts,
         proxies: Path,
+        history: NodeHistory | None = None,
     ) -> None:
         self.exporter = NodeExporter(deps, machines, relist_durations, proxies)
-        self.history = NodeHistory()
+        self.history = history
         self._deps = deps
         self._machines = machines
         self._record = record
