@@ -58,6 +58,16 @@ async def open_page_ms(context: BrowserContext, path: str, text: str) -> float:
         return (time.monotonic() - started) * 1e3
 
 
+async def switch_to_list_ms(page: Page) -> float:
+    """Go to the list of pods from another page of the open dashboard."""
+    await page.goto(DASHBOARD + "/resources")
+    await shows(page, "All kinds")
+    started = time.monotonic()
+    await page.goto(DASHBOARD + PAGES["list"][0])
+    await shows(page, "density-")
+    return (time.monotonic() - started) * 1e3
+
+
 async def change_ms(page: Page, client: Client, number: int) -> float:
     """Create a pod that comes first in the list, and wait until the page shows it."""
     name = f"a-change-{number:03}"
@@ -100,8 +110,7 @@ async def measure(context: BrowserContext, client: Client, pods: int) -> None:
         times = [await open_page_ms(context, path, text) for _ in range(RUNS)]
         emit(f"dashboard.{name}_ms", times, "ms")
     async with await context.new_page() as page:
-        await page.goto(DASHBOARD + PAGES["list"][0])
-        await shows(page, "density-")
+        emit("dashboard.switch_ms", [await switch_to_list_ms(page) for _ in range(RUNS)], "ms")
         times = [await change_ms(page, client, number) for number in range(10)]
         emit("dashboard.change_ms", times, "ms")
         emit("dashboard.heap_mb", await heap_mb(page, client, pods), "MB")

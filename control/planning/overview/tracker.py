@@ -1,7 +1,7 @@
 """Tracks the pods and Events that may indicate a problem, and wakes the streams of summaries.
 
-It holds nothing while nobody watches. The first watcher scans all pods and Events once. After that,
-a commit only records which of them changed, and the next summary looks at those.
+The first watcher scans all pods and Events once. After that, a commit only records which of them
+changed, and the next summary looks at those. Everything is dropped once nobody watches for a while.
 """
 
 from __future__ import annotations
@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from holdfast.control.store.commands import Change, Key
 
 AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
+LINGER_S = 120.0
+"""How long tracking continues after the last watcher, so that a user who returns needs no scan."""
 _PAGE = 200
 _TRACKED = ("pods", "events")
 _WATCHED = frozenset(
@@ -58,6 +60,7 @@ class SuspectTracker:
         self._scanned = -1  # The generation of the last complete scan.
         self._is_subscribed = False
         self._lock = asyncio.Lock()
+        self._linger: asyncio.TimerHandle | None = None
 
     @contextlib.contextmanager
     def watch(self, namespace: str) -> Iterator[asyncio.Event]:
@@ -66,14 +69,17 @@ class SuspectTracker:
             self._is_subscribed = True
             self._cache.subscribe_to_commits(self._on_commit)
             self._cache.on_reset(self._forget)
-        changed = asyncio.Event()
+        if self._linger is not None:
+            self._linger.cancel()
+            self._linger = None
+        changed, loop = asyncio.Event(), asyncio.get_running_loop()
         self._watchers[changed] = namespace
         try:
             yield changed
         finally:
             del self._watchers[changed]
             if not self._watchers:
-                self._forget()
+                self._linger = loop.call_later(LINGER_S, self._stop)
 
     async def sync(self, now: float) -> None:
         """Bring `pods` and `events` up to date. Call it only inside `watch`."""
@@ -108,12 +114,16 @@ class SuspectTracker:
         else:
             self.events.pop(key, None)
 
+    def _stop(self) -> None:
+        self._linger = None
+        self._forget()
+
     def _forget(self) -> None:
         self.pods, self.events, self._changed = {}, {}, set()
         self._generation += 1
 
     def _on_commit(self, changes: Sequence[Change], updates: list[CacheUpdate]) -> None:
-        if not self._watchers:
+        if not self._watchers and self._linger is None:
             return
         namespaces = set()
         for change, update in zip(changes, updates, strict=True):

@@ -1,39 +1,71 @@
-// Chooses the page for the address.
+// Chooses the page for the address. The first page's modules load first, and the others soon after.
 import { WORKLOADS, kindOf } from "../client/discovery.js";
 import { href, route, routeTarget } from "../shell/router.js";
 import { Card, PageHeader } from "../ui/layout.js";
-import { EmptyState } from "../ui/states.js";
-import { html } from "../vendor/core.js";
-import { ApplicationPage } from "./application.js";
-import { ApplicationsPage } from "./applications.js";
-import { ChangesPage } from "./changes.js";
-import { CreatePage } from "./create.js";
-import { KindsPage } from "./kinds.js";
-import { ListPage } from "./list.js";
-import { LogsPage } from "./logs.js";
-import { NodesPage } from "./nodes.js";
-import { ObjectPage } from "./object.js";
-import { OverviewPage } from "./overview.js";
+import { EmptyState, ErrorState, Loading } from "../ui/states.js";
+import { html, signal } from "../vendor/core.js";
 
-/** The pages whose path has at most one segment. */
-const SECTIONS = new Map([
-  ["", OverviewPage],
-  ["applications", ApplicationsPage],
-  ["nodes", NodesPage],
-  ["logs", LogsPage],
-  ["changes", ChangesPage],
-  ["resources", KindsPage],
-  ["create", CreatePage],
-]);
+const OTHERS_AFTER_MS = 1_500;
+
+/** @type {Record<string, () => Promise<unknown>>} */
+const PAGES = {
+  application: async () => (await import("./application.js")).ApplicationPage,
+  applications: async () => (await import("./applications.js")).ApplicationsPage,
+  changes: async () => (await import("./changes.js")).ChangesPage,
+  create: async () => (await import("./create.js")).CreatePage,
+  list: async () => (await import("./list.js")).ListPage,
+  logs: async () => (await import("./logs.js")).LogsPage,
+  nodes: async () => (await import("./nodes.js")).NodesPage,
+  object: async () => (await import("./object.js")).ObjectPage,
+  overview: async () => (await import("./overview.js")).OverviewPage,
+  resources: async () => (await import("./kinds.js")).KindsPage,
+};
+/** The pages whose path is their name. */
+const SECTIONS = ["applications", "changes", "create", "logs", "nodes", "resources"];
+
+/** @type {Map<string, {value: unknown}>} Each page's component, as a signal. */
+const components = new Map();
+
+/** @param {string} name */
+function component(name) {
+  const known = components.get(name);
+  if (known) return known;
+  const loaded = signal(/** @type {unknown} */ (Loading));
+  components.set(name, loaded);
+  PAGES[name]().then(
+    (page) => (loaded.value = page),
+    () => (loaded.value = NotLoaded),
+  );
+  return loaded;
+}
+
+/** Return the name of the page for the address, or "". @param {string} [resource] */
+function pageName(resource) {
+  const [section] = route.value.path;
+  if (!section) return "overview";
+  if (!resource) return SECTIONS.includes(section) ? section : "";
+  if (!["applications", "resources"].includes(section)) return "";
+  if (!routeTarget.value) return "list";
+  return WORKLOADS.includes(resource) ? "application" : "object";
+}
+
+/** Start to load the pages, so that they work later even while the connection is lost. */
+export function loadPages() {
+  component(pageName(route.value.path[1]) || "overview");
+  setTimeout(() => Object.keys(PAGES).forEach(component), OTHERS_AFTER_MS);
+}
 
 export function CurrentPage() {
-  const [section = "", resource] = route.value.path;
-  if (!resource) return html`<${SECTIONS.get(section) ?? UnknownPage} />`;
-  const kind = kindOf(resource);
-  if (!kind || !["applications", "resources"].includes(section)) return html`<${UnknownPage} />`;
-  if (!routeTarget.value) return html`<${ListPage} kind=${kind} />`;
-  const target = { ...routeTarget.value, resource: kind.resource };
-  return html`<${WORKLOADS.includes(kind.resource) ? ApplicationPage : ObjectPage} kind=${kind} target=${target} />`;
+  const [, resource] = route.value.path;
+  const kind = resource ? kindOf(resource) : undefined;
+  const name = resource && !kind ? "" : pageName(kind?.resource);
+  if (!name) return html`<${UnknownPage} />`;
+  const target = kind && routeTarget.value && { ...routeTarget.value, resource: kind.resource };
+  return html`<${component(name).value} kind=${kind} target=${target} />`;
+}
+
+function NotLoaded() {
+  return html`<${ErrorState} error=${new Error("This page could not be loaded. Reload the dashboard.")} />`;
 }
 
 function UnknownPage() {

@@ -21,7 +21,7 @@ const DISCOVERY_REFRESH_MS = 60_000;
 const focusMain = () => document.querySelector("main")?.focus();
 
 export function Shell() {
-  const isConnected = hello.value && !reconnecting.value;
+  const isConnected = !reconnecting.value;
   const discovery = useAsync(
     String(isConnected),
     async () => isConnected && loadKinds(),
