@@ -35,8 +35,8 @@ def test_client_library(shared_cluster: Cluster, library: str) -> None:
 
 
 def test_kopf_operator(shared_cluster: Cluster) -> None:
-    namespaced = shared_cluster.inside("operated")
-    command = [sys.executable, "-m", "kopf", "run", "--standalone", "-n", "operated"]
+    namespaced = shared_cluster.inside("kopf")
+    command = [sys.executable, "-m", "kopf", "run", "--standalone", "-n", "kopf"]
     operator = subprocess.Popen(
         [*command, PROGRAMS / "operator_with_kopf.py"],
         env=namespaced.environment,
