@@ -359,7 +359,7 @@ class NodeAgent:
         return self.uplink is not None and await self.uplink.session.lease()
 
     def _on_pod_changed(self, machine: PodMachine) -> None:
-        self._records.exporter.pod_starts.observe(machine)
+        self._records.on_pod_changed(machine)
         self.writer.changed(machine)
 
     def _on_pod_gone(self, uid: str) -> None:

@@ -18,6 +18,7 @@ import structlog
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.pods.bandwidth import requested_limits as requested_bandwidth
+from holdfast.api.side_work import log_failure
 from holdfast.node.agent import bandwidth, containers, resize, sandboxes
 from holdfast.node.agent.policy_gate import PolicyGate
 from holdfast.node.agent.step_reporter import StepReporter
@@ -155,7 +156,8 @@ class InstructionExecutor:
             async with semaphore:
                 event = await self._handlers[type(instruction)](machine, instruction)
         if event is not None:
-            self.steps.end(machine, instruction, event, started_at)
+            with log_failure("step not reported"):
+                self.steps.end(machine, instruction, event, started_at)
             self._deliver(machine.uid, event)
             if isinstance(event, events.ContainerStarted):
                 for held_event in self._deps.owners.started(event.id):

@@ -45,6 +45,11 @@ class AgentObservability:
         self._machines = machines
         self._record = record
 
+    def on_pod_changed(self, machine: PodMachine) -> None:
+        """Handle a change of a pod's status."""
+        with log_failure("pod start not timed"):
+            self.exporter.pod_starts.observe(machine)
+
     async def run(self) -> None:
         """Rotate and archive logs, and report full volumes, until cancelled."""
         try:

@@ -63,7 +63,7 @@ class PodStartTimer:
         if machine.uid not in self._seen_at:
             return
         start_times = [record.started_at for record in machine.containers]
-        if all(start_times):
+        if start_times and all(start_times):  # A rejected pod has no containers.
             self._durations.observe(max(0.0, max(start_times) - self._seen_at.pop(machine.uid)))
 
     def collect(self, text: MetricsText) -> None:

@@ -169,9 +169,10 @@ class ScenarioCluster:
         return file.read_text().strip() if file.exists() else ""
 
     def leftovers(self, pod: core.Pod) -> list[str]:
-        """Return the files, mounts and cgroups that are left of a pod."""
+        """Return the files, mounts and cgroups that are left of a pod. Its logs are archived."""
         uid = pod.metadata.uid
-        remnants = [str(path) for path in self.node_directory.glob(f"*/*{uid}*")]
+        paths = self.node_directory.glob(f"*/*{uid}*")
+        remnants = [str(path) for path in paths if path.parent.name != "log-archive"]
         remnants += [
             line for line in Path("/proc/self/mounts").read_text().split("\n") if uid in line
         ]
