@@ -34,7 +34,7 @@ async def ask_by_ticket(
         if (data := await stream.read_reply(REPLY_BYTES_MAX)) is not None:
             return NodeHistoryReply.FromString(data)
     except DecodeError:
-        pass
+        pass  # Reported below.
     finally:
         stream.finish()
     raise ApiError(Reason.INTERNAL, "the reply is malformed or too large")

@@ -49,7 +49,7 @@ class RequestSpans:
                 self._spans.append(_span(fields, target).encode())
 
     def move_to(self, report: TrafficReport) -> None:
-        """Put the spans into a report, and start anew."""
+        """Move the queued spans and the number of dropped ones into a report."""
         report.spans.extend(self._spans)
         report.dropped_spans = self.dropped
         self._spans, self.dropped = [], 0

@@ -228,7 +228,7 @@ class LogArchive:
                 with path.open("rb"), self.lock:
                     path.unlink()
         except (FileNotFoundError, InterruptedError):
-            pass
+            pass  # The file was deleted meanwhile, or the agent is stopping.
         except OSError as error:
             log.warning("log not compressed", path=str(path), why=str(error))
 

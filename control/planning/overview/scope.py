@@ -55,7 +55,7 @@ class OverviewScope:
         self.slices = Slices()
         revision = cache.revision
         self.readiness = ReadinessContext(caller, event_history.RECENT_S, revision, revision)
-        """Evaluates objects as a caller would who has waited for a long time."""
+        """Evaluates readiness, and takes all recent Events into account."""
         self._workloads: dict[str, CacheEntry | None] = {}
 
     def includes(self, resource: str, namespace: str) -> bool:
