@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 FIRST = 1
 """The format of release 0.1.0."""
-KNOWN = 5
+KNOWN = 6
 """The newest format that this program reads and writes."""
 
 

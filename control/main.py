@@ -89,6 +89,7 @@ from holdfast.control.rpc.server import ControlGrpcServer, GrpcListener, ListenE
 from holdfast.control.sessions.drivers import SessionCsiCaller
 from holdfast.control.sessions.sessions import NodeSessions
 from holdfast.control.sessions.streams import StreamBroker
+from holdfast.control.sessions.volume_tasks import VolumeTaskCaller
 from holdfast.control.store.encryption.cipher import SALT_BYTES, Cipher, derive_root_key
 from holdfast.control.store.encryption.engine import EncryptingEngine
 from holdfast.control.store.encryption.rotation import DataKeyManager
@@ -399,6 +400,7 @@ class ControlNode:
             member_list=core.member_list,
             drivers=SessionCsiCaller(core.streams),
             operation_agents=OperationAgents(core.streams, self._auditor),
+            volume_agents=VolumeTaskCaller(core.streams),
             planner=core.planner,
             ca=self._ca,
             account_tokens=self._accounts,

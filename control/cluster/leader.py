@@ -58,6 +58,7 @@ if TYPE_CHECKING:
     from holdfast.control.scheduler.table import NodeTable
     from holdfast.control.sessions.drivers import CsiCaller
     from holdfast.control.sessions.sessions import NodeSessions
+    from holdfast.control.sessions.volume_tasks import VolumeAgents
     from holdfast.control.store.encryption.rotation import DataKeyManager
 
 RETRY_S = 0.1
@@ -85,6 +86,8 @@ class LeaderDependencies:
     """Calls CSI drivers for the storage controllers."""
     operation_agents: OperationAgents
     """Carries out Operations on the nodes."""
+    volume_agents: VolumeAgents
+    """Has the nodes save, restore and copy the data of volumes."""
     planner: Planner
     """Receives the scheduler's node table in each term."""
     ca: CertificateAuthority

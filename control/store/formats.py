@@ -25,6 +25,9 @@ _USER_VERSION_OFFSET = 1
 APPLICATIONS = 5
 """The first format whose releases all know objectives, Operations, dependencies, automatic
 rollbacks and configuration in revisions."""
+DATA_PROTECTION = 6
+"""The first format whose releases all know scheduled backups, volume snapshots, volume moves and
+federation."""
 
 
 class RowLookup(Protocol):

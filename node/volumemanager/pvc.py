@@ -94,7 +94,10 @@ async def ensure_directory(
     """
     name = volume.metadata.name
     path = volumes_dir(data) / volume.spec.persistentVolumeSource.local.path
-    if directories.state(volume, [pod]) is DirectoryState.PENDING:
+    state = directories.state(volume, [pod])
+    if state is DirectoryState.POPULATING:
+        raise VolumeError(f'the data of claim "{volume.spec.claimRef.name}" is not complete yet')
+    if state is DirectoryState.PENDING:
         if directories.ANNOTATION in volume.metadata.annotations:
             await _create_and_record(objects.require_client(), name, path)
         else:  # Control nodes of an earlier Holdfast release do not track the directory's state.

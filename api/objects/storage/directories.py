@@ -29,6 +29,9 @@ class DirectoryState(StrEnum):
 
     PENDING = "Pending"
     CREATED = "Created"
+    POPULATING = "Populating"
+    """The leader has the node fill the directory from the claim's data source, and then records
+    `Created`. An agent of an earlier release takes the directory for lost, so it starts no pod."""
 
 
 def state(volume: core.PersistentVolume, pods: Sequence[core.Pod]) -> DirectoryState:
@@ -39,6 +42,8 @@ def state(volume: core.PersistentVolume, pods: Sequence[core.Pod]) -> DirectoryS
     none of the pods has started a container.
     """
     recorded = volume.metadata.annotations.get(ANNOTATION)
+    if recorded == DirectoryState.POPULATING:
+        return DirectoryState.POPULATING
     if recorded is None:
         created_at = volume.metadata.creationTimestamp.seconds
         has_original_pod = any(pod.metadata.creationTimestamp.seconds <= created_at for pod in pods)

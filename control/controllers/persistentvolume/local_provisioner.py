@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import quantity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.storage import claims, directories, matching
+from holdfast.api.objects.storage.directories import DirectoryState
 
 if TYPE_CHECKING:
     from holdfast.api.storage.v1 import storage_pb2 as storage
@@ -33,7 +34,9 @@ def build_volume(
     meta, spec = volume.metadata, volume.spec
     meta.name = claims.volume_name_for(claim)
     meta.annotations[claims.PROVISIONED_BY] = claims.LOCAL
-    meta.annotations[directories.ANNOTATION] = directories.DirectoryState.PENDING
+    has_source = claim.spec.HasField("dataSource") or claim.spec.HasField("dataSourceRef")
+    state = DirectoryState.POPULATING if has_source else DirectoryState.PENDING
+    meta.annotations[directories.ANNOTATION] = state
     meta.finalizers.append(claims.NODE_DATA_FINALIZER)
     size = claim.spec.resources.requests.get(matching.STORAGE)
     spec.capacity.get_or_create(matching.STORAGE).string = size.string if size else "0"

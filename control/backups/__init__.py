@@ -1,0 +1,1 @@
+"""Scheduled backups in restic repositories, which the leader takes, expires and restores."""
