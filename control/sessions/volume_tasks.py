@@ -45,7 +45,10 @@ class VolumeTaskCaller:
         self, node: str, task: VolumeTask, on_progress: OnProgress | None = None
     ) -> VolumeTaskUpdate:
         """See `VolumeAgents.run`."""
-        stream = await self._streams.open(node, wire.Ticket(volume_task=task))
+        try:
+            stream = await self._streams.open(node, wire.Ticket(volume_task=task))
+        except ApiError as error:  # A timeout, or too many tickets.
+            raise ApiError(Reason.UNAVAILABLE, error.message) from None
         try:
             with contextlib.suppress(DecodeError):
                 while (frame := await stream.read()) is not None:

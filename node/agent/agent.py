@@ -61,6 +61,8 @@ from holdfast.node.uplink.link import StartupMilestones, Uplink, UplinkHandlers
 from holdfast.node.uplink.recorder import REAL_NODE_SCALE, NodeEventRecorder
 from holdfast.node.uplink.session import SessionHooks
 from holdfast.node.uplink.writer import StatusWriter
+from holdfast.node.volumedata.context import VolumeContext
+from holdfast.node.volumedata.executor import VolumeTaskExecutor
 from holdfast.node.volumemanager import mounter, pvc
 from holdfast.node.volumes.files import VolumeError
 from holdfast.runtime.interface import ContainerRuntimeError
@@ -165,6 +167,12 @@ class NodeAgent:
             self._deps, self._synced_pods, self.pods.deliver, self._leave_services
         )
 
+    @cached_property
+    def _volume_tasks(self) -> VolumeTaskExecutor:
+        node, deps = self._node_info.name, self._deps
+        context = VolumeContext(node, deps.node_context.data, deps.cgroups, self.pods.machines)
+        return VolumeTaskExecutor(context)
+
     def _observability(self, proxies: Path, settings: AgentSettings) -> AgentObservability:
         return AgentObservability(
             self._deps,
@@ -236,6 +244,7 @@ class NodeAgent:
                 group.create_task(self._deps.drivers.registry.run())
                 group.create_task(self._devices.run())
                 group.create_task(self._records.run())
+                group.create_task(self._volume_tasks.run())
                 group.create_task(self._run_periodically(REFRESH_EVERY_S, self._refresh_volumes))
                 group.create_task(self._run_periodically(image_gc.EVERY_S, self._collect_images))
                 group.create_task(self._run_periodically(HEALTH_EVERY_S, self._report_images))
@@ -267,6 +276,7 @@ class NodeAgent:
             self._operations.serve,
             self._records.history,
             metrics=self._records.exporter.serve,
+            volume_tasks=self._volume_tasks,
         )
         hooks = SessionHooks(
             host.is_shutting_down,

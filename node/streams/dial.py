@@ -1,4 +1,4 @@
-"""Serve requests for logs, exec, attach, port forwarding, CSI calls, image imports and Operations.
+"""Serve the leader's requests, such as for logs, exec, port forwarding, CSI calls and Operations.
 
 The agent serves no port, so the control plane sends it a ticket: the request and an ID. The agent
 dials back with that ID and runs the request on the new gRPC stream.
@@ -34,6 +34,7 @@ from holdfast.node.streams import exec as commands
 from holdfast.node.streams import logs, portforward
 from holdfast.node.streams.log_search import LogSearchServer
 from holdfast.node.streams.logs import LogOptions, LogReader
+from holdfast.node.volumedata.executor import VolumeTaskExecutor
 from holdfast.runtime.interface import AttachOptions, ContainerRuntimeError
 
 STREAMS_MAX = 256
@@ -186,9 +187,11 @@ class StreamDialer:
         operate: Callable[[wire.OperationRequest], Awaitable[wire.OperationReply]] | None = None,
         history: NodeHistory | None = None,
         metrics: Perform | None = None,
+        volume_tasks: VolumeTaskExecutor | None = None,
     ) -> None:
         """`imported` is called after each image import. `operate` carries out Operations."""
         self._metrics = metrics
+        self._volume_tasks = volume_tasks
         self._imported = imported
         self._operate = operate
         self._history = history
@@ -252,6 +255,8 @@ class StreamDialer:
             case "operation" if self._operate is not None:
                 reply = await self._operate(ticket.operation)
                 await stream.write(wire.Frame(data=reply.SerializeToString()))
+            case "volume_task" if self._volume_tasks is not None:
+                await self._volume_tasks.serve(ticket.volume_task, stream.write)
             case _:
                 raise ApiError(Reason.NOT_BUILT, "this node does not support this request")
 

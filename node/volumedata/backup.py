@@ -1,0 +1,147 @@
+"""Saves volumes as restic snapshots.
+
+The volumes are first read while their pods run. If files changed meanwhile and the task allows it,
+the pods are paused, and a second, incremental snapshot of each volume catches up. Those snapshots
+show what a power cut would have left. The first ones stay in the repository, with the same tags.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Sequence
+from pathlib import Path
+
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.restic import Restic, ResticError, SavedSnapshot
+from holdfast.api.restic.repository import DATA
+from holdfast.api.rpc.v1.volume_tasks_pb2 import (
+    VolumeBackup,
+    VolumeBackupResult,
+    VolumeTask,
+    VolumeTaskUpdate,
+)
+from holdfast.node.volumedata import changes, directories, pause
+from holdfast.node.volumedata.context import ReportBytes, VolumeContext
+
+KEY_HINTS_MAX = 1000
+_CHANGED = "files changed while they were read"
+
+
+async def back_up(
+    context: VolumeContext, task: VolumeTask, report: ReportBytes
+) -> VolumeTaskUpdate:
+    """Carry out a VolumeBackup. Raises ApiError or OSError."""
+    request = task.backup
+    paths = [await asyncio.to_thread(context.path_of, v.location) for v in request.volumes]
+    async with context.restic_slots:
+        try:
+            saver = _VolumeSaver(context, await _open(context, request), request, paths)
+            return VolumeTaskUpdate(backups=await saver.save(report))
+        except ResticError as error:
+            raise error.to_api_error() from None
+
+
+async def _open(context: VolumeContext, request: VolumeBackup) -> Restic:
+    restic, url = Restic(request.repository, context.work_dir), request.repository.url
+    restic.key_hint = context.key_hints.get(url, "")
+    if not restic.key_hint:
+        await restic.learn_key_hint()
+        if len(context.key_hints) < KEY_HINTS_MAX:
+            context.key_hints[url] = restic.key_hint
+    return restic
+
+
+class _VolumeSaver:
+    """Saves the volumes of one request, whose directories are `paths`."""
+
+    def __init__(
+        self, context: VolumeContext, restic: Restic, request: VolumeBackup, paths: Sequence[Path]
+    ) -> None:
+        self._context = context
+        self._restic = restic
+        self._request = request
+        self._paths = paths
+
+    async def save(self, report: ReportBytes) -> list[VolumeBackupResult]:
+        since_ns = await asyncio.to_thread(changes.begin_watching, self._paths)
+        live = await self._save_each([volume.parent for volume in self._request.volumes], report)
+        if not await asyncio.to_thread(changes.has_changed, self._paths, since_ns):
+            self._require_complete(live)
+            return [_result(snapshot) for snapshot in live]
+        warning, paused_ms = _CHANGED, 0
+        if limit_s := self._request.max_pause_s:
+            locations = [volume.location for volume in self._request.volumes]
+            try:
+                async with pause.paused(self._context, locations, limit_s):
+                    started = time.monotonic()
+                    final = await self._catch_up(live, since_ns)
+                    paused_ms = int((time.monotonic() - started) * 1000)
+            except TimeoutError:
+                warning += f", and a pause of {limit_s} s was too short to save the changes"
+                paused_ms = limit_s * 1000
+            except OSError as error:
+                warning += f", and the pods could not be paused: {error.strerror or error}"
+            else:
+                if final is not None:
+                    return [
+                        _result(snapshot, first.added_bytes, paused_ms)
+                        for snapshot, first in zip(final, live, strict=True)
+                    ]
+                warning += ", even while this node's pods were paused"
+        await asyncio.to_thread(self._require_complete, live, since_ns)
+        return [_result(snapshot, 0, paused_ms, warning) for snapshot in live]
+
+    async def _catch_up(
+        self, live: Sequence[SavedSnapshot], since_ns: int
+    ) -> list[SavedSnapshot] | None:
+        """Save the changes while the pods are paused. Return None if something still writes."""
+        await asyncio.to_thread(changes.mark_changed_files, self._paths, since_ns)
+        paused_ns = await asyncio.to_thread(changes.now_ns)
+        final = await self._save_each([snapshot.id for snapshot in live], lambda _done, _all: None)
+        if await asyncio.to_thread(changes.has_changed, self._paths, paused_ns):
+            return None
+        self._require_complete(final)
+        return final
+
+    async def _save_each(self, parents: Sequence[str], report: ReportBytes) -> list[SavedSnapshot]:
+        snapshots: list[SavedSnapshot] = []
+
+        def report_sum(done: int, total: int) -> None:
+            earlier = sum(snapshot.bytes for snapshot in snapshots)
+            report(earlier + done, earlier + total)
+
+        for volume, path, parent in zip(self._request.volumes, self._paths, parents, strict=True):
+            snapshot = await self._restic.backup_directory(
+                directories.confined(path, DATA),
+                host=volume.location.claim,
+                tags=self._request.tags,
+                parent=parent,
+                on_bytes=report_sum,
+            )
+            snapshots.append(snapshot)
+        return snapshots
+
+    def _require_complete(
+        self, snapshots: Sequence[SavedSnapshot], since_ns: int | None = None
+    ) -> None:
+        """Raise ApiError if a file is missing, unless it was removed or replaced since then."""
+        for volume, path, saved in zip(self._request.volumes, self._paths, snapshots, strict=True):
+            for name in saved.unreadable:
+                if since_ns is None or not changes.was_replaced(path / name, since_ns):
+                    message = f'cannot read {name[:200]!r} of claim "{volume.location.claim}"'
+                    raise ApiError(Reason.INTERNAL, message)
+
+
+def _result(
+    snapshot: SavedSnapshot, earlier_bytes: int = 0, paused_ms: int = 0, warning: str = ""
+) -> VolumeBackupResult:
+    return VolumeBackupResult(
+        snapshot=snapshot.id,
+        files=snapshot.files,
+        bytes=snapshot.bytes,
+        added_bytes=snapshot.added_bytes + earlier_bytes,
+        point_in_time=not warning,
+        paused_ms=paused_ms,
+        warning=warning,
+    )

@@ -1,0 +1,79 @@
+"""Fills the directories of built-in volumes so that they appear only when they are complete.
+
+The data is written to a staging directory beside the volumes, flushed, and then renamed. The
+functions that are not coroutines block, and all raise OSError.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ctypes
+import os
+import shutil
+import tempfile
+from collections.abc import AsyncIterator, Sequence
+from pathlib import Path
+
+_LIBC = ctypes.CDLL(None, use_errno=True)
+_AT_FDCWD, _RENAME_NOREPLACE, _RENAME_EXCHANGE = -100, 1, 2
+_STAGING_PREFIX = ".staging-"
+_CONFINE = (
+    'mkdir -p -- "$3" && mount --bind -o "nosymfollow,nodev,$1" -- "$2" "$3" && shift 3'
+    ' && exec "$@"'
+)
+
+
+@contextlib.asynccontextmanager
+async def staging(path: Path) -> AsyncIterator[Path]:
+    """Provide an empty directory to `publish` at `path`, and afterwards remove what is left."""
+    stage = Path(await asyncio.to_thread(tempfile.mkdtemp, "", _STAGING_PREFIX, path.parent))
+    try:
+        yield stage
+    finally:
+        await asyncio.to_thread(shutil.rmtree, stage, ignore_errors=True)
+
+
+def publish(stage: Path, path: Path, *, replace: bool = False) -> None:
+    """Flush `stage` and rename it to `path`, which must not exist.
+
+    With `replace`, `path` must exist, and its old contents end up in `stage`.
+    """
+    flush(stage)
+    flags = _RENAME_EXCHANGE if replace else _RENAME_NOREPLACE
+    if _LIBC.renameat2(_AT_FDCWD, os.fsencode(stage), _AT_FDCWD, os.fsencode(path), flags):
+        if replace or path.exists():
+            raise _last_error(path)
+        stage.rename(path)  # Some file systems, such as NFS, do not support the flags.
+    flush(path)
+
+
+def flush(path: Path) -> None:
+    """Write all data of the file system that holds the directory `path` to its disk."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        if _LIBC.syncfs(descriptor):
+            raise _last_error(path)
+    finally:
+        os.close(descriptor)
+
+
+def staging_leftovers(parent: Path) -> list[Path]:
+    """Return the staging directories in `parent`."""
+    return list(parent.glob(f"{_STAGING_PREFIX}*"))
+
+
+def confined(path: Path, mountpoint: str, *, writable: bool = False) -> Sequence[str]:
+    """Return the start of a command line whose program sees the directory `path` at `mountpoint`.
+
+    A pod could replace a directory with a symlink while root reads the volume, and so obtain the
+    node's files. The mount, which only that program sees, therefore follows no symlinks. A relative
+    `mountpoint` is created in the working directory. Concatenate results for several directories.
+    """
+    mount = ("rw" if writable else "ro", str(path.resolve()), mountpoint)
+    return ("unshare", "--mount", "--propagation=slave", "sh", "-c", _CONFINE, "sh", *mount)
+
+
+def _last_error(path: Path) -> OSError:
+    error_number = ctypes.get_errno()
+    return OSError(error_number, os.strerror(error_number), str(path))

@@ -1,0 +1,157 @@
+"""Runs VolumeTasks, and reports their progress to whichever leader follows them.
+
+A task that nobody follows is cancelled after `UNFOLLOWED_S`, so no work continues for a leader that
+has given up. Its result is kept for as long.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import structlog
+
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.rpc.v1 import sessions_pb2 as wire
+from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeTask, VolumeTaskUpdate
+from holdfast.node.volumedata import directories, pause
+from holdfast.node.volumedata.context import VolumeContext
+from holdfast.node.volumemanager import pvc
+
+TASKS_MAX = 128
+"""The most unfinished tasks on a node."""
+UNFOLLOWED_S = 120.0
+PROGRESS_EVERY_S = 1.0
+
+log = structlog.get_logger()
+
+
+@dataclass(slots=True)
+class _TaskState:
+    """A task that runs, or whose result is kept."""
+
+    progress: VolumeTaskUpdate
+    work: asyncio.Task[VolumeTaskUpdate | ApiError] = field(init=False)
+    followers: int = 0
+    expiry: asyncio.TimerHandle | None = None
+
+
+class VolumeTaskExecutor:
+    """The VolumeTasks of one node."""
+
+    def __init__(self, context: VolumeContext) -> None:
+        self.context = context
+        self._tasks: dict[str, _TaskState] = {}
+        self._recovered = asyncio.Event()
+
+    async def run(self) -> None:
+        """Clean up after a killed agent, and then let tasks run until cancelled."""
+        try:
+            stages = await asyncio.to_thread(self._recover)
+            self._recovered.set()
+            for stage in stages:
+                await asyncio.to_thread(shutil.rmtree, stage, ignore_errors=True)
+            await asyncio.Event().wait()
+        finally:
+            await asyncio.gather(*(self._cancel(task_id) for task_id in list(self._tasks)))
+
+    async def serve(
+        self, request: VolumeTask, write: Callable[[wire.Frame], Awaitable[None]]
+    ) -> None:
+        """Start or cancel a task, and `write` its updates until it ends. Raises ApiError."""
+        last = VolumeTaskUpdate()
+        if request.cancel:
+            await self._cancel(request.id)
+        else:
+            last = await self._follow(request.id, self._find_or_start(request), write)
+        last.done = True
+        await write(wire.Frame(data=last.SerializeToString()))
+
+    def _recover(self) -> list[Path]:
+        """Resume paused pods and remove credentials. Return the abandoned staging directories."""
+        if not self.context.work_dir.exists():
+            return []
+        from holdfast.api.restic import process
+
+        process.remove_leftovers(self.context.work_dir)
+        try:
+            pause.resume_all(self.context.work_dir)
+        except OSError as error:
+            log.warning("paused pods were not resumed", why=str(error))
+        return directories.staging_leftovers(pvc.volumes_dir(self.context.data))
+
+    def _find_or_start(self, request: VolumeTask) -> _TaskState:
+        if state := self._tasks.get(request.id):
+            return state
+        if sum(not state.work.done() for state in self._tasks.values()) >= TASKS_MAX:
+            message = f'node "{self.context.node}" already has {TASKS_MAX} tasks on volumes'
+            raise ApiError(Reason.UNAVAILABLE, message)
+        state = self._tasks[request.id] = _TaskState(VolumeTaskUpdate())
+        state.work = asyncio.create_task(self._perform(request, state.progress))
+        return state
+
+    async def _perform(
+        self, request: VolumeTask, progress: VolumeTaskUpdate
+    ) -> VolumeTaskUpdate | ApiError:
+        from holdfast.node.volumedata.actions import ACTIONS
+
+        def report(done: int, total: int) -> None:
+            progress.bytes_done, progress.bytes_total = done, total
+
+        node = f'node "{self.context.node}"'
+        action = ACTIONS.get(request.WhichOneof("action") or "")
+        if action is None:
+            return ApiError(Reason.NOT_BUILT, f"{node} does not support this request")
+        await self._recovered.wait()
+        try:
+            self.context.work_dir.mkdir(mode=0o700, exist_ok=True)
+            return await action(self.context, request, report)
+        except ApiError as error:
+            return error
+        except OSError as error:
+            return ApiError(Reason.INTERNAL, f"{node} failed: {error}")
+        except Exception:
+            log.exception("volume task failed", task=request.id)
+            return ApiError(Reason.INTERNAL, f"{node} had an internal error")
+
+    async def _follow(
+        self, task_id: str, state: _TaskState, write: Callable[[wire.Frame], Awaitable[None]]
+    ) -> VolumeTaskUpdate:
+        if state.expiry is not None:
+            state.expiry.cancel()
+        state.followers += 1
+        try:
+            while not (await asyncio.wait([state.work], timeout=PROGRESS_EVERY_S))[0]:
+                await write(wire.Frame(data=state.progress.SerializeToString()))
+        finally:
+            state.followers -= 1
+            if not state.followers:
+                loop = asyncio.get_running_loop()
+                state.expiry = loop.call_later(UNFOLLOWED_S, self._expire, task_id, state)
+        if state.work.cancelled():
+            self._forget(task_id, state)
+            raise ApiError(Reason.UNAVAILABLE, f'node "{self.context.node}" stopped the task')
+        if isinstance(result := state.work.result(), ApiError):
+            self._forget(task_id, state)
+            raise result
+        return result
+
+    async def _cancel(self, task_id: str) -> None:
+        if state := self._tasks.get(task_id):
+            self._expire(task_id, state)
+            await asyncio.wait([state.work])
+
+    def _expire(self, task_id: str, state: _TaskState) -> None:
+        """Cancel a task, and forget it once it has ended, so that it never runs twice at once."""
+        if not state.work.cancelling():
+            state.work.cancel()
+        state.work.add_done_callback(lambda _: self._forget(task_id, state))
+
+    def _forget(self, task_id: str, state: _TaskState) -> None:
+        if state.expiry is not None:
+            state.expiry.cancel()
+        if self._tasks.get(task_id) is state:
+            del self._tasks[task_id]

@@ -1,0 +1,125 @@
+"""Fills volumes from restic snapshots.
+
+A built-in volume is staged and renamed. Any other volume is written in place, and holds a marker
+file until it is complete, so that another attempt, on any node, knows that it may start over.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import os
+import shutil
+import time
+from pathlib import Path
+
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.restic import Restic, ResticCause, ResticError
+from holdfast.api.restic.repository import DATA
+from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeRestore, VolumeTask, VolumeTaskUpdate
+from holdfast.node.volumedata import directories
+from holdfast.node.volumedata.context import ReportBytes, VolumeContext
+
+MARKER = ".holdfast-restoring"
+RECORD_KEEP_S = 30 * 86400
+"""How long a node remembers a finished restore, in case the leader did not get the result."""
+_SNAPSHOT_ATTRIBUTE = "trusted.holdfast.snapshot"
+"""The extended attribute that names the snapshot from which a built-in volume was filled."""
+
+
+async def restore(
+    context: VolumeContext, task: VolumeTask, report: ReportBytes
+) -> VolumeTaskUpdate:
+    """Carry out a VolumeRestore. Raises ApiError or OSError."""
+    if task.restore.location.directory:
+        await _restore_builtin(context, task.restore, report)
+    else:
+        await _restore_in_place(context, task, report)
+    return VolumeTaskUpdate()
+
+
+async def _restore_builtin(
+    context: VolumeContext, request: VolumeRestore, report: ReportBytes
+) -> None:
+    path = context.builtin_path(request.location.directory)
+    exists = await asyncio.to_thread(path.is_dir)
+    if exists and (not request.replace or _snapshot_of(path) == request.snapshot):
+        await asyncio.to_thread(directories.flush, path)
+        return
+    async with directories.staging(path) as stage:
+        await _run_restic(context, request, stage, report)
+        with contextlib.suppress(OSError):  # Without the attribute, `replace` only does more work.
+            os.setxattr(stage, _SNAPSHOT_ATTRIBUTE, request.snapshot.encode())
+        await asyncio.to_thread(directories.flush, stage)
+        if exists and context.pods_using([request.location]):
+            message = f'claim "{request.location.claim}" is in use, so its data was not replaced'
+            raise ApiError(Reason.CONFLICT, message)
+        await asyncio.to_thread(directories.publish, stage, path, replace=exists)
+
+
+async def _restore_in_place(context: VolumeContext, task: VolumeTask, report: ReportBytes) -> None:
+    request = task.restore
+    path = await asyncio.to_thread(context.path_of, request.location)
+    key = hashlib.sha256(f"{task.id} {request.snapshot}".encode()).hexdigest()
+    record = context.work_dir / "restored" / key
+    if await asyncio.to_thread(_begin, request, path, record):
+        await _run_restic(context, request, path, report)
+        await asyncio.to_thread(_finish, path, record)
+
+
+def _begin(request: VolumeRestore, path: Path, record: Path) -> bool:
+    """Empty and mark the volume. Return False instead if this node has already filled it."""
+    marker = path / MARKER
+    entries = [entry for entry in path.iterdir() if entry.name not in ("lost+found", MARKER)]
+    is_marked = marker.is_file() and not marker.is_symlink()
+    if entries and not is_marked:
+        if record.exists():
+            return False
+        message = f'the volume of claim "{request.location.claim}" already has files'
+        raise ApiError(Reason.ALREADY_EXISTS, f"{message}, which a restore never overwrites")
+    if not is_marked:
+        marker.touch(mode=0o600, exist_ok=False)
+        directories.flush(path)
+    for entry in entries:
+        if entry.is_dir() and not entry.is_symlink():
+            shutil.rmtree(entry)
+        else:
+            entry.unlink()
+    return True
+
+
+def _finish(path: Path, record: Path) -> None:
+    directories.flush(path)
+    record.parent.mkdir(exist_ok=True)
+    for other in record.parent.iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            if other.stat().st_mtime < time.time() - RECORD_KEEP_S:
+                other.unlink()
+    record.touch()
+    directories.flush(record.parent)
+    (path / MARKER).unlink()
+    directories.flush(path)
+
+
+async def _run_restic(
+    context: VolumeContext, request: VolumeRestore, path: Path, report: ReportBytes
+) -> None:
+    restic = Restic(request.repository, context.work_dir, read_only=True)
+    restic.key_hint = context.key_hints.get(request.repository.url, "")
+    launcher = directories.confined(path, DATA, writable=True)
+    try:
+        async with context.restic_slots:
+            await restic.restore(request.snapshot, launcher, report)
+    except ResticError as error:
+        if error.cause is ResticCause.FULL:
+            claim = f'claim "{request.location.claim}"'
+            message = f"node {context.node} has no room for the data of {claim}"
+            raise ApiError(Reason.INTERNAL, message) from None
+        raise error.to_api_error() from None
+
+
+def _snapshot_of(path: Path) -> str:
+    with contextlib.suppress(OSError):
+        return os.getxattr(path, _SNAPSHOT_ATTRIBUTE).decode(errors="replace")
+    return ""
