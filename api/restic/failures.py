@@ -21,7 +21,7 @@ class ResticCause(StrEnum):
     """Why restic failed. The values are suitable as the reasons of conditions and Events."""
 
     NOT_INSTALLED = "ResticNotInstalled"
-    WRONG_PASSWORD = "WrongPassword"
+    WRONG_PASSWORD = "WrongPassword"  # noqa: S105
     ACCESS_DENIED = "AccessDenied"
     UNREACHABLE = "RepositoryUnreachable"
     NO_REPOSITORY = "RepositoryNotFound"
@@ -43,7 +43,7 @@ class ResticError(Exception):
         self.message = message
 
     def to_api_error(self) -> ApiError:
-        """Return the error for a caller. Its reason is CONFLICT only if the repository is locked."""
+        """Return the error for a caller. Its reason is CONFLICT if the repository is locked."""
         is_locked = self.cause is ResticCause.LOCKED
         return ApiError(Reason.CONFLICT if is_locked else Reason.INTERNAL, self.message)
 

@@ -16,9 +16,9 @@ from typing import NamedTuple
 
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess
 
-PASSWORD = "password"
+PASSWORD = "password"  # noqa: S105
 S3_KEY_ID = "AWS_ACCESS_KEY_ID"
-S3_SECRET_KEY = "AWS_SECRET_ACCESS_KEY"
+S3_SECRET_KEY = "AWS_SECRET_ACCESS_KEY"  # noqa: S105
 S3_REGION = "AWS_DEFAULT_REGION"
 S3_VARIABLES = (S3_KEY_ID, S3_SECRET_KEY, S3_REGION)
 CA_CERTIFICATE = "ca.crt"

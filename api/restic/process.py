@@ -101,8 +101,7 @@ async def start(
             raise ResticError(ResticCause.NOT_INSTALLED, message)
     with contextlib.ExitStack() as cleanup:
         try:
-            work_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
-            run_dir = Path(tempfile.mkdtemp(prefix=_RUN_PREFIX, dir=work_dir.absolute()))
+            run_dir = _create_run_dir(work_dir)
             cleanup.callback(shutil.rmtree, run_dir, ignore_errors=True)
             child = await asyncio.create_subprocess_exec(
                 *launcher,
@@ -110,7 +109,7 @@ async def start(
                 *_write_credentials(access, run_dir),
                 *arguments,
                 cwd=run_dir,
-                env=_environment(access, work_dir.absolute(), run_dir),
+                env=_environment(access, run_dir),
                 stdin=asyncio.subprocess.PIPE,
                 stdout=asyncio.subprocess.PIPE,
                 stderr=asyncio.subprocess.PIPE,
@@ -133,6 +132,11 @@ def remove_leftovers(work_dir: Path) -> None:
         shutil.rmtree(run_dir, ignore_errors=True)
 
 
+def _create_run_dir(work_dir: Path) -> Path:
+    work_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+    return Path(tempfile.mkdtemp(prefix=_RUN_PREFIX, dir=work_dir.absolute()))
+
+
 def _write_credentials(access: RepositoryAccess, run_dir: Path) -> list[str]:
     """Write the credentials that must be files, and return the options that name them."""
     for key in (layout.SSH_KEY, layout.KNOWN_HOSTS, layout.CA_CERTIFICATE):
@@ -147,7 +151,7 @@ def _write_credentials(access: RepositoryAccess, run_dir: Path) -> list[str]:
     return ["--cacert", layout.CA_CERTIFICATE] if has_ca else []
 
 
-def _environment(access: RepositoryAccess, work_dir: Path, run_dir: Path) -> dict[str, str]:
+def _environment(access: RepositoryAccess, run_dir: Path) -> dict[str, str]:
     environment = {name: os.environ[name] for name in _INHERITED if name in os.environ}
     for name in layout.S3_VARIABLES:
         if value := access.credentials.get(name):
@@ -155,7 +159,7 @@ def _environment(access: RepositoryAccess, work_dir: Path, run_dir: Path) -> dic
     return environment | {
         "HOME": str(run_dir),
         "TMPDIR": str(run_dir),
-        "RESTIC_CACHE_DIR": str(work_dir / "cache"),
+        "RESTIC_CACHE_DIR": str(run_dir.parent / "cache"),
         "RESTIC_REPOSITORY": access.url,
         "RESTIC_PASSWORD": access.password,
         "RESTIC_PROGRESS_FPS": "1",

@@ -7,6 +7,7 @@ has given up. Its result is kept for as long.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import shutil
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
@@ -35,8 +36,15 @@ class _TaskState:
 
     progress: VolumeTaskUpdate
     work: asyncio.Task[VolumeTaskUpdate | ApiError] = field(init=False)
+    ended: asyncio.Event = field(default_factory=asyncio.Event)
     followers: int = 0
     expiry: asyncio.TimerHandle | None = None
+
+    async def ends_within(self, seconds: float) -> bool:
+        """Wait for the end of the task, and return whether it came in time."""
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self.ended.wait(), seconds)
+        return self.ended.is_set()
 
 
 class VolumeTaskExecutor:
@@ -91,6 +99,7 @@ class VolumeTaskExecutor:
             raise ApiError(Reason.UNAVAILABLE, message)
         state = self._tasks[request.id] = _TaskState(VolumeTaskUpdate())
         state.work = asyncio.create_task(self._perform(request, state.progress))
+        state.work.add_done_callback(lambda _: state.ended.set())
         return state
 
     async def _perform(
@@ -124,7 +133,7 @@ class VolumeTaskExecutor:
             state.expiry.cancel()
         state.followers += 1
         try:
-            while not (await asyncio.wait([state.work], timeout=PROGRESS_EVERY_S))[0]:
+            while not await state.ends_within(PROGRESS_EVERY_S):
                 await write(wire.Frame(data=state.progress.SerializeToString()))
         finally:
             state.followers -= 1
@@ -142,13 +151,15 @@ class VolumeTaskExecutor:
     async def _cancel(self, task_id: str) -> None:
         if state := self._tasks.get(task_id):
             self._expire(task_id, state)
-            await asyncio.wait([state.work])
+            await state.ended.wait()
 
     def _expire(self, task_id: str, state: _TaskState) -> None:
         """Cancel a task, and forget it once it has ended, so that it never runs twice at once."""
-        if not state.work.cancelling():
+        if state.work.done():
+            self._forget(task_id, state)
+        elif not state.work.cancelling():
             state.work.cancel()
-        state.work.add_done_callback(lambda _: self._forget(task_id, state))
+            state.work.add_done_callback(lambda _: self._forget(task_id, state))
 
     def _forget(self, task_id: str, state: _TaskState) -> None:
         if state.expiry is not None:

@@ -1,0 +1,85 @@
+"""The URLs, Secrets and derived passwords of backup repositories."""
+
+import pytest
+
+from holdfast.api.restic import layout
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "/mnt/my backups",
+        "sftp:backup@vault.example.com:/srv/restic",
+        "sftp:backup@vault:restic",
+        "sftp://backup@[fd00::1]:2222//srv/restic",
+        "s3:https://s3.example.com/bucket/prefix",
+        "s3:http://10.0.0.1:8333/bucket",
+        "s3:s3.example.com/bucket",
+    ],
+)
+def test_supported_urls_are_accepted(url):
+    assert layout.url_problem(url) == ""
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "",
+        "/",
+        "backups",
+        "/mnt/../etc",
+        "/mnt/backups\n",
+        "rclone:remote:path",
+        "s3:https://s3.example.com",
+        "s3://bucket/prefix",
+        "sftp:-oProxyCommand=x@host:/path",
+        "sftp:user@-host:/path",
+        "sftp:user@host name:/path",
+        "/" + "a" * 2000,
+    ],
+)
+def test_other_urls_are_refused(url):
+    assert layout.url_problem(url).startswith("must")
+
+
+@pytest.mark.parametrize("url", ["s3:https://id:hunter2@host/b", "sftp://me:hunter2@host/path"])
+def test_credentials_in_a_url_are_refused_without_repeating_them(url):
+    assert layout.url_problem(url) == "must not contain credentials, which belong in the Secret"
+
+
+def test_the_server_of_an_sftp_url():
+    assert layout.sftp_server("sftp:me@vault:/srv") == ("me", "vault", 22)
+    assert layout.sftp_server("sftp://me@[fd00::1]:2222//srv") == ("me", "fd00::1", 2222)
+    assert layout.sftp_server("/srv") is None
+
+
+@pytest.mark.parametrize(
+    ("url", "data", "problem"),
+    [
+        ("/srv", {}, 'the key "password" is missing or empty'),
+        ("/srv", {"password": b"\xef\xbb\xbf\r\n"}, 'the key "password" is missing or empty'),
+        ("/srv", {"password": b"caf\xe9"}, 'the key "password" is not text in UTF-8 or UTF-16'),
+        ("/srv", {"password": b"a\0b"}, 'the key "password" contains a null character'),
+        ("s3:host/b", {"password": b"a"}, 'the key "AWS_ACCESS_KEY_ID" is missing or empty'),
+        ("sftp:me@host:/a", {"password": b"a"}, 'the key "ssh-privatekey" is missing or empty'),
+        ("/srv", {"password": b"a", "other": b"\xff"}, ""),
+    ],
+)
+def test_the_secret_must_have_what_the_url_needs(url, data, problem):
+    assert layout.secret_problem(url, data) == problem
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_a_password_file_is_read_as_restic_reads_it(encoding):
+    data = {"password": "pässword\r\n".encode(encoding)}
+    assert layout.objects_access("/srv/", data).password == "pässword"
+
+
+def test_a_node_gets_neither_the_password_nor_unrelated_keys():
+    data = {"password": b"secret", "AWS_ACCESS_KEY_ID": b"id", "unrelated": b"x"}
+    shop, bank = (layout.volumes_access("s3:host/b/", data, name) for name in ("shop", "bank"))
+    assert shop.url == "s3:host/b/volumes/shop"
+    assert dict(shop.credentials) == {"AWS_ACCESS_KEY_ID": b"id"}
+    assert bank.password != shop.password
+    # Existing repositories depend on this derivation.
+    assert shop.password == "9b3a67b1fba2a431b1c7ada879a6f83d9ad28f0a741ebb50f44ac534d19d1d60"

@@ -1,0 +1,260 @@
+"""A node's backups and restores, with a real restic, real mounts and the cgroup freezer."""
+
+import asyncio
+import contextlib
+import os
+import shutil
+import subprocess
+import sys
+import uuid
+from types import SimpleNamespace
+
+import pytest
+
+from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.restic import Restic, layout
+from holdfast.api.rpc.v1 import volume_tasks_pb2 as tasks
+from holdfast.node.cgroups import CgroupManager
+from holdfast.node.volumedata import pause, restore
+from holdfast.node.volumedata.context import VolumeContext
+from holdfast.node.volumedata.executor import VolumeTaskExecutor
+from tests.machines.light.disks import small_disk
+
+SOURCE = tasks.VolumeLocation(namespace="shop", claim="db", directory="source")
+TARGET = tasks.VolumeLocation(namespace="shop", claim="copy", directory="target")
+MOUNTED = tasks.VolumeLocation(namespace="shop", claim="disk", pod_uid="other", pod_volume="disk")
+WRITER = """
+import itertools, os, time
+for number in itertools.count():
+    for name in ("a", "z"):
+        with open(name + ".new", "w") as file:
+            file.write(f"{number:012}")
+        os.rename(name + ".new", name)
+    time.sleep(0.002)
+"""
+
+
+@pytest.fixture(scope="module")
+def empty_repository(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("template")
+    asyncio.run(Restic(access_to(directory / "repository"), directory).init())
+    return directory / "repository"
+
+
+def access_to(path):
+    return layout.volumes_access(str(path), {"password": b"secret"}, "shop")
+
+
+class Node:
+    """A node's executor, with one built-in volume and a repository."""
+
+    def __init__(self, directory):
+        self.repository = directory / "repository"
+        self.machines = {}
+        cgroups = CgroupManager(f"/holdfast-test-{uuid.uuid4().hex[:8]}")
+        self.context = VolumeContext("node-1", directory / "node", cgroups, self.machines)
+        self.executor = VolumeTaskExecutor(self.context)
+        self.source = self.context.builtin_path("source")
+        self.target = self.context.builtin_path("target")
+        self.source.mkdir(parents=True)
+
+    async def run(self, task_id="", **action):
+        frames = []
+
+        async def write(frame):
+            frames.append(frame)
+
+        await self.executor.serve(tasks.VolumeTask(id=task_id or uuid.uuid4().hex, **action), write)
+        return tasks.VolumeTaskUpdate.FromString(frames[-1].data)
+
+    async def back_up(self, parent="", max_pause_s=0, task_id=""):
+        request = tasks.VolumeBackup(repository=access_to(self.repository), max_pause_s=max_pause_s)
+        request.volumes.add(location=SOURCE, parent=parent)
+        return (await self.run(task_id, backup=request)).backups[0]
+
+    async def restore(self, snapshot, location=TARGET, task_id="", **options):
+        request = tasks.VolumeRestore(
+            repository=access_to(self.repository), snapshot=snapshot, location=location, **options
+        )
+        await self.run(task_id, restore=request)
+
+    @contextlib.contextmanager
+    def writing_pod(self):
+        """Run a process in a pod's cgroup that counts in the file "a", and then in "z"."""
+        pod = core.Pod()
+        pod.metadata.namespace = "shop"
+        pod.spec.volumes.add(name="db").volumeSource.persistentVolumeClaim.claimName = "db"
+        self.machines["writer"] = SimpleNamespace(pod=pod)
+        cgroups = self.context.cgroups
+        group = cgroups.mount / ("freezer" if cgroups.version == 1 else "") / cgroups.path("writer")
+        group.mkdir(parents=True)
+        writer = subprocess.Popen([sys.executable, "-c", WRITER], cwd=self.source)
+        try:
+            (group / "cgroup.procs").write_text(str(writer.pid))
+            yield
+        finally:
+            pause.resume_all(self.context.work_dir)
+            writer.kill()
+            writer.wait()
+            group.rmdir()
+            group.parent.rmdir()
+
+    async def wait_for_writes(self):
+        def count():
+            return (self.source / "z").read_text() if (self.source / "z").exists() else ""
+
+        before = count()
+        async with asyncio.timeout(60):
+            while count() == before:  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+
+
+@pytest.fixture
+async def node(tmp_path, empty_repository):
+    node = Node(tmp_path)
+    shutil.copytree(empty_repository, node.repository)
+    running = asyncio.create_task(node.executor.run())
+    yield node
+    running.cancel()
+    await asyncio.gather(running, return_exceptions=True)
+    assert not list(node.context.work_dir.glob("run-*"))
+    assert not list(node.source.parent.glob(".staging-*"))
+
+
+async def test_a_volume_comes_back_with_its_owners_modes_and_links(node, tmp_path):
+    (tmp_path / "host-file").write_text("of the host")
+    (node.source / "sub dir").mkdir()
+    (node.source / "sub dir" / "-file\n").write_bytes(os.urandom(1 << 20))
+    (node.source / "link").symlink_to(tmp_path / "host-file")
+    os.chown(node.source / "sub dir", 70, 71)
+    os.chown(node.source, 999, 998)
+    node.source.chmod(0o2750)
+    first = await node.back_up(parent="0" * 64)
+    assert first.point_in_time
+    assert (first.files, first.bytes, len(first.snapshot)) == (1, 1 << 20, 64)
+    (node.source / "new").write_text("new")
+    second = await node.back_up(parent=first.snapshot)
+    assert second.added_bytes < 10_000
+
+    await node.restore(first.snapshot)
+    status = node.target.stat()
+    assert (status.st_uid, status.st_gid, status.st_mode & 0o7777) == (999, 998, 0o2750)
+    assert (node.target / "sub dir").stat().st_uid == 70
+    assert (node.target / "link").readlink() == tmp_path / "host-file"
+    name = "sub dir/-file\n"
+    assert (node.target / name).read_bytes() == (node.source / name).read_bytes()
+
+    await node.restore(second.snapshot)
+    assert not (node.target / "new").exists()
+    await node.restore(second.snapshot, replace=True)
+    assert (node.target / "new").read_text() == "new"
+
+
+async def test_an_empty_volume_is_saved_but_a_missing_one_is_not(node):
+    await node.restore((await node.back_up()).snapshot)
+    assert list(node.target.iterdir()) == []
+    node.source.rmdir()
+    with pytest.raises(ApiError, match='claim "db" has no data: node node-1 has no directory'):
+        await node.back_up()
+
+
+async def test_a_pause_makes_the_backup_of_a_busy_volume_one_of_a_single_moment(node):
+    (node.source / "m").write_bytes(os.urandom(20 << 20))
+    with node.writing_pod():
+        await node.wait_for_writes()
+        live = await node.back_up()
+        assert (live.point_in_time, live.warning) == (False, "files changed while they were read")
+        paused = await node.back_up(parent=live.snapshot, max_pause_s=120)
+        assert paused.point_in_time
+        await node.wait_for_writes()
+    await node.restore(paused.snapshot)
+    assert int((node.target / "a").read_text()) - int((node.target / "z").read_text()) in (0, 1)
+
+
+async def test_pods_resume_when_the_pause_is_over_its_limit(node):
+    node.context.work_dir.mkdir()
+    with node.writing_pod():
+        with pytest.raises(TimeoutError):
+            async with pause.paused(node.context, [SOURCE], 0.2):
+                await asyncio.Event().wait()
+        await node.wait_for_writes()
+
+
+async def test_pods_resume_when_the_agent_is_killed_during_a_pause(node):
+    node.context.work_dir.mkdir()
+
+    async def pause_and_die():
+        async with pause.paused(node.context, [SOURCE], 600):
+            os._exit(0)
+
+    with node.writing_pod():
+        await node.wait_for_writes()
+        if (pid := os.fork()) == 0:
+            try:
+                asyncio.events._set_running_loop(None)
+                asyncio.SelectorEventLoop().run_until_complete(pause_and_die())
+            finally:
+                os._exit(1)
+        assert (await asyncio.to_thread(os.waitpid, pid, 0))[1] == 0
+        await node.wait_for_writes()
+
+
+async def test_a_mounted_volume_is_filled_once_and_never_overwritten(node, tmp_path):
+    (node.source / "rows").write_text("saved")
+    snapshot = (await node.back_up()).snapshot
+    disk = tmp_path / "disk"
+    (disk / "lost+found").mkdir(parents=True)
+    link = node.context.data / "pods/other/volumes/persistentVolumeClaim/disk"
+    link.parent.mkdir(parents=True)
+    link.symlink_to(disk)
+    (disk / "half").write_text("of someone else")
+    with pytest.raises(ApiError, match="already has files") as refusal:
+        await node.restore(snapshot, MOUNTED)
+    assert refusal.value.reason is Reason.ALREADY_EXISTS
+
+    (disk / restore.MARKER).touch()  # As an interrupted attempt leaves it.
+    await node.restore(snapshot, MOUNTED, task_id="fill")
+    assert sorted(path.name for path in disk.iterdir()) == ["lost+found", "rows"]
+    (disk / "rows").write_text("newer")
+    await node.run("fill", cancel=True)  # The agent forgets the task, as after a restart.
+    await node.restore(snapshot, MOUNTED, task_id="fill")
+    assert (disk / "rows").read_text() == "newer"
+
+
+async def test_a_task_outlives_its_stream_and_runs_once(node):
+    following = asyncio.create_task(node.back_up(task_id="nightly"))
+    await asyncio.sleep(0)
+    following.cancel()
+    result = await node.back_up(task_id="nightly")
+    assert (await node.back_up(task_id="nightly")).snapshot == result.snapshot
+    snapshots = await Restic(access_to(node.repository), node.context.work_dir).snapshots()
+    assert [snapshot.id for snapshot in snapshots] == [result.snapshot]
+
+
+async def test_a_damaged_backup_leaves_no_directory(node):
+    (node.source / "rows").write_bytes(os.urandom(1 << 20))
+    snapshot = (await node.back_up()).snapshot
+    pack = max(node.repository.glob("**/data/*/*"), key=lambda path: path.stat().st_size)
+    with pack.open("r+b") as file:
+        file.seek(1000)
+        file.write(b"damage")
+    with pytest.raises(ApiError, match="is damaged"):
+        await node.restore(snapshot)
+    assert not node.target.exists()
+
+
+async def test_a_full_repository_and_a_full_node_are_told_apart(node, tmp_path):
+    (node.source / "rows").write_bytes(os.urandom(4 << 20))
+    snapshot = (await node.back_up()).snapshot
+    (node.source / "rows").write_bytes(os.urandom(4 << 20))
+    with small_disk(tmp_path / "small", 6) as disk:
+        node.repository = shutil.copytree(node.repository, disk / "repository")
+        with pytest.raises(ApiError, match=r"^the repository \S+ is full$"):
+            await node.back_up()
+        link = node.context.data / "pods/other/volumes/persistentVolumeClaim/disk"
+        link.parent.mkdir(parents=True)
+        link.symlink_to(disk / "volume")
+        (disk / "volume").mkdir()
+        with pytest.raises(ApiError, match='node node-1 has no room for the data of claim "disk"'):
+            await node.restore(snapshot, MOUNTED)
