@@ -15,6 +15,8 @@ from enum import StrEnum
 from holdfast.api.errors import ApiError, Reason
 
 DETAIL_CHARACTERS_MAX = 300
+OPENING_DELAY_MAX_S = 3.0
+RETRY_DELAY_MAX_S = 45.0
 
 
 class ResticCause(StrEnum):
@@ -87,7 +89,8 @@ _CAUSES = tuple(
         ),
         (
             ResticCause.NO_REPOSITORY,
-            r"unable to open config file.*(no such file|not exist)|repository does not exist",
+            r"(unable to open config file|<config/\w*>).*(no such file|not exist)"
+            r"|repository does not exist",
             "there is no restic repository at {url}",
         ),
         (
@@ -104,7 +107,10 @@ _CAUSES = tuple(
         ),
     )
 )
-_PERMANENT = (ResticCause.FULL, ResticCause.ACCESS_DENIED)
+_PERMANENT = (ResticCause.FULL, ResticCause.ACCESS_DENIED, ResticCause.NO_REPOSITORY)
+_RETRY = re.compile(
+    r"returned error, retrying after ((?P<minutes>\d+)m(?!s))?((?P<seconds>[\d.]+)s)?"
+)
 
 
 def explain(url: str, lines: Sequence[str]) -> ResticError:
@@ -119,11 +125,17 @@ def explain(url: str, lines: Sequence[str]) -> ResticError:
 
 
 def is_hopeless_retry(line: str) -> bool:
-    """Return whether restic announces a retry that will fail in the same way.
+    """Return whether restic announces a retry that is not worth waiting for.
 
-    It would otherwise go on for a minute, and in later versions for a quarter of an hour.
+    It would otherwise go on for a minute, and from version 0.17 on for a quarter of an hour. The
+    delay doubles with each retry, so it tells for how long the request has been failing.
     """
-    return "returned error, retrying" in line and explain("", [line]).cause in _PERMANENT
+    retry = _RETRY.search(line)
+    if retry is None:
+        return False
+    delay_s = 60 * int(retry["minutes"] or 0) + float(retry["seconds"] or 0)
+    delay_max_s = OPENING_DELAY_MAX_S if "(<config/" in line else RETRY_DELAY_MAX_S
+    return delay_s > delay_max_s or explain("", [line]).cause in _PERMANENT
 
 
 def _text_of(line: str) -> str:
@@ -138,6 +150,7 @@ def _text_of(line: str) -> str:
 
 
 def _shorten(text: str) -> str:
+    """Return the end of a message, where Go programs put the root cause."""
     text = re.sub(r"^(Fatal: |subprocess ssh: |.* returned error, retrying after \S+ )", "", text)
     text = "".join(character if character.isprintable() else " " for character in text).strip()
-    return text if len(text) <= DETAIL_CHARACTERS_MAX else text[:DETAIL_CHARACTERS_MAX] + "..."
+    return text if len(text) <= DETAIL_CHARACTERS_MAX else "..." + text[-DETAIL_CHARACTERS_MAX:]

@@ -74,7 +74,8 @@ class Restic:
 
     async def init(self) -> None:
         """Create the repository. The cause is EXISTS if there is one."""
-        await self._change("init")
+        self._require_writable()
+        await self._run("init", timeout_s=OPEN_S)
 
     async def config_id(self) -> str:
         """Open the repository and return its ID. The cause is NO_REPOSITORY if there is none."""

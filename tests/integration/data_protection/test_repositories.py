@@ -11,6 +11,8 @@ from holdfast.api.restic import Restic, ResticCause, ResticError, layout
 from tests.integration.data_protection.storage_servers import Storage, s3_server, sftp_server
 from tests.integration.store.etcd_servers import free_ports
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.fixture(scope="module", params=["directory", "sftp", "s3"])
 def storage(request, tmp_path_factory):

@@ -21,6 +21,8 @@ from holdfast.node.volumedata.context import VolumeContext
 from holdfast.node.volumedata.executor import VolumeTaskExecutor
 from tests.machines.light.disks import small_disk
 
+pytestmark = pytest.mark.integration
+
 SOURCE = tasks.VolumeLocation(namespace="shop", claim="db", directory="source")
 TARGET = tasks.VolumeLocation(namespace="shop", claim="copy", directory="target")
 MOUNTED = tasks.VolumeLocation(namespace="shop", claim="disk", pod_uid="other", pod_volume="disk")
