@@ -1,0 +1,121 @@
+"""Back up a 2 GB volume, change 1 % of it, and back it up again.
+
+The volume holds random bytes, which do not compress, in files of 1 MB. Times are those of the whole
+command `holdfast backup create`. The reference is restic alone, on the same files. Peak memory is
+compared with that for a volume of a quarter of the size. `HOLDFAST_BENCH_VOLUME_MB` sets the size.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import random
+import subprocess
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Iterable
+from pathlib import Path
+
+import psutil
+
+from bench.results import emit
+from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
+
+SIZE_MB = int(os.environ.get("HOLDFAST_BENCH_VOLUME_MB", "2048"))
+RUNS = 3
+COMMAND_S = 1800.0
+MANIFEST = """
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Gi}}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: app}
+spec:
+  containers:
+  - {name: app, image: "localhost/holdfast-demo:1", volumeMounts: [{name: data, mountPath: /data}]}
+  volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
+"""
+
+
+def write_files(directory: Path, numbers: Iterable[int]) -> None:
+    for number in numbers:
+        (directory / f"file-{number}").write_bytes(os.urandom(1 << 20))
+    os.sync()
+
+
+def size_mb(directory: Path) -> float:
+    return sum(path.stat().st_size for path in directory.rglob("*")) / (1 << 20)
+
+
+def seconds(action: Callable[[], object]) -> float:
+    started_at = time.monotonic()
+    action()
+    return time.monotonic() - started_at
+
+
+def back_up_and_sample(lab: Cluster, repository: str) -> tuple[float, float]:
+    """Return a backup's time, and the peak memory in MB of the agent together with its restic."""
+    agent, finished, peak = psutil.Process(lab.pids("holdfast.node")[0]), threading.Event(), [0]
+
+    def sample() -> None:
+        while not finished.wait(0.5):
+            with contextlib.suppress(psutil.Error):
+                peak.append(sum(p.memory_info().rss for p in (agent, *agent.children())))
+
+    sampler = threading.Thread(target=sample)
+    sampler.start()
+    try:
+        create = (HOLDFAST, "backup", "create", "-n", "default", "--repository", repository)
+        return seconds(lambda: lab.run(*create, timeout_s=COMMAND_S)), max(peak) / 1e6
+    finally:
+        finished.set()
+        sampler.join()
+
+
+def measure(lab: Cluster, scratch: Path) -> None:
+    (volume,) = lab.data_dir.glob("nodes/*/volumes/pvc-*")
+    (scratch / "password").write_text("bench")
+    password = f"--password-file={scratch}/password"
+
+    def restic(*arguments: str) -> None:
+        options = (password, f"--repo={scratch}/reference", f"--cache-dir={scratch}/cache")
+        subprocess.run(["restic", "--quiet", *options, *arguments], check=True, capture_output=True)
+
+    for name, count in (("quarter", SIZE_MB // 4), ("whole", SIZE_MB)):
+        lab.holdfast("backup", "repository", "add", name, str(scratch / name), password)
+        write_files(volume, range(count))
+        first_s, peak_mb = back_up_and_sample(lab, name)
+        emit(f"backup.{name}.peak_mb", peak_mb, "MB")
+    first_mb = size_mb(scratch / "whole")
+    emit("backup.first_s", first_s, "s")
+    emit("backup.first_mb", first_mb, "MB")
+    restic("init")
+    emit("backup.reference.restic_first_s", seconds(lambda: restic("backup", str(volume))), "s")
+
+    rng, times, sizes, references = random.Random(1), [], [], []
+    for _ in range(RUNS):
+        write_files(volume, rng.sample(range(SIZE_MB), max(1, SIZE_MB // 100)))
+        before_mb = size_mb(scratch / "whole")
+        times.append(back_up_and_sample(lab, "whole")[0])
+        sizes.append(size_mb(scratch / "whole") - before_mb)
+        references.append(seconds(lambda: restic("backup", str(volume))))
+    emit("backup.second_s", times, "s")
+    emit("backup.second_mb", sizes, "MB")
+    emit("backup.reference.restic_second_s", references, "s")
+    emit("backup.second_to_first_time", [second_s / first_s for second_s in times], "x")
+    emit("backup.second_to_first_space", [second_mb / first_mb for second_mb in sizes], "x")
+
+
+def main() -> None:
+    with tempfile.TemporaryDirectory() as scratch, cluster() as lab, node_address(lab):
+        lab.holdfast("up", "--detach")
+        lab.holdfast("apply", "-f", "-", "--wait", stdin=MANIFEST)
+        measure(lab, Path(scratch))
+
+
+if __name__ == "__main__":
+    main()
