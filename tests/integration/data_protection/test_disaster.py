@@ -1,4 +1,4 @@
-"""PostgreSQL is backed up under writes, its cluster is destroyed, and one command brings it back."""
+"""PostgreSQL is backed up under writes, its cluster is destroyed, and a command brings it back."""
 
 from __future__ import annotations
 
