@@ -44,6 +44,23 @@ def from_pem(pem: bytes, source: str = "the private key") -> PrivateKey:
     return key
 
 
+def public_to_pem(key: ec.EllipticCurvePublicKey) -> bytes:
+    """Return a public key as PEM."""
+    form = serialization.PublicFormat.SubjectPublicKeyInfo
+    return key.public_bytes(serialization.Encoding.PEM, form)
+
+
+def public_from_pem(pem: bytes) -> ec.EllipticCurvePublicKey:
+    """Parse a public key. Raises ApiError (BadRequest) unless it is a P-256 key in PEM format."""
+    try:
+        key = serialization.load_pem_public_key(pem)
+    except (ValueError, UnsupportedAlgorithm):
+        raise ApiError(Reason.BAD_REQUEST, "the public key is not in PEM form") from None
+    if not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, ec.SECP256R1):
+        raise ApiError(Reason.BAD_REQUEST, "the public key is not an elliptic curve P-256 key")
+    return key
+
+
 def create_csr(key: PrivateKey) -> bytes:
     """Return a PEM certificate signing request.
 

@@ -1,1 +1,4 @@
-"""Federation: the leader's connections to the other members, Placements and multi-cluster Services."""
+"""Federation: membership, Placements and multi-cluster Services.
+
+Every member's leader reads from the other members, and writes only into its own cluster.
+"""

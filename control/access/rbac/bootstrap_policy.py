@@ -22,6 +22,8 @@ cluster-admin
     * *: *
     * *
 edit > admin <
+holdfast:federation-member
+    read holdfast.dev: federationmembers
 system:aggregate-to-admin > admin
     create authorization.k8s.io: localsubjectaccessreviews
     read,write rbac.authorization.k8s.io: rolebindings roles
@@ -210,6 +212,7 @@ view > edit <
 
 BINDINGS = """
 cluster-admin group system:masters
+holdfast:federation-member group holdfast:federation-members
 system:basic-user group system:authenticated
 system:discovery group system:authenticated
 system:kube-controller-manager user system:kube-controller-manager

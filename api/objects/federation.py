@@ -1,0 +1,52 @@
+"""The names that belong to a federation of clusters, and lookups of its FederationMembers.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from holdfast.api.identity import Identity
+
+if TYPE_CHECKING:
+    from holdfast.api.federation.v1.federation_pb2 import FederationMember
+
+RESOURCE = "federationmembers.holdfast.dev"
+MEMBERS_MAX = 32
+ENDPOINTS_MAX = 32
+GRACE_PERIOD_S = 3
+"""The default of `spec.gracePeriodSeconds`."""
+REACHABLE = "Reachable"
+"""The type of a FederationMember's condition."""
+FINALIZER = "holdfast.dev/federation"
+"""Keeps this cluster's own FederationMember until the leader has cleaned up after leaving."""
+GROUP = "holdfast:federation-members"
+USER_PREFIX = "holdfast:federation:"
+
+
+def identity_of(name: str) -> Identity:
+    """Return the identity of a member in the other clusters.
+
+    It is not in `system:authenticated`, so that it gains nothing from what a cluster grants to all
+    of its own users.
+    """
+    return Identity(USER_PREFIX + name, (GROUP,))
+
+
+def member_name(identity: Identity) -> str:
+    """Return the name of the member that the caller is, or "" for any other caller."""
+    if GROUP in identity.groups and identity.name.startswith(USER_PREFIX):
+        return identity.name.removeprefix(USER_PREFIX)
+    return ""
+
+
+def is_local(member: FederationMember) -> bool:
+    """Return whether the object stands for the cluster that stores it."""
+    return member.spec.HasField("membership")
+
+
+def local_member(members: Iterable[FederationMember]) -> FederationMember | None:
+    """Return this cluster's own object, or None if the cluster is in no federation."""
+    return next(filter(is_local, members), None)

@@ -1,0 +1,10 @@
+"""The features that run in the leader while its cluster is a member of a federation.
+
+This module is imported only when the cluster is a member, so that other clusters load none of them.
+"""
+
+from __future__ import annotations
+
+from holdfast.control.federation.context import FederationFeature
+
+FEATURES: list[FederationFeature] = []
