@@ -61,7 +61,7 @@ def list_(target: ClusterTarget) -> None:
                 token.id,
                 cells.duration(token.expires_at_s - now),
                 "unlimited" if token.uses_left < 0 else str(token.uses_left),
-                "control nodes" if token.control else "nodes",
+                "clusters" if token.federation else "control nodes" if token.control else "nodes",
                 token.description,
             ]
             for token in await access.list_tokens(client)

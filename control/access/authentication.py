@@ -2,9 +2,9 @@
 
 On the mutual TLS listener, the identity comes from the connection's certificate, whose chain TLS
 has verified. On the token listener, it comes from the call's metadata: a certificate assertion, a
-service account token, a dashboard session, or a token from a trusted OIDC issuer. A certificate
-assertion is a client certificate sent in a header, with a short-lived signature that proves
-possession of its key.
+service account token, a dashboard session, a federation member's token, or a token from a trusted
+OIDC issuer. A certificate assertion is a client certificate sent in a header, with a short-lived
+signature that proves possession of its key.
 
 Each certificate is fully verified once and then cached. Expiry and revocation are checked on every
 call, because a connection can outlive both.
@@ -20,6 +20,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity, for_node, with_authenticated_group
 from holdfast.api.tls import assertion, certificates
 from holdfast.api.tls.certificates import Certificate
+from holdfast.control.access import federation_tokens
 from holdfast.control.access.attributes import AuthorizerCache
 from holdfast.control.access.dashboard_sessions import (
     TOKEN_PREFIX,
@@ -49,6 +50,7 @@ SHORT_LIVED_S = 30 * 86400
 BEARER = "Bearer "
 """The prefix of a token in the `authorization` header."""
 _SESSION = BEARER + TOKEN_PREFIX
+_FEDERATION = BEARER + federation_tokens.TOKEN_PREFIX
 
 
 class Authenticator:
@@ -73,6 +75,7 @@ class Authenticator:
         self._oidc = oidc
         self._sessions = sessions
         self._accounts = accounts
+        self._members = federation_tokens.MemberTokenVerifier(view, clock)
         self._ca_certificate = ca_certificate
         self._revocations = revocations
         self._clock = clock
@@ -118,6 +121,8 @@ class Authenticator:
         """
         now = self._clock()
         credential = _select_credential(credentials)
+        if isinstance(credential, str) and credential.startswith(_FEDERATION):
+            return self._members.identify(credential.removeprefix(BEARER))
         if (
             isinstance(credential, str)
             and credential.startswith(BEARER)
@@ -138,8 +143,15 @@ class Authenticator:
         """Return an error if the certificate of a call in progress has been revoked, or else None.
 
         A call whose certificate has merely expired may finish. A session that has ended counts as
-        revoked, because its certificate is no longer known.
+        revoked, because its certificate is no longer known. So does the token of a cluster that is
+        no longer a member of the federation.
         """
+        if (token := bearer_token(credentials)).startswith(federation_tokens.TOKEN_PREFIX):
+            try:
+                self._members.identify(token)
+            except ApiError as error:
+                return error
+            return None
         try:
             caller = self.certified_user(credentials)
         except ApiError as error:

@@ -2,8 +2,8 @@
 
 Each token is a row of the internal resource `~tokens`, which holds a salted hash of its secret.
 
-A token admits either nodes or control nodes, never both, because a control node receives the CA's
-private key.
+A token admits only one of nodes, control nodes and the clusters of a federation, because each gets
+different powers. A control node, for example, receives the CA's private key.
 
 An administrator creates, lists and revokes tokens, and joining machines redeem them. A token also
 becomes invalid when it expires or has no uses left. Each use is counted by a compare-and-swap on
@@ -37,6 +37,8 @@ _REDEEM_TRIES_MAX = 50
 _INVALID = "the join token is not valid: it was revoked, has expired, or belongs to another cluster"
 _FOR_CONTROL = "this join token is for control nodes: nodes need one from `holdfast token create`"
 _FOR_NODES = "this join token is for nodes: control nodes need one from `holdfast member add`"
+_FOR_CLUSTERS = "this token is for `holdfast federation join`, not for adding a machine"
+_FOR_MACHINES = "this token is for machines: clusters need one from `holdfast federation token`"
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,9 +55,16 @@ class TokenRow:
     description: str
     control: bool = False
     """Whether the token admits control nodes instead of nodes."""
+    federation: bool = False
+    """Whether the token admits clusters to the federation instead of nodes."""
+    may_coordinate: bool = False
+    """Whether those clusters may take over as the coordinator."""
 
     def encode(self) -> bytes:
-        return orjson.dumps(asdict(self))
+        fields = asdict(self)
+        if not self.federation:  # Releases without federation reject keys that they do not know.
+            del fields["federation"], fields["may_coordinate"]
+        return orjson.dumps(fields)
 
     @staticmethod
     def decode(data: bytes) -> TokenRow:
@@ -89,6 +98,20 @@ class JoinTokens:
         A `lifetime_s` of 0 means one day, and `uses` of 0 means unlimited. With `control`, the
         token is for control nodes. Raises ApiError for invalid arguments or too many tokens.
         """
+        return await self._create(lifetime_s, description, uses, control=control)
+
+    async def create_for_federation(
+        self, lifetime_s: int, uses: int, *, may_coordinate: bool
+    ) -> JoinToken:
+        """Create a token with which clusters join the federation. See `create`."""
+        description = "may coordinate" if may_coordinate else "may not coordinate"
+        return await self._create(
+            lifetime_s, description, uses, federation=True, may_coordinate=may_coordinate
+        )
+
+    async def _create(
+        self, lifetime_s: int, description: str, uses: int, **purpose: bool
+    ) -> JoinToken:
         lifetime_s = lifetime_s or LIFETIME_S_DEFAULT
         _require(0 < lifetime_s <= LIFETIME_S_MAX, "lifetime_s must be 1 second to 365 days")
         _require(uses >= 0, "uses must not be negative")
@@ -110,11 +133,11 @@ class JoinTokens:
             int(self._clock()) + lifetime_s,
             uses or UNLIMITED,
             description,
-            control,
+            **purpose,
         )
         outcome = await self._write(token.id, row.encode(), ABSENT)
         if outcome.rejection:
-            return await self.create(lifetime_s, description, uses, control=control)
+            return await self._create(lifetime_s, description, uses, **purpose)
         return token
 
     async def valid(self) -> list[TokenRow]:
@@ -132,24 +155,31 @@ class JoinTokens:
         if outcome.rejection:
             raise ApiError(Reason.NOT_FOUND, f'there is no join token "{token_id}"')
 
-    def check(self, token_id: str, secret: str, *, control: bool = False) -> tuple[TokenRow, int]:
+    def check(
+        self, token_id: str, secret: str, *, control: bool = False, federation: bool = False
+    ) -> tuple[TokenRow, int]:
         """Return the token's row and revision, if it is valid for this kind of machine.
 
-        `control` is true if a control node presents the token. Raises ApiError (Unauthorized). All
-        invalid tokens get the same message, so that a caller cannot learn which tokens exist.
+        `control` is true if a control node presents the token, and `federation` if a cluster does.
+        Raises ApiError (Unauthorized). All invalid tokens get the same message, so that a caller
+        cannot learn which tokens exist.
         """
         stored = self._engine.row(_key(token_id))
         row = TokenRow.decode(stored.value) if stored else _DUMMY
         if not row.matches(secret) or stored is None or not _is_valid(row, self._clock()):
             raise ApiError(Reason.UNAUTHORIZED, _INVALID)
+        if row.federation != federation:
+            raise ApiError(Reason.UNAUTHORIZED, _FOR_CLUSTERS if row.federation else _FOR_MACHINES)
         if row.control != control:
             raise ApiError(Reason.UNAUTHORIZED, _FOR_CONTROL if row.control else _FOR_NODES)
         return row, stored.revision
 
-    async def redeem(self, token_id: str, secret: str, *, control: bool = False) -> None:
+    async def redeem(
+        self, token_id: str, secret: str, *, control: bool = False, federation: bool = False
+    ) -> None:
         """Verify a token and count one use. Raises the same errors as `check`."""
         for _ in range(_REDEEM_TRIES_MAX):
-            row, revision = self.check(token_id, secret, control=control)
+            row, revision = self.check(token_id, secret, control=control, federation=federation)
             if row.uses_left == UNLIMITED:
                 return
             used = replace(row, uses_left=row.uses_left - 1)

@@ -223,6 +223,7 @@ class AccessService:
                 expires_at_s=row.expires_at_s,
                 uses_left=row.uses_left,
                 control=row.control,
+                federation=row.federation,
             )
         return reply
 
