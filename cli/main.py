@@ -87,6 +87,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
         "Show the documentation of a resource's fields.",
     ),
     "expose": ("holdfast.cli.commands.expose", "Create a Service for a workload."),
+    "federation": ("holdfast.cli.commands.federation", "Manage a federation of clusters."),
     "get": ("holdfast.cli.commands.get", "Display resources."),
     "history": ("holdfast.cli.commands.history:history", "List who changed an object, and how."),
     "image": (

@@ -58,6 +58,8 @@ from holdfast.control.config import ControlConfig
 from holdfast.control.controllers.tainteviction import DefaultTolerations
 from holdfast.control.dashboard.setup import DashboardSetup
 from holdfast.control.event_budget import EventBudget
+from holdfast.control.federation.local_cluster import LocalCluster
+from holdfast.control.federation.membership import Membership
 from holdfast.control.gateway.distributor import RoutingDistributor
 from holdfast.control.gateway.metrics.monitor import TrafficMonitor
 from holdfast.control.loop_lag import LoopLag
@@ -81,6 +83,7 @@ from holdfast.control.rest.server import RestServer
 from holdfast.control.rest.streams.dialer import ControlNodeDialer
 from holdfast.control.rest.streams.proxy_targets import ProxyTargets
 from holdfast.control.rpc import members, services
+from holdfast.control.rpc.federation import FederationService
 from holdfast.control.rpc.interceptors import context_authenticator, credentials_from_context
 from holdfast.control.rpc.kubelet_relay import KubeletAccess
 from holdfast.control.rpc.leader_gate import LeaderGate
@@ -154,6 +157,7 @@ class _Core:
     """The discovery documents of aggregated APIs."""
     planner: Planner
     """Computes dry runs by simulating the controllers and the scheduler."""
+    federation: Membership
 
 
 class ControlNode:
@@ -197,6 +201,7 @@ class ControlNode:
         self._records = Observability(config, self.cache, time.time, random.Random())  # noqa: S311
         self._revocations = Revocations(self.engine, self.cache)
         self._accounts = ServiceAccountTokens(self.engine, self.cache, time.time, self._rng)
+        self._join_tokens = JoinTokens(self.engine, time.time, self._rng, self._ca.pem)
         self._oidc = OidcAuthenticator(config.issuers, time.time) if config.issuers else None
         self._dashboard = DashboardSetup(config, self.engine, time.time, secrets.token_bytes)
         self._authenticator = Authenticator(
@@ -349,7 +354,13 @@ class ControlNode:
         routing = RoutingDistributor(
             cache, registry, time.time, sessions.gateway_applied, leadership.not_leader_error
         )
+        local = LocalCluster(
+            cache, registry, self._ca, self._cluster_id, member_list.addresses, time.time
+        )
+        federation = Membership(local, self._join_tokens, self._rng)
+        member_list.subscribe(federation.on_addresses_changed)
         return _Core(
+            federation=federation,
             registry=registry,
             leadership=leadership,
             sessions=sessions,
@@ -401,6 +412,7 @@ class ControlNode:
             drivers=SessionCsiCaller(core.streams),
             operation_agents=OperationAgents(core.streams, self._auditor),
             volume_agents=VolumeTaskCaller(core.streams),
+            federation=core.federation,
             planner=core.planner,
             ca=self._ca,
             account_tokens=self._accounts,
@@ -452,12 +464,13 @@ class ControlNode:
             streams=core.streams,
             usage_ledger=self._records.usage,
             ca=ca,
-            tokens=JoinTokens(self.engine, time.time, self._rng, ca.pem),
+            tokens=self._join_tokens,
             revocations=self._revocations,
             authenticate=context_authenticator(readiness.authenticate),
             kubelet_access=KubeletAccess(kubelets, readiness.authenticate, self._auditor),
             planner=core.planner,
             group=self._group,
+            federation=FederationService(core.federation, self.engine, lambda: self._group.view),
             require=core.leadership.require,
             encryption=self._encryption,
             peers=self._store.replicates,
@@ -475,6 +488,7 @@ class ControlNode:
         handlers = with_metrics(handlers, verbs, time.monotonic)
         server = self._grpc = await serve(listeners, handlers, services.NAMES)
         self._revocations.listen(lambda _: server.expel(self._check_revoked))
+        core.federation.on_member_removed(lambda: server.expel(self._check_revoked))
 
     async def _stop_grpc(self) -> None:
         server, self._grpc = self._grpc, None
@@ -533,6 +547,7 @@ class ControlNode:
             log.warning("REST API disabled", why=error.strerror)
             return None
         self._revocations.listen(lambda _: server.expel(self._authenticator.revoked))
+        core.federation.on_member_removed(lambda: server.expel(self._authenticator.revoked))
         return server.stop
 
     def _serve_metrics(self, core: _Core, verbs: ApiVerbs, leader: LeaderComponents) -> Hook | None:

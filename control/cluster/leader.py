@@ -48,6 +48,7 @@ if TYPE_CHECKING:
     from holdfast.control.cluster.member_list import MemberList
     from holdfast.control.config import ControlConfig
     from holdfast.control.controllers.workqueue import WorkQueue
+    from holdfast.control.federation.membership import Membership
     from holdfast.control.gateway.distributor import RoutingDistributor
     from holdfast.control.gateway.metrics.monitor import TrafficMonitor
     from holdfast.control.networkpolicy.distributor import PolicyDistributor
@@ -88,6 +89,7 @@ class LeaderDependencies:
     """Carries out Operations on the nodes."""
     volume_agents: VolumeAgents
     """Has the nodes save, restore and copy the data of volumes."""
+    federation: Membership
     planner: Planner
     """Receives the scheduler's node table in each term."""
     ca: CertificateAuthority
@@ -152,6 +154,7 @@ class LeaderComponents:
             component("traffic", run=self._run_traffic),
             component("scheduler", run=self._run_scheduler),
             component("operations", run=self._run_operations),
+            component("federation", run=lambda term: deps.federation.lead(term, self._recorder)),
             component("api-service-status", run=self._run_api_service_status),
         ]
         if self._config.moves_per_minute:

@@ -91,7 +91,7 @@ class MemberList:
     def subscribe(self, listener: AddressListener) -> None:
         """Call a function with the addresses now, and again whenever they change."""
         self._listeners.append(listener)
-        self._published = self._addresses()
+        self._published = self.addresses()
         listener(self._published)
 
     async def announce(self) -> None:
@@ -132,7 +132,7 @@ class MemberList:
             log.info("member_votes", name=status.member.name)
         return waiting
 
-    def _addresses(self) -> tuple[str, ...]:
+    def addresses(self) -> tuple[str, ...]:
         """Return all addresses, using this node's actual ones even if its entry is outdated."""
         members = [
             replace(member, member=self._local_member)
@@ -154,7 +154,7 @@ class MemberList:
     def _publish(self) -> None:
         self._changed.set()
         self.size = len(self._group.members())
-        current = self._addresses()
+        current = self.addresses()
         if current != self._published:
             self._published = current
             for listener in self._listeners:

@@ -26,6 +26,7 @@ from holdfast.control.rpc import access, backups, cluster, members, resources, u
 from holdfast.control.rpc.changes import ChangeHistoryService
 from holdfast.control.rpc.control_join import ControlJoinHandler
 from holdfast.control.rpc.dashboard import DashboardAccess, DashboardService
+from holdfast.control.rpc.federation import FederationService
 from holdfast.control.rpc.gateways import GatewaysService
 from holdfast.control.rpc.interceptors import Authenticate
 from holdfast.control.rpc.kubelet_relay import KubeletAccess, KubeletRelayService
@@ -77,6 +78,7 @@ NAMES = tuple(
         "GatewayTraffic",
         "Routes",
         "Traces",
+        "Federation",
     )
 )
 """The full service names, for health checks and reflection."""
@@ -108,6 +110,7 @@ class ServiceDependencies:
     kubelet_access: KubeletAccess
     group: members.ControlMembership
     """The membership of the control nodes."""
+    federation: FederationService
     require: RequireLeader = always_leader
     """Raises ApiError unless this control node is the leader."""
     changes: ChangeRecorder | None = None
@@ -174,6 +177,7 @@ def build_handlers(
             parts.sessions, parts.streams, authenticate, verbs.batch, require, parts.policies.check
         ).handler(),
         ChangeHistoryService(changes, cache, clock).handler(authenticate, require, flow_control),
+        parts.federation.handler(authenticate, require),
         PoliciesService(parts.policies, authenticate, require).handler(),
         GatewaysService(parts.routing, authenticate, require).handler(),
         *TrafficServices(
