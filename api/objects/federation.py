@@ -6,9 +6,10 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from holdfast.api.identity import Identity
+from holdfast.api.objects import conditions
 
 if TYPE_CHECKING:
     from holdfast.api.federation.v1.federation_pb2 import FederationMember
@@ -45,6 +46,12 @@ def member_name(identity: Identity) -> str:
 def is_local(member: FederationMember) -> bool:
     """Return whether the object stands for the cluster that stores it."""
     return member.spec.HasField("membership")
+
+
+def trouble_of(member: FederationMember) -> Any:
+    """Return the member's Reachable condition if it reports a problem, or else None."""
+    reachable = conditions.condition(member.status.conditions, REACHABLE)
+    return reachable if reachable is not None and reachable.message else None
 
 
 def local_member(members: Iterable[FederationMember]) -> FederationMember | None:

@@ -170,7 +170,7 @@ def join(target: ClusterTarget, token_file: Any, **opts: Any) -> None:
 
     \b
       holdfast --context eu federation token | holdfast --context us federation join us
-    """  # noqa: D301
+    """
     from holdfast.api.rpc.v1.federation_pb2 import FederationJoinRequest
 
     applicant = _applicant(opts)

@@ -55,12 +55,14 @@ class Membership:
         self._term = term
         try:
             while True:
-                await self._wait_until(is_member=True)
+                await self._wait_for_other_than("")
                 from holdfast.control.federation.features import FEATURES
 
+                uid = self._local_uid()
                 self.runner = MembershipRunner(self.cluster, FEATURES, recorder, term)
                 await self.runner.run()
                 self.runner = None
+                await self._wait_for_other_than(uid)  # A foreign finalizer may keep the object.
         finally:
             self._term = self.runner = None
 
@@ -70,7 +72,7 @@ class Membership:
             self.runner.wake()
 
     def on_member_removed(self, listener: Callable[[], None]) -> None:
-        """Call `listener` after a FederationMember has been deleted, to end that cluster's calls."""
+        """Call `listener` after a FederationMember is deleted, to end that cluster's calls."""
 
         def on_updates(updates: list[CacheUpdate]) -> None:
             if any(update.new is None for update in updates):
@@ -173,14 +175,14 @@ class Membership:
             local = self.cluster.local_entry()
             if local is None:
                 return wire.FederationReply()
-            reply = self._reply()
+            reply, uid = self._reply(), self._local_uid()
             if not local.message.metadata.HasField("deletionTimestamp"):
                 reply.warning = await self._take_leave(local.message, force=request.force)
                 # The cluster may have noticed already that the coordinator no longer lists it.
                 if self.cluster.local_entry() is not None:
                     await self._commit(writes.delete(local))
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._wait_until(is_member=False), CLEAN_UP_S)
+                await asyncio.wait_for(self._wait_for_other_than(uid), CLEAN_UP_S)
             return reply
 
     async def takeover(self, _request: wire.FederationTakeoverRequest) -> wire.FederationReply:
@@ -191,10 +193,12 @@ class Membership:
             if not local.message.spec.mayCoordinate:
                 message = f'"{name}" may not coordinate: take over in a member that may'
                 raise ApiError(Reason.FORBIDDEN, message)
-            epoch = rosters.next_epoch(own, self.runner.received.values() if self.runner else ())
-            is_current = epoch == own.epoch + 1 and not self.cluster.is_restored(local.message)
-            if own.coordinator == name and is_current:
+            highest = rosters.highest_rank(own, self.runner.received if self.runner else {})
+            if highest == (own.epoch, name) == rosters.rank(own) and not self.cluster.is_restored(
+                local.message
+            ):
                 return self._reply(changed=False)
+            epoch = highest[0] + 1
             member = rosters.shared_part(local.message)
             member.spec.clusterID = self.cluster.cluster_id()
             member.spec.membership.CopyFrom(own)
@@ -289,11 +293,16 @@ class Membership:
             raise not_leader("the leader is still starting: try again")
         await self.cluster.commit(intents, self._term, dry_run=dry_run)
 
-    async def _wait_until(self, *, is_member: bool) -> None:
+    def _local_uid(self) -> str:
+        local = self.cluster.local_entry()
+        return local.message.metadata.uid if local else ""
+
+    async def _wait_for_other_than(self, uid: str) -> None:
+        """Wait until this cluster's own object has another UID. "" stands for no object."""
         changed = asyncio.Event()
         unsubscribe = self.cluster.cache.subscribe(federation.RESOURCE, lambda _: changed.set())
         try:
-            while (self.cluster.local_entry() is not None) != is_member:
+            while self._local_uid() == uid:
                 changed.clear()
                 await changed.wait()
         finally:

@@ -64,7 +64,7 @@ class Peers:
                     if outdated := [tasks.pop(key) for key in list(tasks) if key not in wanted]:
                         for task in outdated:
                             task.cancel()
-                        await asyncio.wait(outdated)
+                        await asyncio.gather(*outdated, return_exceptions=True)
                         continue
                     for key in wanted:
                         if key not in tasks:

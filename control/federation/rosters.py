@@ -190,10 +190,12 @@ def desired_members(
     return desired
 
 
-def next_epoch(own: FederationMembership, received: Iterable[FederationRoster]) -> int:
-    """Return the epoch for a takeover, which outranks every coordinator that is known."""
-    epochs = [own.epoch, *(roster.membership.epoch for roster in received)]
-    return max(epoch for epoch in epochs if epoch <= own.epoch + EPOCH_STEP_MAX) + 1
+def highest_rank(
+    own: FederationMembership, received: Mapping[str, FederationRoster]
+) -> tuple[int, str]:
+    """Return the highest rank among the coordinators that are known, which a takeover must beat."""
+    ranks = [rank(own), *(rank(roster.membership) for roster in received.values())]
+    return max(known for known in ranks if known[0] <= own.epoch + EPOCH_STEP_MAX)
 
 
 def _adopt_own_report(member: FederationMember, roster: FederationRoster) -> None:

@@ -1,7 +1,7 @@
 """Restricts what users may do to FederationMembers.
 
-Only the leader creates them. Labels and permissions are changed in the coordinator, and endpoints in
-the member itself, because a change made elsewhere would be overwritten at once.
+Only the leader creates them. Labels and permissions are changed in the coordinator, and endpoints
+in the member itself, because a change made elsewhere would be overwritten at once.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -39,20 +39,7 @@ class FederationMemberStrategy(Strategy):
             errors.forbidden("metadata.ownerReferences", "a member cannot have an owner")
         if elsewhere and dict(new.metadata.labels) != dict(old.metadata.labels):
             errors.forbidden("metadata.labels", in_coordinator)
-        for field in new.spec.DESCRIPTOR.fields_by_name:
-            if getattr(new.spec, field) == getattr(old.spec, field):
-                continue
-            if field in _COORDINATOR_FIELDS:
-                if elsewhere:
-                    errors.forbidden(f"spec.{field}", in_coordinator)
-            elif field not in _OWN_FIELDS:
-                errors.forbidden(f"spec.{field}", IMMUTABLE)
-            elif not federation.is_local(old):
-                errors.forbidden(f"spec.{field}", f'can be changed only in "{old.metadata.name}"')
-            elif field == "endpoints" and not new.spec.fixedEndpoints:
-                errors.forbidden("spec.endpoints", "set spec.fixedEndpoints to choose them")
-        if federation.is_local(new) != federation.is_local(old) and not errors:
-            errors.forbidden("spec.membership", IMMUTABLE)
+        _check_spec(new, old, in_coordinator if elsewhere else "", errors)
         if errors:
             raise invalid("FederationMember", new.metadata.name, errors)
 
@@ -72,6 +59,24 @@ class FederationMemberStrategy(Strategy):
         else:
             return
         raise ApiError(Reason.FORBIDDEN, message, federation.RESOURCE, old.metadata.name)
+
+
+def _check_spec(new: Any, old: Any, not_coordinator: str, errors: FieldErrors) -> None:
+    """Report forbidden changes. `not_coordinator` is the error if another cluster coordinates."""
+    for field in new.spec.DESCRIPTOR.fields:
+        name, path = field.name, f"spec.{field.name}"
+        if getattr(new.spec, name) == getattr(old.spec, name):
+            if name == "membership" and federation.is_local(new) != federation.is_local(old):
+                errors.forbidden(path, IMMUTABLE)
+        elif name in _COORDINATOR_FIELDS:
+            if not_coordinator:
+                errors.forbidden(path, not_coordinator)
+        elif name not in _OWN_FIELDS:
+            errors.forbidden(path, IMMUTABLE)
+        elif not federation.is_local(old):
+            errors.forbidden(path, f'can be changed only in "{old.metadata.name}"')
+        elif name == "endpoints" and not new.spec.fixedEndpoints:
+            errors.forbidden(path, "set spec.fixedEndpoints to choose them")
 
 
 def _other_coordinator(context: RequestContext) -> str:
