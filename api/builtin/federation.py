@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import names
 from holdfast.api.kinds import cells
-from holdfast.api.kinds.declaration import BuiltinKind, KindRules
+from holdfast.api.kinds.declaration import BuiltinKind, CacheIndexes, KindRules
 from holdfast.api.kinds.kind import AGE, NAME, Column
 
 if TYPE_CHECKING:
@@ -22,6 +22,12 @@ def _rules() -> KindRules:
     from holdfast.api.objects.rules import federation
 
     return KindRules(federation.default, federation.validate, name_rule=names.label)
+
+
+def _indexes() -> CacheIndexes:
+    from holdfast.api.objects.federation import LOCAL_INDEX, is_local
+
+    return CacheIndexes({LOCAL_INDEX: lambda member: "true" if is_local(member) else ""})
 
 
 def _role(member: FederationMember, _now: float) -> str:
@@ -67,6 +73,7 @@ KINDS = (
             Column("Message", "string", 0, _message),
         ),
         rules=_rules,
+        indexes=_indexes,
         status_ignores_metadata=True,
         built=True,
     ),

@@ -23,6 +23,8 @@ REACHABLE = "Reachable"
 """The type of a FederationMember's condition."""
 FINALIZER = "holdfast.dev/federation"
 """Keeps this cluster's own FederationMember until the leader has cleaned up after leaving."""
+LOCAL_INDEX = "local"
+"""The cache index that has this cluster's own FederationMember under the value "true"."""
 GROUP = "holdfast:federation-members"
 USER_PREFIX = "holdfast:federation:"
 

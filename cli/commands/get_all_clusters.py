@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -50,25 +50,21 @@ async def show(
         raise ApiError(Reason.BAD_REQUEST, "--all-clusters: this cluster is in no federation")
     contexts = _contexts(target)
 
-    async def read(member: Any) -> list[list[Any]] | ApiError:
-        try:
-            async with asyncio.timeout(TIMEOUT_S):
-                if federation.is_local(member):
-                    return [await _fetch(client, item, get_flags) for item in resource_args]
-                endpoint = _endpoint_for(member, contexts)
-                async with Client.connect(endpoint, others=target.impersonation) as other:
-                    return [await _fetch(other, item, get_flags) for item in resource_args]
-        except TimeoutError:
-            return ApiError(Reason.TIMEOUT, f"no answer within {TIMEOUT_S:.0f} s")
-        except ApiError as error:
-            return error
+    async def read(member: Any) -> list[list[Any]]:
+        if federation.is_local(member):
+            return [await _fetch(client, item, get_flags) for item in resource_args]
+        endpoint = _endpoint_for(member, contexts)
+        async with Client.connect(endpoint, others=target.impersonation) as other:
+            return [await _fetch(other, item, get_flags) for item in resource_args]
 
+    results = await asyncio.gather(*(_result_or_error(read(member)) for member in members))
     located: list[_Located] = [[] for _ in resource_args]
     errors = []
-    for member, result in zip(members, await asyncio.gather(*map(read, members)), strict=True):
+    for member, result in zip(members, results, strict=True):
         name = member.metadata.name
         if isinstance(result, ApiError):
-            errors.append(ApiError(result.reason, f'cluster "{name}" is missing: {result.message}'))
+            message = f'cluster "{name}" is missing: {result.message}'
+            errors.append(ApiError(Reason.NOT_FOUND, message))
             continue
         for objects, messages in zip(located, result, strict=True):
             objects += [(name, message) for message in messages]
@@ -81,8 +77,16 @@ async def show(
     pairs = zip(resource_args, located, strict=True)
     _print([(item, _sorted(item, objects, get_flags)) for item, objects in pairs], get_flags)
     for error in errors:
-        with failures.catching():
-            raise error
+        failures.record(error)
+
+
+async def _result_or_error(reading: Awaitable[list[list[Any]]]) -> list[list[Any]] | ApiError:
+    try:
+        return await asyncio.wait_for(reading, TIMEOUT_S)
+    except TimeoutError:
+        return ApiError(Reason.TIMEOUT, f"no answer within {TIMEOUT_S:.0f} s")
+    except ApiError as error:
+        return error
 
 
 def _contexts(target: ClusterTarget) -> list[tuple[str, Endpoint]]:

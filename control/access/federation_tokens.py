@@ -87,8 +87,8 @@ class MemberTokenVerifier:
         """
         federation_id, _, rest = token.removeprefix(TOKEN_PREFIX).partition(".")
         name, _, signed = rest.partition(".")
-        members = {entry.key.name: entry.message for entry in self._view.list(federation.RESOURCE)}
-        local = federation.local_member(members.values())
+        own_entries = self._view.by_index(federation.RESOURCE, federation.LOCAL_INDEX, "true")
+        local = own_entries[0].message if own_entries else None
         if (
             local is None
             or local.metadata.HasField("deletionTimestamp")
@@ -97,9 +97,10 @@ class MemberTokenVerifier:
             )
         ):
             raise _unauthorized_error("the cluster is not a member of the caller's federation")
-        caller = members.get(name)
-        if caller is None or caller is local:
+        entry = self._view.get(federation.RESOURCE, "", name)
+        if entry is None or name == local.metadata.name:
             return ""
+        caller = entry.message
         try:
             claims = self._verified_claims(signed, caller.spec.publicKey)
         except ApiError:

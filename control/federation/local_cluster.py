@@ -53,7 +53,8 @@ class LocalCluster:
 
     def local_entry(self) -> CacheEntry | None:
         """Return the entry of this cluster's own object, or None if it is in no federation."""
-        return next((entry for entry in self.entries() if federation.is_local(entry.message)), None)
+        entries = self.cache.by_index(federation.RESOURCE, federation.LOCAL_INDEX, "true")
+        return entries[0] if entries else None
 
     def facts(self) -> rosters.ClusterFacts:
         """Return this cluster's ID and endpoints. Loopback counts only if there is nothing else."""
