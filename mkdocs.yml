@@ -60,6 +60,8 @@ nav:
       - guides/ingress.md
       - guides/gateway-api.md
       - guides/certificates.md
+  - Several clusters:
+      - guides/federation.md
   - Observing:
       - guides/dashboard.md
       - guides/logs.md

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api.describe import (
     autoscalers,
     configs,
+    federation,
     generic,
     ingresses,
     layout,
@@ -48,6 +49,7 @@ PAGES: Mapping[str, Page] = MappingProxyType(
         "namespaces": configs.describe_namespace,
         "networkpolicies.networking.k8s.io": network_policies.describe_network_policy,
         "nodes": nodes.describe_node,
+        "federationmembers.holdfast.dev": federation.describe_member,
         "operations.holdfast.dev": operations.describe_operation,
         "persistentvolumeclaims": storage.describe_claim,
         "persistentvolumes": storage.describe_volume,

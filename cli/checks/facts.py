@@ -341,3 +341,13 @@ class PodsFact:
     """All pods of the cluster."""
 
     pods: tuple[PodFact, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class FederationFact:
+    """The members of the cluster's federation."""
+
+    problems: Mapping[str, str]
+    """For each member, why this cluster cannot work with it, or "" if it can."""
+    candidates: tuple[str, ...]
+    """The members that may coordinate, including the coordinator."""

@@ -51,6 +51,11 @@ class GetFlags:
 @printer.flag
 @click.option("-A", "--all-namespaces", is_flag=True, help="Include objects in all namespaces.")
 @click.option(
+    "--all-clusters",
+    is_flag=True,
+    help="Include the other clusters of the federation, using your kubeconfig's contexts for them.",
+)
+@click.option(
     "-l", "--selector", default="", help="Label selector to filter on, such as app=web,tier!=db."
 )
 @click.option(
@@ -101,6 +106,16 @@ def command(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
         raise click.UsageError("name objects or give a selector, not both")
     if has_names and opts["all_namespaces"]:
         raise click.UsageError("an object cannot be named across all namespaces: give -n, not -A")
+    if opts["all_clusters"]:
+        from holdfast.cli.commands.get_all_clusters import show as show_all
+
+        if opts["watch"] or opts["watch_only"]:
+            raise click.UsageError("--all-clusters cannot be combined with -w")
+        session.run(
+            target, lambda client: show_all(client, target, resource_args, get_flags, failures)
+        )
+        failures.exit_if_failed()
+        return
     if opts["watch"] or opts["watch_only"]:
         if len(resource_args) != 1 or len(resource_args[0].names) > 1:
             raise click.UsageError("-w can watch only one type or one object")
@@ -163,7 +178,7 @@ async def fetch(
     for name in resource_arg.names:
         with failures.catching():
             try:
-                namespace = _namespace(resource_arg, get_flags)
+                namespace = namespace_of(resource_arg, get_flags)
                 messages.append(await client.get(kind.resource, name, namespace))
             except ApiError as error:
                 if not (get_flags.ignore_not_found and error.reason is Reason.NOT_FOUND):
@@ -177,13 +192,14 @@ async def fetch(
     return messages
 
 
-def _namespace(resource_arg: ResourceArgument, get_flags: GetFlags) -> str:
+def namespace_of(resource_arg: ResourceArgument, get_flags: GetFlags) -> str:
+    """Return the namespace to read, or "" for all or for a cluster-scoped kind."""
     return (resource_arg.namespace or get_flags.namespace) if resource_arg.kind.namespaced else ""
 
 
 async def _list(client: Client, resource_arg: ResourceArgument, get_flags: GetFlags) -> Listed:
     fields = f"metadata.name={resource_arg.names[0]}" if resource_arg.names else get_flags.fields
-    namespace = _namespace(resource_arg, get_flags)
+    namespace = namespace_of(resource_arg, get_flags)
     return await client.list(
         resource_arg.kind.resource, namespace, labels=get_flags.labels, fields=fields
     )
@@ -192,15 +208,16 @@ async def _list(client: Client, resource_arg: ResourceArgument, get_flags: GetFl
 def _print_table(
     resource_arg: ResourceArgument, messages: Sequence[Any], get_flags: GetFlags, *, prefix: bool
 ) -> None:
-    table = _table(resource_arg, get_flags, prefix=prefix)
+    table = table_for(resource_arg, get_flags, prefix=prefix)
     now = time.time()
     rows = [table.row(message, now) for message in messages]
     click.echo("\n".join(format_table(table.header() if get_flags.headers else [], rows)))
 
 
-def _table(
+def table_for(
     resource_arg: ResourceArgument, get_flags: GetFlags, *, prefix: bool = False
 ) -> KindTable:
+    """Return the table for a kind. With `prefix`, each name starts with the kind."""
     return KindTable(
         resource_arg.kind,
         wide=get_flags.output_format.name == "wide",
@@ -223,14 +240,14 @@ async def watch(
     listing = await _list(client, named, get_flags)
     if named.names and not listing.objects:
         # Raises NotFound.
-        await client.get(kind.resource, named.names[0], _namespace(named, get_flags))
+        await client.get(kind.resource, named.names[0], namespace_of(named, get_flags))
     watch_printer = _WatchPrinter(named, get_flags)
     if not only and listing.objects:
         watch_printer.print(listing.objects)
     fields = f"metadata.name={named.names[0]}" if named.names else get_flags.fields
     stream = client.watch(
         kind.resource,
-        _namespace(named, get_flags),
+        namespace_of(named, get_flags),
         labels=get_flags.labels,
         fields=fields,
         after=listing.revision,
@@ -245,7 +262,7 @@ class _WatchPrinter:
     def __init__(self, resource_arg: ResourceArgument, get_flags: GetFlags) -> None:
         self._kind = resource_arg.kind
         self._get_flags = get_flags
-        self._table = _table(resource_arg, get_flags)
+        self._table = table_for(resource_arg, get_flags)
         self._header = self._table.header() if get_flags.headers else []
         self._widths: list[int] = []
         self._has_printed = False

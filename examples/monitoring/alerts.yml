@@ -192,3 +192,12 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "{{ $value }} pods fit on no node. See `holdfast why pod/NAME`."
+
+- name: holdfast-federation
+  rules:
+  - alert: HoldfastFederationMemberUnhealthy
+    expr: min by (member) (holdfast_federationmember_healthy) == 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "See `holdfast why federationmember {{ $labels.member }}`."

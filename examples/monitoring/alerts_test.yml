@@ -359,3 +359,17 @@ tests:
     - exp_labels: {severity: warning}
       exp_annotations:
         summary: "4 pods fit on no node. See `holdfast why pod/NAME`."
+
+- name: HoldfastFederationMemberUnhealthy
+  interval: 1m
+  input_series:
+  - series: holdfast_federationmember_healthy{member="us"}
+    values: 1x30 0x30
+  alert_rule_test:
+  - {eval_time: 30m, alertname: HoldfastFederationMemberUnhealthy}
+  - eval_time: 60m
+    alertname: HoldfastFederationMemberUnhealthy
+    exp_alerts:
+    - exp_labels: {severity: warning, member: us}
+      exp_annotations:
+        summary: "See `holdfast why federationmember us`."

@@ -15,6 +15,7 @@ from holdfast.control.controllers.gateway.gateway_api.objects import ROUTES
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import (
     autoscalers,
+    federation,
     generic,
     network_policies,
     nodes,
@@ -78,6 +79,7 @@ _BY_RESOURCE: Mapping[str, Examination] = {
     "nodes": Examination(nodes.node, nodes.stranded_pods),
     eviction.RESOURCE: Examination(policies.disruption_budget, policies.covered_pods),
     "operations.holdfast.dev": Examination(operations.diagnose),
+    "federationmembers.holdfast.dev": Examination(federation.diagnose),
     "resourcequotas": Examination(policies.diagnose_quota),
     "certificatesigningrequests.certificates.k8s.io": Examination(policies.certificate_request),
 }

@@ -190,6 +190,7 @@ STABLE: dict[str, dict[str, Any]] = {
     "horizontalpodautoscalers.autoscaling": {"spec": {"maxReplicas": 3, "behavior": {}}},
     "poddisruptionbudgets.policy": {"spec": {"minAvailable": 1}},
     "operations.holdfast.dev": {"spec": {"restart": True}},
+    "federationmembers.holdfast.dev": {"spec": {"endpoints": ["10.0.0.1:6445"]}},
     "cronjobs.batch": {"spec": {"jobTemplate": {"spec": {"template": {"spec": {}}}}}},
     "jobs.batch": {"spec": {"template": {"spec": {"containers": []}}}},
     "statefulsets.apps": {"spec": {"template": {"spec": {"containers": []}}}},

@@ -53,6 +53,7 @@ HEALTHY: dict[type, Any] = {
         facts.KernelRulesFact({"netproxy": ()}),
         facts.FilesFact((KEY,)),
         facts.EtcdFact(("db-1:2379", "db-2"), encrypted=True),
+        facts.FederationFact({"eu": "", "us": ""}, ("eu", "us")),
         facts.CertificatesFact(NOW, (ADMIN, AGENT, CA_CERTIFICATE)),
         CLUSTER,
         facts.TokensFact((TOKEN,)),
@@ -90,6 +91,20 @@ def _expiring_in(certificate: facts.CertificateFact, left_s: float) -> facts.Cer
 
 UNREACHABLE = "cannot reach it"
 PROBLEMS = [
+    Problem(
+        "federation",
+        facts.FederationFact({"eu": "", "us": "it does not answer"}, ("eu", "us")),
+        WARNING,
+        "cluster us: it does not answer",
+        "why federationmember us",
+    ),
+    Problem(
+        "federation",
+        facts.FederationFact({"eu": "", "us": ""}, ("eu",)),
+        WARNING,
+        "no member could take over",
+        "mayCoordinate",
+    ),
     Problem("python", facts.PythonFact("3.9.2", ">=3.11"), FAILURE, "3.9.2", "newer Python"),
     Problem(
         "python", facts.PythonFact("3.11", ">=3.11", ("h11",)), FAILURE, "h11", "pip install h11"

@@ -60,7 +60,8 @@ def applied(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Cluster,
 
 
 def test_the_samples_cover_the_table_of_kinds() -> None:
-    assert set(SAMPLES) == {*STORED, CUSTOM}, "add an object of the new kind to every_kind.yaml"
+    expected = {*STORED, CUSTOM} - {"FederationMember"}  # Users cannot create one.
+    assert set(SAMPLES) == expected, "add an object of the new kind to every_kind.yaml"
 
 
 def test_plan_creates_keeps_and_changes_every_kind(applied: tuple[Cluster, str]) -> None:

@@ -223,6 +223,7 @@ BASES: dict[str, Tree] = {
 
 def test_every_supported_kind_is_covered() -> None:
     stored = {kind.resource for kind in kinds.all_kinds() if kind.built and "get" in kind.verbs}
+    stored.remove("federationmembers.holdfast.dev")  # Users cannot create one.
     assert stored == set(BASES), "add a minimal valid object of the new kind to BASES in this file"
 
 

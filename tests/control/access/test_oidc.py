@@ -94,6 +94,11 @@ async def test_claims_are_mapped_to_an_identity(
             {"groups": ["system:masters"]},
             "is reserved for the cluster",
         ),
+        (
+            {"groups": ClaimMapping("groups")},
+            {"groups": ["holdfast:federation-members"]},
+            "is reserved for the cluster",
+        ),
     ],
 )
 async def test_invalid_tokens_are_rejected(
