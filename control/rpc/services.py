@@ -157,8 +157,7 @@ def build_handlers(
     )
     parts.revocations.listen(parts.sessions.revoked)
     authenticate, require, verbs = parts.authenticate, parts.require, parts.verbs
-    flow_control = verbs.flow_control
-    engine, cache = parts.engine, parts.cache
+    engine, cache, flow_control = parts.engine, parts.cache, verbs.flow_control
     backup_engine = parts.encryption.stored if parts.encryption else engine
     streams = PodStreams(cache, parts.streams, require, flow_control, parts.registry.admission)
     ask_node = partial(ask_by_ticket, parts.streams)
