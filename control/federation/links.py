@@ -15,7 +15,7 @@ from holdfast.control.federation.members import PeerState
 
 SERVICE = "/holdfast.api.rpc.v1.Federation/"
 PROBLEM_CHARACTERS_MAX = 300
-ROSTER_BYTES_MAX = 1 << 20
+REPORT_BYTES_MAX = 1 << 20
 
 
 def endpoint_of(member: FederationMember, more_addresses: Sequence[str] = ()) -> Endpoint:
@@ -52,12 +52,12 @@ class PeerLink:
     def __init__(
         self, member: FederationMember, authorization: Callable[[], str], wake: Callable[[], None]
     ) -> None:
-        """`wake` is called when the member's state or roster has changed."""
+        """`wake` is called when the member's state or report has changed."""
         self.member = member
         """The stored object. The owner of the link keeps it current."""
         self.liveness = PeerLiveness()
-        self.roster: wire.FederationRoster | None = None
-        """The member's latest roster, not validated, or None if it has sent none or is silent."""
+        self.report: wire.FederationReport | None = None
+        """The member's latest report, not validated, or None if it has sent none or is silent."""
         self.announced: tuple[str, ...] = ()
         """The endpoints that the member named when it last called this cluster."""
         self._endpoint = endpoint_of(member)
@@ -67,16 +67,16 @@ class PeerLink:
         self._fallback: tuple[str, ...] = ()  # announced endpoints that are in use
 
     def tick(self, elapsed_s: float) -> None:
-        """Let time pass, and forget the roster of a member that has become silent."""
+        """Let time pass, and forget the report of a member that has become silent."""
         before = self.liveness.state
         self.liveness.tick(elapsed_s, self.member.spec.gracePeriodSeconds)
         if self.liveness.state is not before:
-            self.roster, self._digest = None, b""
+            self.report, self._digest = None, b""
             self._wake()
 
     def forget(self) -> None:
         """Forget all answers, because another cluster has taken the member's name."""
-        self.liveness, self.roster, self._digest = PeerLiveness(), None, b""
+        self.liveness, self.report, self._digest = PeerLiveness(), None, b""
         self.announced = self._fallback = ()
 
     async def run(self, own_endpoints: Callable[[], Sequence[str]]) -> None:
@@ -115,8 +115,8 @@ class PeerLink:
             self.client.try_next_address()
         before = self.liveness.state
         self.liveness.on_answer(has_leader=reply.has_leader, is_listed=reply.listed)
-        has_roster = reply.HasField("roster") and reply.ByteSize() <= ROSTER_BYTES_MAX
-        if has_roster:
-            self.roster, self._digest = reply.roster, reply.digest
-        if has_roster or self.liveness.state is not before:
+        has_report = reply.HasField("report") and reply.ByteSize() <= REPORT_BYTES_MAX
+        if has_report:
+            self.report, self._digest = reply.report, reply.digest
+        if has_report or self.liveness.state is not before:
             self._wake()

@@ -14,7 +14,7 @@ from holdfast.api.objects import federation
 from holdfast.api.objects.rules.addresses import CIDRS
 from holdfast.api.tls import keys, tokens
 from holdfast.control.access.federation_tokens import MemberTokenSource, signing_key
-from holdfast.control.federation import rosters, writes
+from holdfast.control.federation import reports, writes
 from holdfast.control.registry.addresses import cidrs
 
 if TYPE_CHECKING:
@@ -56,12 +56,12 @@ class LocalCluster:
         entries = self.cache.by_index(federation.RESOURCE, federation.LOCAL_INDEX, "true")
         return entries[0] if entries else None
 
-    def facts(self) -> rosters.ClusterFacts:
+    def facts(self) -> reports.ClusterFacts:
         """Return this cluster's ID and endpoints. Loopback counts only if there is nothing else."""
         listeners = [token_listener(address) for address in self.addresses()]
         routable = [address for address in listeners if not address.startswith(_LOOPBACK)]
         endpoints = tuple(routable or listeners)[: federation.ENDPOINTS_MAX]
-        return rosters.ClusterFacts(self.cluster_id(), endpoints)
+        return reports.ClusterFacts(self.cluster_id(), endpoints)
 
     def published_endpoints(self) -> Sequence[str]:
         """Return the endpoints in this cluster's own object."""
@@ -70,7 +70,7 @@ class LocalCluster:
 
     def is_restored(self, local: FederationMember) -> bool:
         """Return whether this is a restored coordinator whose list may still be outdated."""
-        return rosters.coordinates(local) and local.spec.clusterID != self.cluster_id()
+        return reports.coordinates(local) and local.spec.clusterID != self.cluster_id()
 
     def describe(self, applicant: FederationApplicant) -> FederationMember:
         """Return this cluster as a new member. Raises ApiError for a malformed endpoint."""

@@ -17,7 +17,7 @@ from holdfast.api.federation.v1.federation_pb2 import FederationMember
 from holdfast.api.objects import federation
 from holdfast.api.rpc.v1 import federation_pb2 as wire
 from holdfast.api.tls import tokens
-from holdfast.control.federation import rosters, writes
+from holdfast.control.federation import reports, writes
 from holdfast.control.federation.links import SERVICE, endpoint_of, printable
 from holdfast.control.federation.runner import MembershipRunner
 from holdfast.control.store import formats
@@ -118,34 +118,34 @@ class Membership:
             )
             try:
                 async with Client.connect(Endpoint((target.address,), target.token.ca_pem)) as peer:
-                    roster: wire.FederationRoster = await peer.unary(
+                    report: wire.FederationReport = await peer.unary(
                         SERVICE + "Admit",
                         admission,
-                        wire.FederationRoster.FromString,
+                        wire.FederationReport.FromString,
                         timeout_s=ADMIT_S,
                     )
             except ApiError as error:
                 # With its own reason, the caller would take it for an error of this cluster.
                 raise _conflict(f"cannot join: {printable(error.message)}") from None
-            problem = rosters.roster_problem(roster)
-            if problem or not rosters.lists(roster, member):
+            problem = reports.report_problem(report)
+            if problem or not reports.lists(report, member):
                 problem = printable(problem) or "this cluster is missing"
                 raise _conflict(f"cannot join: the coordinator sent an invalid list: {problem}")
-            member.spec.membership.CopyFrom(roster.membership)
-            desired = rosters.desired_members([member], roster, {}, self.cluster.facts())
+            member.spec.membership.CopyFrom(report.membership)
+            desired = reports.desired_members([member], report, {}, self.cluster.facts())
             await self._commit(*writes.differences(self.cluster.entries(), desired))
             return self._reply()
 
     async def admit(
         self, request: wire.FederationAdmitRequest, *, may_coordinate: bool
-    ) -> wire.FederationRoster:
+    ) -> wire.FederationReport:
         """Add a cluster whose token is valid. One that is listed already is updated."""
-        member = rosters.shared_part(request.member)
+        member = reports.shared_part(request.member)
         member.spec.mayCoordinate = may_coordinate
         name, local = member.metadata.name, self._require_coordinator()
         if not member.spec.HasField("gracePeriodSeconds"):
             member.spec.gracePeriodSeconds = local.spec.gracePeriodSeconds
-        if problem := rosters.member_problem(member):
+        if problem := reports.member_problem(member):
             raise ApiError(Reason.BAD_REQUEST, problem)
         self._check_conflicts(member)
         await _probe(member)
@@ -160,7 +160,7 @@ class Membership:
             if listed is not None:
                 write.message.metadata.ClearField("resourceVersion")
             await self._commit(write._replace(expect_revision=None))
-            return rosters.roster_of(self.cluster.members(), self.cluster.cluster_id())
+            return reports.report_of(self.cluster.members(), self.cluster.cluster_id())
 
     async def depart(self, name: str, request: wire.FederationDepartRequest) -> None:
         """Remove the member `name` at its own request."""
@@ -193,13 +193,13 @@ class Membership:
             if not local.message.spec.mayCoordinate:
                 message = f'"{name}" may not coordinate: take over in a member that may'
                 raise ApiError(Reason.FORBIDDEN, message)
-            highest = rosters.highest_rank(own, self.runner.received if self.runner else {})
-            if highest == (own.epoch, name) == rosters.rank(own) and not self.cluster.is_restored(
+            highest = reports.highest_rank(own, self.runner.received if self.runner else {})
+            if highest == (own.epoch, name) == reports.rank(own) and not self.cluster.is_restored(
                 local.message
             ):
                 return self._reply(changed=False)
             epoch = highest[0] + 1
-            member = rosters.shared_part(local.message)
+            member = reports.shared_part(local.message)
             member.spec.clusterID = self.cluster.cluster_id()
             member.spec.membership.CopyFrom(own)
             member.spec.membership.coordinator, member.spec.membership.epoch = name, epoch
@@ -246,7 +246,7 @@ class Membership:
             or member.metadata.name != applicant.metadata.name
             or member.spec.publicKey != applicant.spec.publicKey
         ]
-        if problem := rosters.conflict(applicant, others):
+        if problem := reports.conflict(applicant, others):
             raise _conflict(problem)
 
     def _is_member_as(self, name: str) -> bool:
@@ -274,11 +274,11 @@ class Membership:
 
     def _require_coordinator(self) -> FederationMember:
         local: FederationMember = self._require_member().message
-        if not rosters.coordinates(local):
+        if not reports.coordinates(local):
             coordinator = local.spec.membership.coordinator
             raise _conflict(f'the coordinator is "{coordinator}", not "{local.metadata.name}"')
         if self.cluster.is_restored(local):
-            raise _conflict(rosters.RESTORED)
+            raise _conflict(reports.RESTORED)
         return local
 
     def _reply(self, *, changed: bool = True) -> wire.FederationReply:

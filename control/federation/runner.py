@@ -22,7 +22,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.objects import conditions, federation
 from holdfast.api.objects.events import EventInfo, EventSeverity, EventSource, object_reference
-from holdfast.control.federation import rosters, writes
+from holdfast.control.federation import reports, writes
 from holdfast.control.federation.context import FederationContext, FederationFeature
 from holdfast.control.federation.links import PeerLink, printable
 from holdfast.control.federation.liveness import TICK_S
@@ -32,7 +32,7 @@ from holdfast.control.store.engine import StoreError
 
 if TYPE_CHECKING:
     from holdfast.api.federation.v1.federation_pb2 import FederationMember
-    from holdfast.api.rpc.v1.federation_pb2 import FederationRoster
+    from holdfast.api.rpc.v1.federation_pb2 import FederationReport
     from holdfast.control.cache import CacheEntry
     from holdfast.control.federation.local_cluster import LocalCluster
     from holdfast.control.recorder import EventRecorder
@@ -73,19 +73,19 @@ class MembershipRunner:
         self._link_tasks = asyncio.TaskGroup()
         self._view_outdated = asyncio.Event()
         self._store_outdated = asyncio.Event()
-        self._validated: tuple[FederationRoster | None, str] = (None, "")
+        self._validated: tuple[FederationReport | None, str] = (None, "")
         self._peers = Peers(self._view(None), lambda name: self._links[name].link.client)
         self._context = FederationContext(
             cluster.cache, cluster.registry, recorder, cluster.clock, term, self._peers
         )
 
     @property
-    def received(self) -> dict[str, FederationRoster]:
-        """The latest roster of each member that is not silent."""
+    def received(self) -> dict[str, FederationReport]:
+        """The latest report of each member that is not silent."""
         return {
-            name: running.link.roster
+            name: running.link.report
             for name, running in self._links.items()
-            if running.link.roster is not None
+            if running.link.report is not None
         }
 
     def on_announced(self, name: str, endpoints: tuple[str, ...]) -> None:
@@ -221,9 +221,9 @@ class MembershipRunner:
         cluster, received = self._cluster, self.received
         local, stored, facts = cluster.local_entry(), cluster.members(), cluster.facts()
         assert local is not None
-        name = rosters.source_of(stored, received, facts.cluster_id)
+        name = reports.source_of(stored, received, facts.cluster_id)
         source = received.get(name)
-        if source is not None and not rosters.lists(source, local.message):
+        if source is not None and not reports.lists(source, local.message):
             await self._commit([writes.delete(local)])
             self._record(local, EventSeverity.WARNING, "Removed", f'"{name}" removed this cluster')
             return
@@ -231,7 +231,7 @@ class MembershipRunner:
             message = f'the member list of "{name}" is ignored: {problem}'
             self._record(local, EventSeverity.WARNING, "InvalidMemberList", message)
             source = None
-        desired = rosters.desired_members(stored, source, received, facts)
+        desired = reports.desired_members(stored, source, received, facts)
         await self._commit(writes.differences(cluster.entries(), desired))
         before = local.message.spec.membership
         if source is not None and source.membership.coordinator != before.coordinator:
@@ -240,9 +240,9 @@ class MembershipRunner:
             )
             self._record(local, EventSeverity.NORMAL, "CoordinatorChanged", message)
 
-    def _problem_of(self, roster: FederationRoster) -> str:
-        if self._validated[0] is not roster:
-            self._validated = roster, printable(rosters.roster_problem(roster))
+    def _problem_of(self, report: FederationReport) -> str:
+        if self._validated[0] is not report:
+            self._validated = report, printable(reports.report_problem(report))
         return self._validated[1]
 
     async def _sync_statuses(self) -> None:
@@ -253,7 +253,7 @@ class MembershipRunner:
         for entry in cluster.entries():
             state, message = self._state_of(entry.message)
             if entry.key == local.key and cluster.is_restored(entry.message):
-                message = rosters.RESTORED
+                message = reports.RESTORED
             if intent := writes.status_update(entry, coordinator, state, message, now):
                 intents.append(intent)
                 if _is_silent(intent.message) != _is_silent(entry.message):

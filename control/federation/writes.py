@@ -6,13 +6,16 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from holdfast.api.federation.v1.federation_pb2 import FederationMember
 from holdfast.api.identity import for_controller
 from holdfast.api.objects import conditions, federation
-from holdfast.control.cache import CacheEntry
 from holdfast.control.federation.members import PeerState
 from holdfast.control.registry.intents import Intent, IntentVerb
+
+if TYPE_CHECKING:
+    from holdfast.control.cache import CacheEntry
 
 IDENTITY = for_controller("federation")
 _CONDITION_STATUS = {

@@ -24,7 +24,7 @@ from holdfast.control.access import authorize
 from holdfast.control.access.authentication import bearer_token
 from holdfast.control.access.federation_tokens import MemberTokenVerifier
 from holdfast.control.access.join_limiter import JoinRateLimiter
-from holdfast.control.federation import rosters
+from holdfast.control.federation import reports
 from holdfast.control.rpc.interceptors import (
     Authenticate,
     Context,
@@ -43,7 +43,7 @@ NAME = "holdfast.api.rpc.v1.Federation"
 RESOURCE = "federations.holdfast.dev"
 """The resource name by which calls are authorized. It is not an API object."""
 BARRIER_S = 1.0
-"""How long a heartbeat waits for a majority to confirm a roster, before it answers without."""
+"""How long a heartbeat waits for a majority to confirm a report, before it answers without."""
 
 log = structlog.get_logger()
 
@@ -60,8 +60,8 @@ class FederationService:
         self._leadership = leadership
         self._verifier = MemberTokenVerifier(self._cluster.cache, self._cluster.clock)
         self._attempts = JoinRateLimiter()
-        self._revisions: list[int] = []  # of the members from which `_rosters` were built
-        self._rosters: dict[bool, tuple[wire.FederationRoster, bytes]] = {}
+        self._revisions: list[int] = []  # of the members from which `_reports` were built
+        self._reports: dict[bool, tuple[wire.FederationReport, bytes]] = {}
 
     def handler(self, authenticate: Authenticate, require: RequireLeader) -> grpc.GenericRpcHandler:
         """Return the handler to register with the gRPC server."""
@@ -105,7 +105,7 @@ class FederationService:
 
     async def _admit(
         self, request: wire.FederationAdmitRequest, caller: Identity
-    ) -> wire.FederationRoster:
+    ) -> wire.FederationReport:
         """Check the token first, so that a caller without a valid one learns nothing."""
         host, now = caller.name, self._cluster.clock()
         if wait_s := self._attempts.wait_s(host, now):
@@ -119,9 +119,9 @@ class FederationService:
             self._attempts.record_failure(host, now)
             log.warning("federation join refused", host=host, token_id=request.token_id[:6])
             raise
-        roster = await self._membership.admit(request, may_coordinate=token.may_coordinate)
+        report = await self._membership.admit(request, may_coordinate=token.may_coordinate)
         log.info("cluster joined", member=request.member.metadata.name, token_id=token.id)
-        return roster
+        return report
 
     async def _depart(
         self, request: wire.FederationDepartRequest, identity: Identity
@@ -137,13 +137,13 @@ class FederationService:
     ) -> wire.FederationHeartbeatReply:
         """Answer a member, or a cluster that was one and must learn that it has been removed."""
         name, reply = self._verifier.listed_member(token), wire.FederationHeartbeatReply()
-        if self._leadership().leader and self._roster(bool(name))[1] != request.digest:
+        if self._leadership().leader and self._report(bool(name))[1] != request.digest:
             # An outdated list could make the caller drop a member, or leave.
             with contextlib.suppress(StoreError, TimeoutError):
                 await asyncio.wait_for(self._engine.barrier(), BARRIER_S)
                 name = self._verifier.listed_member(token)
-                roster, reply.digest = self._roster(bool(name))
-                reply.roster.CopyFrom(roster)
+                report, reply.digest = self._report(bool(name))
+                reply.report.CopyFrom(report)
         view = self._leadership()
         reply.has_leader, reply.leads, reply.listed = bool(view.leader), view.leads, bool(name)
         if name and self._membership.runner is not None:
@@ -151,17 +151,17 @@ class FederationService:
             self._membership.runner.on_announced(name, tuple(endpoints))
         return reply
 
-    def _roster(self, with_members: bool) -> tuple[wire.FederationRoster, bytes]:
-        """Return this cluster's roster and its digest."""
+    def _report(self, with_members: bool) -> tuple[wire.FederationReport, bytes]:
+        """Return this cluster's report and its digest."""
         if (revisions := [entry.revision for entry in self._cluster.entries()]) != self._revisions:
-            self._revisions, self._rosters = revisions, {}
-        if with_members not in self._rosters:
-            roster = rosters.roster_of(self._cluster.members(), self._cluster.cluster_id())
+            self._revisions, self._reports = revisions, {}
+        if with_members not in self._reports:
+            report = reports.report_of(self._cluster.members(), self._cluster.cluster_id())
             if not with_members:
-                roster.ClearField("members")
-            digest = hashlib.sha256(roster.SerializeToString(deterministic=True)).digest()
-            self._rosters[with_members] = roster, digest
-        return self._rosters[with_members]
+                report.ClearField("members")
+            digest = hashlib.sha256(report.SerializeToString(deterministic=True)).digest()
+            self._reports[with_members] = report, digest
+        return self._reports[with_members]
 
 
 async def _token(context: Context) -> str:

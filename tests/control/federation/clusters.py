@@ -1,4 +1,4 @@
-"""Build FederationMembers and rosters for the tests of membership."""
+"""Build FederationMembers and reports for the tests of membership."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from pathlib import Path
 from random import Random
 
 from holdfast.api.federation.v1.federation_pb2 import FederationMember
-from holdfast.api.rpc.v1.federation_pb2 import FederationRoster
+from holdfast.api.rpc.v1.federation_pb2 import FederationReport
 from holdfast.api.tls import keys
 from holdfast.control.access.ca import CertificateAuthority, open_ca
 from holdfast.control.access.federation_tokens import signing_key
-from holdfast.control.federation import rosters
+from holdfast.control.federation import reports
 
 NAMES = ("eu", "us", "asia", "edge")
 """The cluster "edge" may not coordinate."""
@@ -53,12 +53,12 @@ def stored(
     return members
 
 
-def roster(
+def report(
     sender: str,
     coordinator: str = "eu",
     epoch: int = 1,
     names: Sequence[str] = NAMES,
     cluster_id: str = ORIGINAL_ID,
-) -> FederationRoster:
-    """Return the roster that `sender` would send."""
-    return rosters.roster_of(stored(sender, coordinator, epoch, names), cluster_id)
+) -> FederationReport:
+    """Return the report that `sender` would send."""
+    return reports.report_of(stored(sender, coordinator, epoch, names), cluster_id)

@@ -1,16 +1,16 @@
 """Decides whose list of members a cluster follows, and which clusters may be on one list.
 
-A roster is one member's list, with the coordinator that it follows. The rules:
+A report is what one member tells another: its list, and the coordinator that it follows. The rules:
 
 - Coordinators are ranked by (epoch, name), so two takeovers at once have one winner.
-- A cluster copies its coordinator's roster. It changes to a coordinator of higher rank only on the
+- A cluster copies its coordinator's report. It changes to a coordinator of higher rank only on the
   word of its present one, or of a member that may coordinate.
 - A coordinator that was restored from a backup may have an outdated list. Nobody copies it until it
   has copied the list of a member that may coordinate, or has taken over again.
 - Only the coordinator itself can tell a cluster that it is no longer a member.
 - Each member is the authority on its own endpoints and cluster ID.
 
-Pure module: no I/O, clock or randomness.
+The functions here do no I/O, and read no clock.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from holdfast.api.federation.v1.federation_pb2 import FederationMember, Federati
 from holdfast.api.objects import federation
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.rules import federation as rules
-from holdfast.api.rpc.v1.federation_pb2 import FederationRoster
+from holdfast.api.rpc.v1.federation_pb2 import FederationReport
 
 EPOCH_STEP_MAX = 1000
 """A takeover ignores epochs that are further ahead, which no honest member reports."""
@@ -62,16 +62,16 @@ def shared_part(member: FederationMember) -> FederationMember:
     return copy
 
 
-def roster_of(stored: Sequence[FederationMember], cluster_id: str) -> FederationRoster:
-    """Return the roster of a member, given its FederationMembers in order and its cluster ID."""
-    roster = FederationRoster()
+def report_of(stored: Sequence[FederationMember], cluster_id: str) -> FederationReport:
+    """Return the report of a member, given its FederationMembers in order and its cluster ID."""
+    report = FederationReport()
     for member in stored:
-        roster.members.append(shared_part(member))
+        report.members.append(shared_part(member))
         if federation.is_local(member):
-            roster.membership.CopyFrom(member.spec.membership)
-            roster.restored = member.spec.clusterID != cluster_id
-            roster.members[-1].spec.clusterID = cluster_id
-    return roster
+            report.membership.CopyFrom(member.spec.membership)
+            report.restored = member.spec.clusterID != cluster_id
+            report.members[-1].spec.clusterID = cluster_id
+    return report
 
 
 def member_problem(member: FederationMember) -> str:
@@ -107,25 +107,25 @@ def conflict(applicant: FederationMember, members: Sequence[FederationMember]) -
     return ""
 
 
-def roster_problem(roster: FederationRoster) -> str:
-    """Return what is wrong with the members of another cluster's roster, or ""."""
+def report_problem(report: FederationReport) -> str:
+    """Return what is wrong with the members of another cluster's report, or ""."""
     accepted: list[FederationMember] = []
-    for member in roster.members:
+    for member in report.members:
         if problem := member_problem(member) or conflict(member, accepted):
             return problem
         accepted.append(member)
-    coordinator = _find(accepted, roster.membership.coordinator)
+    coordinator = _find(accepted, report.membership.coordinator)
     if coordinator is None or not coordinator.spec.mayCoordinate:
         return "it does not have its coordinator among the members that may coordinate"
     return ""
 
 
 def source_of(
-    stored: Sequence[FederationMember], received: Mapping[str, FederationRoster], cluster_id: str
+    stored: Sequence[FederationMember], received: Mapping[str, FederationReport], cluster_id: str
 ) -> str:
-    """Return the name of the member whose roster this cluster follows now, or "" for its own.
+    """Return the name of the member whose report this cluster follows now, or "" for its own.
 
-    `received` has the latest rosters of the members that are not silent. If the chosen roster does
+    `received` has the latest reports of the members that are not silent. If the chosen report does
     not list this cluster, the cluster has been removed.
     """
     local = federation.local_member(stored)
@@ -134,14 +134,14 @@ def source_of(
     trusted = {member.metadata.name for member in stored if member.spec.mayCoordinate}
     is_outdated = coordinates(local) and local.spec.clusterID != cluster_id
     choices = []
-    for name, roster in received.items():
-        theirs = roster.membership
+    for name, report in received.items():
+        theirs = report.membership
         is_first_hand = name == theirs.coordinator
-        if name not in (*trusted, own.coordinator) or roster.restored:
+        if name not in (*trusted, own.coordinator) or report.restored:
             continue
         if theirs.federationID != own.federationID:
             continue
-        if not is_first_hand and not lists(roster, local):
+        if not is_first_hand and not lists(report, local):
             continue
         if rank(theirs) > rank(own) or (
             rank(theirs) == rank(own) and (is_first_hand or is_outdated)
@@ -150,21 +150,21 @@ def source_of(
     return max(choices)[2] if choices else ""
 
 
-def lists(roster: FederationRoster, member: FederationMember) -> bool:
-    """Return whether a roster has this member, and not merely another cluster of its name."""
-    listed = _find(roster.members, member.metadata.name)
+def lists(report: FederationReport, member: FederationMember) -> bool:
+    """Return whether a report has this member, and not merely another cluster of its name."""
+    listed = _find(report.members, member.metadata.name)
     return listed is not None and listed.spec.publicKey == member.spec.publicKey
 
 
 def desired_members(
     stored: Sequence[FederationMember],
-    source: FederationRoster | None,
-    received: Mapping[str, FederationRoster],
+    source: FederationReport | None,
+    received: Mapping[str, FederationReport],
     facts: ClusterFacts,
 ) -> list[FederationMember]:
     """Return the names, labels and specs that this cluster's FederationMembers should have.
 
-    `source` is the valid roster that it follows, which lists it, or None to keep the stored list.
+    `source` is the valid report that it follows, which lists it, or None to keep the stored list.
     """
     local = federation.local_member(stored)
     assert local is not None
@@ -191,16 +191,16 @@ def desired_members(
 
 
 def highest_rank(
-    own: FederationMembership, received: Mapping[str, FederationRoster]
+    own: FederationMembership, received: Mapping[str, FederationReport]
 ) -> tuple[int, str]:
     """Return the highest rank among the coordinators that are known, which a takeover must beat."""
-    ranks = [rank(own), *(rank(roster.membership) for roster in received.values())]
+    ranks = [rank(own), *(rank(report.membership) for report in received.values())]
     return max(known for known in ranks if known[0] <= own.epoch + EPOCH_STEP_MAX)
 
 
-def _adopt_own_report(member: FederationMember, roster: FederationRoster) -> None:
-    """Take a member's endpoints and cluster ID from its own roster, if they are valid."""
-    reported = _find(roster.members, member.metadata.name)
+def _adopt_own_report(member: FederationMember, report: FederationReport) -> None:
+    """Take a member's endpoints and cluster ID from its own report, if they are valid."""
+    reported = _find(report.members, member.metadata.name)
     assert reported is not None
     endpoints = reported.spec.endpoints
     if 0 < len(endpoints) <= federation.ENDPOINTS_MAX and all(map(rules.is_endpoint, endpoints)):
