@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -10,6 +11,7 @@ import click
 
 from holdfast.api import drain
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.objects.storage import claims
 from holdfast.cli import completers, session
 from holdfast.cli.commands import cordon
 from holdfast.cli.input import node_args
@@ -19,6 +21,8 @@ from holdfast.cli.waits import parse_duration
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+
+_NAMED_CLAIMS_MAX = 5
 
 
 @click.command("drain")
@@ -49,6 +53,11 @@ if TYPE_CHECKING:
     help="Delete pods instead of evicting them, which bypasses PodDisruptionBudgets.",
 )
 @click.option(
+    "--move-volumes",
+    is_flag=True,
+    help="First move the node's built-in volumes to other nodes, so that their pods can run there.",
+)
+@click.option(
     "--timeout",
     type=parse_duration,
     metavar="DURATION",
@@ -77,36 +86,105 @@ def command(target: ClusterTarget, names: tuple[str, ...], **opts: Any) -> None:
         grace_period_s=None if opts["grace_period"] < 0 else opts["grace_period"],
         disable_eviction=opts["disable_eviction"],
     )
+    moves_volumes: bool = opts["move_volumes"]
 
     async def work(client: Client) -> None:
         nodes = await node_args.resolve_nodes(client, names, opts["selector"])
         if opts["dry_run"] != "none":
-            await _dry_run(client, [node.metadata.name for node in nodes], options)
+            await _dry_run(client, [node.metadata.name for node in nodes], options, moves_volumes)
             return
+        if moves_volumes and len(nodes) > 1:  # No volume may move to a node that is drained next.
+            for node in nodes:
+                await drain.set_unschedulable(client, node, True)
         for node in nodes:
-            await _drain(client, node, options, opts["timeout"])
+            await _drain(client, node, options, opts["timeout"], moves_volumes)
 
     session.run(target, work, "kubectl-drain")
 
 
-async def _drain(client: Client, node: Any, options: drain.DrainOptions, timeout_s: float) -> None:
+async def _drain(
+    client: Client, node: Any, options: drain.DrainOptions, timeout_s: float, moves_volumes: bool
+) -> None:
     name = node.metadata.name
     await cordon.set_unschedulable(client, node, True)
     pods = await drain.pods_to_evict(client, name, options)
-    await _print_warnings(client, [name], pods)
-    waiting = f"node/{name}: waiting for {len(pods)} pods to be deleted"
     try:
-        async with asyncio.timeout(timeout_s or None), StatusLine(waiting) as progress:
-            await drain.evict_pods(client, pods, options, _DrainPrinter(name, progress))
+        async with asyncio.timeout(timeout_s or None):
+            if moves_volumes:
+                await _move_volumes(client, name, pods, options)
+                pods = await drain.pods_to_evict(client, name, options)
+            else:
+                await _offer_moves(client, name, pods)
+            await _print_warnings(client, [name], pods)
+            waiting = f"node/{name}: waiting for {len(pods)} pods to be deleted"
+            async with StatusLine(waiting) as progress:
+                await drain.evict_pods(client, pods, options, _DrainPrinter(name, progress))
     except TimeoutError:
         message = f"node/{name} was not drained within {timeout_s:g} s"
         raise ApiError(Reason.TIMEOUT, message) from None
     click.echo(f"node/{name} drained")
 
 
-async def _dry_run(client: Client, nodes: list[str], options: drain.DrainOptions) -> None:
+async def _move_volumes(
+    client: Client, node: str, pods: list[Any], options: drain.DrainOptions
+) -> None:
+    """Move the claims one after the other. Raises ApiError at the first that fails."""
+    from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMoveSpec
+    from holdfast.cli.commands.volume import move_and_report
+
+    moved: set[tuple[str, str]] = set()
+    for namespace, claim in await _claims_to_move(client, node, pods, options):
+        if (namespace, claim) not in moved:
+            click.echo(f"moving claim {namespace}/{claim}")
+            spec = VolumeMoveSpec(claimName=claim, force=options.force or None)
+            move = await move_and_report(client, namespace, spec)
+            moved.update((namespace, volume.claimName) for volume in move.status.volumes)
+
+
+async def _claims_to_move(
+    client: Client, node: str, pods: list[Any], options: drain.DrainOptions
+) -> list[tuple[str, str]]:
+    from holdfast.api import volume_moves
+
+    include_unused = not options.pod_selector
+    return await volume_moves.claims_to_move(client, node, pods, include_unused=include_unused)
+
+
+async def _offer_moves(client: Client, node: str, pods: list[Any]) -> None:
+    """Name the claims that would keep the replacements of these pods from running elsewhere."""
+    if not any(name for pod in pods for name in claims.used_by(pod)):
+        return
+    from holdfast.api import volume_moves
+
+    with contextlib.suppress(ApiError):  # A drain needs no permission to list volumes.
+        if stranded := await volume_moves.claims_to_move(client, node, pods, include_unused=False):
+            names = ", ".join(map("/".join, stranded[:_NAMED_CLAIMS_MAX]))
+            more = ", ..." if len(stranded) > _NAMED_CLAIMS_MAX else ""
+            session.WarningPrinter().warn(
+                f"the data of these claims stays on node/{node}: {names}{more}. To take it to "
+                "other nodes, add --move-volumes"
+            )
+
+
+async def _dry_run(
+    client: Client, nodes: list[str], options: drain.DrainOptions, moves_volumes: bool
+) -> None:
     by_node = {node: await drain.pods_to_evict(client, node, options) for node in nodes}
-    await _print_warnings(client, nodes, [pod for pods in by_node.values() for pod in pods])
+    moved: set[tuple[str, str]] = set()
+    for node, pods in by_node.items():
+        if moves_volumes:
+            moved.update(await _claims_to_move(client, node, pods, options))
+        else:
+            await _offer_moves(client, node, pods)
+    for namespace, claim in sorted(moved):
+        click.echo(f"moving claim {namespace}/{claim} (server dry run)")
+    others = [
+        pod
+        for pods in by_node.values()
+        for pod in pods
+        if not any((pod.metadata.namespace, claim) in moved for claim in claims.used_by(pod))
+    ]
+    await _print_warnings(client, nodes, others)
     for node, pods in by_node.items():
         for meta in (pod.metadata for pod in pods):
             click.echo(f"evicting pod {meta.namespace}/{meta.name} (server dry run)")

@@ -1,0 +1,46 @@
+"""Defaulting and validation of VolumeMoves.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from holdfast.api import names
+
+if TYPE_CHECKING:
+    from holdfast.api.objects.field_errors import FieldErrors
+    from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
+
+_SECONDS_MAX = 30 * 86400
+
+
+def default(move: VolumeMove) -> None:
+    """Fill in the time limits."""
+    if not move.spec.HasField("activeDeadlineSeconds"):
+        move.spec.activeDeadlineSeconds = 86400
+    if not move.spec.HasField("downtimeLimitSeconds"):
+        move.spec.downtimeLimitSeconds = 600
+
+
+def validate(move: VolumeMove, errors: FieldErrors) -> None:
+    """Validate the names and the time limits."""
+    spec = move.spec
+    errors.name("spec.claimName", spec.claimName, names.subdomain(spec.claimName))
+    if spec.targetNode:
+        errors.rule("spec.targetNode", spec.targetNode, names.subdomain(spec.targetNode))
+    for field in ("activeDeadlineSeconds", "downtimeLimitSeconds"):
+        if not 1 <= (value := getattr(spec, field)) <= _SECONDS_MAX:
+            errors.invalid(f"spec.{field}", value, f"must be between 1 and {_SECONDS_MAX}")
+    errors.not_negative("spec.ttlSecondsAfterFinished", spec.ttlSecondsAfterFinished)
+
+
+def validate_update(old: VolumeMove, new: VolumeMove, errors: FieldErrors) -> None:
+    """Reject every change of the spec, except cancelling."""
+    before, after = (
+        {field.name: value for field, value in move.spec.ListFields()} for move in (old, new)
+    )
+    for name in sorted((before.keys() | after.keys()) - {"cancel"}):
+        if before.get(name) != after.get(name):
+            errors.forbidden(f"spec.{name}", "is immutable: create a VolumeMove with a new name")

@@ -1,0 +1,87 @@
+"""The phases, steps and annotations of VolumeMoves, which take built-in volumes to another node.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
+
+RESOURCE = "volumemoves.holdfast.dev"
+FEATURE = "VolumeMoves"
+"""The `status.declaredFeatures` entry of nodes that can send and receive volumes."""
+HELD_BY = "holdfast.dev/held-by-move"
+"""The PersistentVolume annotation that names a VolumeMove in the namespace of the volume's claim.
+
+While it is set, no further pod is scheduled with the volume or mounts it, and the volume's node
+affinity may change.
+"""
+FINALIZER = "holdfast.dev/volume-move"
+"""Keeps a VolumeMove until it holds no volume and its nodes have cleaned up."""
+VOLUMES_MAX = 16
+
+RECONCILING, COMPLETE, FAILED, CLEANED_UP = "Reconciling", "Complete", "Failed", "CleanedUp"
+"""The condition types."""
+WAITING = "Waiting"
+"""The reason of Reconciling or CleanedUp while something keeps the move from advancing."""
+
+
+class MovePhase(StrEnum):
+    """The stage of a move. The data is on the source node in every phase but `SUCCEEDED`."""
+
+    PENDING = "Pending"
+    COPYING = "Copying"
+    """The data is copied while the pods run."""
+    STOPPING = "Stopping"
+    """The volumes are held, and their pods are evicted."""
+    SWITCHING = "Switching"
+    """The volumes are held, and no pod uses them."""
+    SUCCEEDED = "Succeeded"
+    FAILED = "Failed"
+    CANCELLED = "Cancelled"
+
+
+HOLDING = (MovePhase.STOPPING, MovePhase.SWITCHING)
+
+
+class MoveStep(StrEnum):
+    """Work that the leader does for a move, apart from writing objects. Each can be repeated."""
+
+    PLACE = "Place"
+    """Chooses the target node."""
+    COPY = "Copy"
+    """Copies the changes, and checks that the pods still fit on the target node."""
+    FINAL_COPY = "FinalCopy"
+    INSTALL = "Install"
+    CLEAN_TARGET = "CleanTarget"
+    CLEAN_SOURCE = "CleanSource"
+
+
+def holder(volume: core.PersistentVolume) -> str:
+    """Return the name of the VolumeMove that holds a volume, or ""."""
+    return volume.metadata.annotations.get(HELD_BY, "")
+
+
+def is_finished(move: VolumeMove) -> bool:
+    """Return whether the move has its final phase. Its nodes may still be cleaning up."""
+    return move.status.HasField("completionTime")
+
+
+def is_cancelled(move: VolumeMove) -> bool:
+    """Return whether a user has cancelled or deleted the move."""
+    return move.spec.cancel or move.metadata.HasField("deletionTimestamp")
+
+
+def waiting_message(move: VolumeMove) -> str:
+    """Return what keeps the move or its cleanup from advancing, or ""."""
+    return next((c.message for c in move.status.conditions if c.reason == WAITING), "")
+
+
+def format_bytes(count: int) -> str:
+    """Return an amount of data such as "12Mi" or "1.5Gi"."""
+    return f"{count / (1 << 30):.1f}Gi" if count >= 1 << 30 else f"{-(-count >> 20)}Mi"

@@ -1,0 +1,153 @@
+"""Which built-in volumes move together, whether they can, and which nodes can receive them.
+
+The VolumeMove controller and `holdfast plan` share these rules.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, NamedTuple
+
+from holdfast.api.kinds.columns.storage import node_of
+from holdfast.api.objects import conditions, owners, readiness
+from holdfast.api.objects.storage import claims, directories, moves
+from holdfast.api.objects.storage.directories import DirectoryState
+from holdfast.control.cache.indexes import CLAIM
+from holdfast.control.controllers.persistentvolume import local_provisioner
+
+if TYPE_CHECKING:
+    from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
+    from holdfast.control.cache import CacheEntry
+    from holdfast.control.controllers.reconcile import ClusterView
+
+_TEMPLATE_OWNERS = {
+    "ReplicaSet": "replicasets.apps",
+    "StatefulSet": "statefulsets.apps",
+    "Job": "jobs.batch",
+    "ReplicationController": "replicationcontrollers",
+}
+
+
+class UnmovableError(Exception):
+    """The move is impossible. The message says why."""
+
+
+class MoveGroup(NamedTuple):
+    """Volumes that must be on one node, because pods use them together."""
+
+    volumes: dict[str, CacheEntry]
+    """The PersistentVolumes, by the name of their claim."""
+    pods: list[core.Pod]
+    """The unfinished pods that use any of them, whether or not they have a node."""
+    node: str
+    """The node that has the data."""
+
+
+def find_group(view: ClusterView, move: VolumeMove) -> MoveGroup:
+    """Return what a move takes along. Raises UnmovableError.
+
+    A claim that is in the status stays in the group, because its pods are gone for a while.
+    """
+    namespace, first = move.metadata.namespace, move.spec.claimName
+    volumes = {first: _movable_volume(view, namespace, first)}
+    node = node_of(volumes[first].message)
+    for moved in move.status.volumes:
+        volumes[moved.claimName] = _movable_volume(view, namespace, moved.claimName)
+    pods: dict[str, core.Pod] = {}
+    queue = list(volumes)
+    while queue:
+        for entry in view.by_index("pods", CLAIM, f"{namespace}/{queue.pop()}"):
+            if entry.key.name in pods or readiness.pod_finished(entry.message):
+                continue
+            pods[entry.key.name] = entry.message
+            for name in _builtin_claims_on(view, entry.message, node):
+                if name not in volumes:
+                    volumes[name] = _movable_volume(view, namespace, name)
+                    queue.append(name)
+        if len(volumes) > moves.VOLUMES_MAX:
+            raise UnmovableError(
+                f"its pods use more than {moves.VOLUMES_MAX} built-in volumes, which is the most"
+                " that can move together"
+            )
+    return MoveGroup(volumes, [pods[name] for name in sorted(pods)], node)
+
+
+def _builtin_claims_on(view: ClusterView, pod: core.Pod, node: str) -> Iterable[str]:
+    """Yield a pod's claims with data on the node, except ephemeral ones, which end with the pod."""
+    for pod_volume in pod.spec.volumes:
+        name = pod_volume.volumeSource.persistentVolumeClaim.claimName
+        claim = view.get(claims.CLAIMS, pod.metadata.namespace, name)
+        volume = view.get(claims.VOLUMES, "", claim.message.spec.volumeName) if claim else None
+        if volume and claims.is_builtin(volume.message) and node_of(volume.message) == node:
+            yield name
+
+
+def _movable_volume(view: ClusterView, namespace: str, name: str) -> CacheEntry:
+    claim_entry = view.get(claims.CLAIMS, namespace, name)
+    if claim_entry is None:
+        raise UnmovableError(f'claim "{name}" does not exist')
+    claim: core.PersistentVolumeClaim = claim_entry.message
+    if claim.metadata.HasField("deletionTimestamp"):
+        raise UnmovableError(f'claim "{name}" is being deleted')
+    if any(owner.kind == "Pod" for owner in claim.metadata.ownerReferences):
+        raise UnmovableError(f'claim "{name}" belongs to a pod, and would be deleted with it')
+    entry = view.get(claims.VOLUMES, "", claim.spec.volumeName)
+    if entry is None or entry.message.spec.claimRef.uid != claim.metadata.uid:
+        raise UnmovableError(f'claim "{name}" has no volume')
+    volume: core.PersistentVolume = entry.message
+    has_own_directory = volume.spec.persistentVolumeSource.local.path == entry.key.name
+    if not (claims.is_builtin(volume) and has_own_directory and node_of(volume)):
+        raise UnmovableError(f'claim "{name}" does not have a volume of the built-in provisioner')
+    if directories.state(volume, []) is not DirectoryState.CREATED:
+        raise UnmovableError(f'the volume of claim "{name}" is not created or not filled yet')
+    return entry
+
+
+def check_pods(view: ClusterView, move: VolumeMove, group: MoveGroup) -> None:
+    """Raise UnmovableError unless each pod would be replaced by one that can change its node."""
+    for pod in filter(readiness.pod_active, group.pods):
+        name, owner = pod.metadata.name, owners.controller_of(pod.metadata)
+        if owner is None:
+            if pod.spec.nodeName and not move.spec.force:
+                raise UnmovableError(
+                    f'pod "{name}" has no controller to replace it: delete the pod, or force the'
+                    " move"
+                )
+            continue
+        resource = _TEMPLATE_OWNERS.get(owner.kind)
+        workload = view.get(resource, pod.metadata.namespace, owner.name) if resource else None
+        if owner.kind == "DaemonSet" or (workload and workload.message.spec.template.spec.nodeName):
+            raise UnmovableError(f'{owner.kind} "{owner.name}" ties pod "{name}" to its node')
+
+
+def agent_problem(view: ClusterView, name: str) -> str:
+    """Return why a node can neither send nor receive a volume now, or ""."""
+    node = view.get("nodes", "", name)
+    if node is None:
+        return f'node "{name}" does not exist'
+    if not readiness.node_ready(node.message):
+        return f'node "{name}" is not ready'
+    if moves.FEATURE not in node.message.status.declaredFeatures:
+        return f'node "{name}" cannot move volumes: it is hollow, or its agent needs an upgrade'
+    return ""
+
+
+def target_problem(view: ClusterView, group: MoveGroup, name: str) -> str:
+    """Return why a node cannot receive the volumes, or "". The pods' needs are not considered."""
+    if name == group.node:
+        return f'the data is already on node "{name}"'
+    if problem := agent_problem(view, name):
+        return problem
+    node = view.get("nodes", "", name)
+    assert node is not None
+    if conditions.is_true(node.message.status.conditions, "DiskPressure"):
+        return f'node "{name}" is low on disk space'
+    labels = dict(node.message.metadata.labels)
+    for volume in group.volumes.values():
+        storage_class = view.get(claims.CLASSES, "", volume.message.spec.storageClassName)
+        if storage_class and not local_provisioner.allows_node(storage_class.message, labels):
+            return f'storage class "{storage_class.key.name}" does not allow node "{name}"'
+    return ""

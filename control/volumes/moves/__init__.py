@@ -1,0 +1,5 @@
+"""Carries out VolumeMoves in the leader.
+
+`controller` decides each step and records it in the status, and `dispatcher` performs the step that
+the status names. A new leader therefore continues from the store.
+"""

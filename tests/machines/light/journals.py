@@ -1,0 +1,84 @@
+"""A StatefulSet whose pod keeps appending to a file on a built-in volume, for volume moves.
+
+If the volume has a file `pages`, the pod also keeps overwriting parts of that.
+"""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+from tests.machines.light.clusters import Cluster
+from tests.machines.light.waiting import until
+
+CLAIM = "data-journal-0"
+WAIT_S = 300.0
+MANIFEST = """
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: journal}
+spec:
+  serviceName: journal
+  selector: {matchLabels: {app: journal}}
+  template:
+    metadata: {labels: {app: journal}}
+    spec:
+      containers:
+      - name: main
+        image: localhost/holdfast-demo:1
+        command:
+        - sh
+        - -c
+        - >-
+          trap 'echo stop $(cat /proc/uptime) >> /data/journal; exit 0' TERM;
+          echo start $(cat /proc/uptime) >> /data/journal;
+          touch /dev/shm/started; page=0;
+          while true; do
+          echo tick >> /data/journal; page=$(((page + 7919) % 16384));
+          [ -f /data/pages ] &&
+          dd if=/dev/urandom of=/data/pages bs=4096 count=64 seek=$page conv=notrunc 2>/dev/null;
+          sleep 1 & wait $!; done
+        readinessProbe: {exec: {command: [test, -f, /dev/shm/started]}, periodSeconds: 1}
+        volumeMounts: [{name: data, mountPath: /data}]
+  volumeClaimTemplates:
+  - metadata: {name: data}
+    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 4Gi}}}
+"""
+
+
+def get(lab: Cluster, *arguments: str) -> Any:
+    """Return what `holdfast get` prints, parsed."""
+    return json.loads(lab.holdfast("get", *arguments, "-o", "json"))
+
+
+def deploy(lab: Cluster) -> None:
+    """Start the pod, and wait until it is Ready."""
+    lab.holdfast("apply", "-f", "-", stdin=MANIFEST)
+    ready_pod(lab)
+
+
+def ready_pod(lab: Cluster) -> Any:
+    """Wait until the pod is Ready and not terminating, and return it."""
+    ready: list[Any] = []
+
+    def is_ready() -> bool:
+        for pod in get(lab, "pods", "-l", "app=journal")["items"]:
+            states = {item["type"]: item["status"] for item in pod["status"].get("conditions", ())}
+            if states.get("Ready") == "True" and "deletionTimestamp" not in pod["metadata"]:
+                ready.append(pod)
+        return bool(ready)
+
+    until(is_ready, "the pod is Ready", WAIT_S)
+    return ready[0]
+
+
+def volume_directories(lab: Cluster) -> list[Path]:
+    """Return all that the nodes have in their directories of volumes."""
+    return sorted(lab.data_dir.glob("nodes/*/volumes/*"))
+
+
+def starts_and_stops(directory: Path) -> list[tuple[str, float]]:
+    """Return each "start" and "stop" in the journal, with the machine's uptime in seconds."""
+    lines = map(str.split, (directory / "journal").read_text().splitlines())
+    return [(words[0], float(words[1])) for words in lines if words[0] != "tick"]
