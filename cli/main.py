@@ -127,6 +127,10 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "uncordon": ("holdfast.cli.commands.cordon:uncordon", "Mark a node as schedulable again."),
     "up": ("holdfast.cli.commands.up", "Start a cluster on this machine."),
     "version": ("holdfast.cli.commands.version", "Print the client and server versions."),
+    "volume": (
+        "holdfast.cli.commands.volume",
+        "List built-in volumes, or move one to another node.",
+    ),
     "wait": ("holdfast.cli.commands.wait", "Wait for a condition on resources."),
     "why": (
         "holdfast.cli.commands.why",

@@ -401,6 +401,7 @@ class ControlNode:
             drivers=SessionCsiCaller(core.streams),
             operation_agents=OperationAgents(core.streams, self._auditor),
             volume_agents=VolumeTaskCaller(core.streams),
+            streams=core.streams,
             planner=core.planner,
             ca=self._ca,
             account_tokens=self._accounts,

@@ -11,7 +11,7 @@ import subprocess
 from collections.abc import Iterable
 from pathlib import Path
 
-from holdfast.api.objects.storage import fencing
+from holdfast.api.objects.storage import fencing, moves
 from holdfast.node.admission import NodeFeatures
 from holdfast.node.nodestatus import NodeDescription, NodeTaint
 from holdfast.node.specs import node_allocatable
@@ -82,7 +82,7 @@ def node_info(
         boot_id=boot_id(),
         runtime_version=f"{runtime.name}://{runtime.version}",
         agent_version=agent_version,
-        features=(fencing.FEATURE,),
+        features=(fencing.FEATURE, moves.FEATURE),
     )
 
 

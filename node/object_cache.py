@@ -123,6 +123,10 @@ class NodeObjectCache:
                 return None
             raise
 
+    def forget(self, resource: str, namespace: str, name: str) -> None:
+        """Drop an object, so that it is not used again before it has been fetched."""
+        self._cache.pop((resource, namespace, name), None)
+
     def require_client(self) -> Client:
         """Return the client, for uncached calls. Raises ApiError before the first connection."""
         if self.client is None:

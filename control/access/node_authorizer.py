@@ -25,7 +25,7 @@ from typing import Any
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.kinds.table import declarations
 from holdfast.api.objects.pods import mirrors
-from holdfast.api.objects.storage import csi_migration, directories
+from holdfast.api.objects.storage import csi_migration, directories, size_limits
 from holdfast.api.objects.storage.claims import CLAIMS, NODE_DATA_FINALIZER, VOLUMES, used_by
 from holdfast.api.objects.storage.csi import ATTACHMENTS, NODES, ON_NODE
 from holdfast.control.access.attributes import AccessAttributes
@@ -193,10 +193,11 @@ def _allow_volume_read(node: str, request: AccessAttributes) -> str | None:
 
 
 def _own_data(node: str, request: AccessAttributes) -> str | None:
-    """Allow only two updates of a PersistentVolume whose data is in a directory on the node.
+    """Allow only three updates of a PersistentVolume whose data is in a directory on the node.
 
-    The node may annotate that it has created the directory. Once the volume is being deleted, the
-    node may also remove the finalizer that waits for the data to be erased.
+    The node may annotate that it has created the directory, and whether it enforces the size. Once
+    the volume is being deleted, the node may also remove the finalizer that waits for the data to
+    be erased.
     """
     old, new = request.old, request.new
     if old is None:
@@ -206,6 +207,13 @@ def _own_data(node: str, request: AccessAttributes) -> str | None:
         for copy, message in ((submitted, new), (with_annotation, old), (without_finalizer, old)):
             copy.CopyFrom(message)
             copy.metadata.ClearField("resourceVersion")
+        size_limit = submitted.metadata.annotations.get(size_limits.ANNOTATION)
+        if size_limit in tuple(size_limits.SizeLimitState):
+            with_size_limit = type(old)()
+            with_size_limit.CopyFrom(with_annotation)
+            with_size_limit.metadata.annotations[size_limits.ANNOTATION] = size_limit
+            if submitted == with_size_limit:
+                return None
         with_annotation.metadata.annotations[directories.ANNOTATION] = (
             directories.DirectoryState.CREATED
         )

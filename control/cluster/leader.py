@@ -34,6 +34,7 @@ from holdfast.control.registry import bootstrap
 from holdfast.control.registry.gateway_crds import install_gateway_crds
 from holdfast.control.scheduler.loop import SchedulerLoop
 from holdfast.control.store.engine import StoreError
+from holdfast.control.volumes.moves.component import MoveDependencies, run_moves
 
 if TYPE_CHECKING:
     import numpy as np
@@ -58,6 +59,7 @@ if TYPE_CHECKING:
     from holdfast.control.scheduler.table import NodeTable
     from holdfast.control.sessions.drivers import CsiCaller
     from holdfast.control.sessions.sessions import NodeSessions
+    from holdfast.control.sessions.streams import StreamBroker
     from holdfast.control.sessions.volume_tasks import VolumeAgents
     from holdfast.control.store.encryption.rotation import DataKeyManager
 
@@ -88,6 +90,8 @@ class LeaderDependencies:
     """Carries out Operations on the nodes."""
     volume_agents: VolumeAgents
     """Has the nodes save, restore and copy the data of volumes."""
+    streams: StreamBroker
+    """Opens streams to the nodes, which carry the data of moving volumes."""
     planner: Planner
     """Receives the scheduler's node table in each term."""
     ca: CertificateAuthority
@@ -152,6 +156,7 @@ class LeaderComponents:
             component("traffic", run=self._run_traffic),
             component("scheduler", run=self._run_scheduler),
             component("operations", run=self._run_operations),
+            component("volume-moves", run=self._run_volume_moves),
             component("api-service-status", run=self._run_api_service_status),
         ]
         if self._config.moves_per_minute:
@@ -274,6 +279,14 @@ class LeaderComponents:
             deps.cache, deps.registry, table, deps.new_rng(), deps.clock, per_minute
         )
         return rebalancer.run(term)
+
+    def _run_volume_moves(self, term: int) -> Coroutine[Any, Any, None]:
+        deps, table, recorder = self._deps, self._node_table, self._recorder
+        assert table is not None, "the scheduler starts first"
+        dependencies = MoveDependencies(
+            deps.cache, deps.registry, deps.streams, deps.clock, recorder, table, deps.new_rng()
+        )
+        return run_moves(dependencies, term)
 
     def _wake_workloads(self, namespace: str) -> None:
         """Run the autoscalers for whose workloads the gateways hold requests."""

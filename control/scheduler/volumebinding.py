@@ -22,7 +22,7 @@ from holdfast.api import quantity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects.pods import features
-from holdfast.api.objects.storage import claims, csi, csi_migration, matching
+from holdfast.api.objects.storage import claims, csi, csi_migration, matching, moves
 from holdfast.control.cache.indexes import CLAIM, FREE
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.scheduler.filters import OLD_AGENT
@@ -216,7 +216,10 @@ def _obstacle(view: StorageView, key: ClaimKey, entry: CacheEntry | None, in_use
         return IN_USE
     volume = claim.spec.volumeName
     if claims.is_bound(claim):
-        lost = claim.status.phase == "Lost" or view.get(claims.VOLUMES, "", volume) is None
+        volume_entry = view.get(claims.VOLUMES, "", volume)
+        if volume_entry is not None and moves.holder(volume_entry.message):
+            return f'persistentvolumeclaim "{name}" is being moved to another node'
+        lost = claim.status.phase == "Lost" or volume_entry is None
         text = f'persistentvolumeclaim "{name}" bound to non-existent persistentvolume "{volume}"'
         return text if lost else ""
     storage_class = view.get(claims.CLASSES, "", class_of(claim))

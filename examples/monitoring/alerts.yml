@@ -186,6 +186,13 @@ groups:
     annotations:
       summary: "The volume of {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} is over 90 % full."
 
+  - alert: HoldfastVolumeMoveWaiting
+    expr: max by (namespace, volumemove) (holdfast_volumemove_waiting) > 0
+    for: 30m
+    labels: {severity: warning}
+    annotations:
+      summary: "The move {{ $labels.namespace }}/{{ $labels.volumemove }} is stuck. See `holdfast why volumemove/NAME`."
+
   - alert: HoldfastPodsUnschedulable
     expr: max(scheduler_pending_pods{queue="unschedulable"}) > 0
     for: 15m

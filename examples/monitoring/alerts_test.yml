@@ -346,6 +346,20 @@ tests:
       exp_annotations:
         summary: "The volume of shop/data is over 90 % full."
 
+- name: HoldfastVolumeMoveWaiting
+  interval: 1m
+  input_series:
+  - series: holdfast_volumemove_waiting{namespace="shop",volumemove="data"}
+    values: 0x20 1x40
+  alert_rule_test:
+  - {eval_time: 30m, alertname: HoldfastVolumeMoveWaiting}
+  - eval_time: 60m
+    alertname: HoldfastVolumeMoveWaiting
+    exp_alerts:
+    - exp_labels: {severity: warning, namespace: shop, volumemove: data}
+      exp_annotations:
+        summary: "The move shop/data is stuck. See `holdfast why volumemove/NAME`."
+
 - name: HoldfastPodsUnschedulable
   interval: 1m
   input_series:

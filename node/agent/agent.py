@@ -63,6 +63,7 @@ from holdfast.node.uplink.session import SessionHooks
 from holdfast.node.uplink.writer import StatusWriter
 from holdfast.node.volumedata.context import VolumeContext
 from holdfast.node.volumedata.executor import VolumeTaskExecutor
+from holdfast.node.volumedata.moves import VolumeMover
 from holdfast.node.volumemanager import mounter, pvc
 from holdfast.node.volumes.files import VolumeError
 from holdfast.runtime.interface import ContainerRuntimeError
@@ -268,6 +269,7 @@ class NodeAgent:
                 on_node(batch)
 
         self._deps.objects.connect(client, ca_pem)
+        reserve_bytes = partial(self._eviction_settings.hard_minimum, EvictionSignal.NODE_DISK)
         dialer = StreamDialer(
             client,
             self._deps,
@@ -277,6 +279,7 @@ class NodeAgent:
             self._records.history,
             metrics=self._records.exporter.serve,
             volume_tasks=self._volume_tasks,
+            volume_mover=VolumeMover(self._volume_tasks, self._deps.objects, reserve_bytes),
         )
         hooks = SessionHooks(
             host.is_shutting_down,
@@ -285,7 +288,8 @@ class NodeAgent:
             self._policy_gate.set_status,
             searches_logs=True,
         )
-        handlers = UplinkHandlers(dialer.serve_ticket, hooks, self._remove_volume)
+        limit_size = partial(pvc.limit_size, data=self._deps.node_context.data)
+        handlers = UplinkHandlers(dialer.serve_ticket, hooks, self._remove_volume, limit_size)
         self.uplink = Uplink(
             client, self._node_info, self._timers, self.writer, self.pods, handlers, self.milestones
         )

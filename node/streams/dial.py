@@ -35,6 +35,7 @@ from holdfast.node.streams import logs, portforward
 from holdfast.node.streams.log_search import LogSearchServer
 from holdfast.node.streams.logs import LogOptions, LogReader
 from holdfast.node.volumedata.executor import VolumeTaskExecutor
+from holdfast.node.volumedata.moves import VolumeMover
 from holdfast.runtime.interface import AttachOptions, ContainerRuntimeError
 
 STREAMS_MAX = 256
@@ -188,10 +189,12 @@ class StreamDialer:
         history: NodeHistory | None = None,
         metrics: Perform | None = None,
         volume_tasks: VolumeTaskExecutor | None = None,
+        volume_mover: VolumeMover | None = None,
     ) -> None:
         """`imported` is called after each image import. `operate` carries out Operations."""
         self._metrics = metrics
         self._volume_tasks = volume_tasks
+        self._volume_mover = volume_mover
         self._imported = imported
         self._operate = operate
         self._history = history
@@ -255,8 +258,15 @@ class StreamDialer:
             case "operation" if self._operate is not None:
                 reply = await self._operate(ticket.operation)
                 await stream.write(wire.Frame(data=reply.SerializeToString()))
+            case _:
+                await self._dispatch_volume_request(ticket, stream)
+
+    async def _dispatch_volume_request(self, ticket: wire.Ticket, stream: TicketStream) -> None:
+        match ticket.WhichOneof("request"):
             case "volume_task" if self._volume_tasks is not None:
                 await self._volume_tasks.serve(ticket.volume_task, stream.write)
+            case "volume_move" if self._volume_mover is not None:
+                await self._volume_mover.serve(ticket.volume_move, stream)
             case _:
                 raise ApiError(Reason.NOT_BUILT, "this node does not support this request")
 

@@ -34,6 +34,7 @@ from holdfast.node.pod_manager import PodManager
 from holdfast.node.timers import TimerHeap
 from holdfast.node.uplink.mirror_pods import MirrorPodSyncer
 from holdfast.node.uplink.session import SessionHooks, SessionIdentity, UplinkSession
+from holdfast.node.uplink.size_reporter import LimitSize, VolumeSizeReporter
 from holdfast.node.uplink.volume_deleter import LocalVolumeDeleter, Remove, remove_nothing
 from holdfast.node.uplink.writer import StatusWriter
 
@@ -67,6 +68,7 @@ class UplinkHandlers(NamedTuple):
     session: SessionHooks = SessionHooks()
     remove_volume: Remove = remove_nothing
     """Deletes the data of a built-in volume."""
+    limit_volume_size: LimitSize | None = None
 
 
 class Uplink:
@@ -99,7 +101,14 @@ class Uplink:
         self.session = UplinkSession(
             client, identity, self._on_session_opened, self._on_ticket, handlers.session
         )
-        self.volumes = LocalVolumeDeleter(client, node_info.name, handlers.remove_volume)
+        limit_size = handlers.limit_volume_size
+        self._sizes = VolumeSizeReporter(client, limit_size) if limit_size else None
+        self.volumes = LocalVolumeDeleter(
+            client,
+            node_info.name,
+            handlers.remove_volume,
+            self._sizes.observe if self._sizes else None,
+        )
         self.watch = Reflector(
             client,
             "pods",
@@ -122,6 +131,8 @@ class Uplink:
             group.create_task(self._watch())
             group.create_task(self._write_status_forever())
             group.create_task(self.volumes.run())
+            if self._sizes is not None:
+                group.create_task(self._sizes.run())
             group.create_task(self._mirrors.run(self._milestones.static_pods_loaded))
 
     def set_conditions(
@@ -191,6 +202,8 @@ class Uplink:
             pod = self.watch.objects.get((request.namespace, request.pod))
             if pod is not None and mirrors.is_mirror(pod):
                 request.uid = pod.metadata.annotations.get(mirrors.MIRROR)
+        elif kind in ("volume_move", "volume_task"):
+            self.volumes.wanted.set()  # The node may get a volume that no pod of it uses.
         self._serve_ticket(ticket)
 
     def _on_pods(self, batch: list[Event]) -> None:

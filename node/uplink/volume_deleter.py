@@ -33,9 +33,19 @@ async def remove_nothing(_volume: core.PersistentVolume) -> None:
 
 
 class LocalVolumeDeleter:
-    """Watches a node's volumes and deletes their data. Start `run` as a task."""
+    """Watches a node's volumes and deletes their data. Start `run` as a task.
 
-    def __init__(self, client: Client, node: str, remove: Remove = remove_nothing) -> None:
+    `on_batch` also gets the events of the watch.
+    """
+
+    def __init__(
+        self,
+        client: Client,
+        node: str,
+        remove: Remove = remove_nothing,
+        on_batch: Callable[[list[Event]], None] | None = None,
+    ) -> None:
+        self._on_batch = on_batch
         self.wanted = asyncio.Event()  # Set once the node may have volumes. This starts the watch.
         self._remove = remove
         self._client = client
@@ -79,6 +89,8 @@ class LocalVolumeDeleter:
         return bool(listing.objects)
 
     def _on_volumes(self, batch: list[Event]) -> None:
+        if self._on_batch is not None:
+            self._on_batch(batch)
         for event in batch:
             volume: core.PersistentVolume = event.object
             uid = volume.metadata.uid

@@ -15,6 +15,8 @@ import tempfile
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
+from holdfast.node.volumes import project_quotas
+
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _AT_FDCWD, _RENAME_NOREPLACE, _RENAME_EXCHANGE = -100, 1, 2
 _STAGING_PREFIX = ".staging-"
@@ -29,6 +31,7 @@ async def staging(path: Path) -> AsyncIterator[Path]:
     """Provide an empty directory to `publish` at `path`, and afterwards remove what is left."""
     stage = Path(await asyncio.to_thread(tempfile.mkdtemp, "", _STAGING_PREFIX, path.parent))
     try:
+        await asyncio.to_thread(project_quotas.assign, stage)
         yield stage
     finally:
         await asyncio.to_thread(shutil.rmtree, stage, ignore_errors=True)

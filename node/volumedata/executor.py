@@ -55,6 +55,11 @@ class VolumeTaskExecutor:
         self._tasks: dict[str, _TaskState] = {}
         self._recovered = asyncio.Event()
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether any task is running."""
+        return not all(state.work.done() for state in self._tasks.values())
+
     async def run(self) -> None:
         """Clean up after a killed agent, and then let tasks run until cancelled."""
         try:

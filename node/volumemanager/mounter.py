@@ -231,7 +231,10 @@ async def _mount_claim(
         await nfs.mount(source.nfs, link, pv.spec.mountOptions)
         return
     if claims.is_builtin(pv):
+        await asyncio.to_thread(pvc.check_not_held, pv, link)
         await pvc.ensure_directory(pod, pv, volume_sources.objects, data_dir)
+        with contextlib.suppress(OSError):  # `VolumeSizeReporter` retries it, and logs the error.
+            await asyncio.to_thread(pvc.limit_size, pv, data_dir)
     await asyncio.to_thread(pvc.link_volume, pv, link, data_dir)
     if pvc.is_device(pv):
         return

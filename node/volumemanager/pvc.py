@@ -19,11 +19,12 @@ from pathlib import Path
 
 from holdfast.api.client import Client
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects.storage import claims, csi_migration, directories, matching
+from holdfast.api.objects.storage import claims, csi_migration, directories, matching, moves
 from holdfast.api.objects.storage.directories import DirectoryState
+from holdfast.api.objects.storage.size_limits import SizeLimitState
 from holdfast.node.csi import layout, records
 from holdfast.node.object_cache import NodeObjectCache
-from holdfast.node.volumes import mountpoints
+from holdfast.node.volumes import mountpoints, project_quotas
 from holdfast.node.volumes.files import VolumeError
 
 LINKS = "persistentVolumeClaim"
@@ -111,6 +112,22 @@ async def ensure_directory(
         )
 
 
+def check_not_held(volume: core.PersistentVolume, link: Path) -> None:
+    """Raise VolumeError if a move holds the volume, unless the pod already has its `link`."""
+    if moves.holder(volume) and not link.is_symlink():
+        raise VolumeError(f'claim "{volume.spec.claimRef.name}" is being moved to another node')
+
+
+def limit_size(volume: core.PersistentVolume, data: Path) -> SizeLimitState | None:
+    """Apply a built-in volume's size, or return None if it has no directory. Raises OSError."""
+    path = volumes_dir(data) / volume.spec.persistentVolumeSource.local.path
+    return (
+        project_quotas.enforce(path, int(matching.capacity_bytes(volume)))
+        if path.is_dir()
+        else None
+    )
+
+
 async def _create_and_record(client: Client, name: str, path: Path) -> None:
     # Bypass the cache, which may still show Pending for a directory that was created and then lost.
     current = await client.get(claims.VOLUMES, name)
@@ -123,6 +140,7 @@ async def _create_and_record(client: Client, name: str, path: Path) -> None:
 def _create(path: Path) -> None:
     """Create a directory durably, so that a power cut does not look like a loss."""
     path.mkdir(parents=True, exist_ok=True)
+    project_quotas.assign(path)
     for parent in path.parents[:2]:
         descriptor = os.open(parent, os.O_RDONLY | os.O_DIRECTORY)
         try:
@@ -175,8 +193,13 @@ def link_to(link: Path, path: Path) -> None:
 def is_used(volume: core.PersistentVolume, data: Path) -> bool:
     """Return whether a pod directory on this node still links to the volume."""
     path = volumes_dir(data) / volume.spec.persistentVolumeSource.local.path
+    return bool(linking_pods(path, data))
+
+
+def linking_pods(path: Path, data: Path) -> list[str]:
+    """Return the UIDs of the pods whose directories link to the data at `path`."""
     links = (data / "pods").glob(f"*/volumes/{LINKS}/*")
-    return any(target(link) == path for link in links)
+    return [link.parents[2].name for link in links if target(link) == path]
 
 
 def remove_volume_data(volume: core.PersistentVolume, data: Path) -> None:

@@ -20,7 +20,7 @@ from holdfast.api.objects import changes, requests
 from holdfast.api.objects.field_errors import IMMUTABLE
 from holdfast.api.objects.pods import placement, volumes
 from holdfast.api.objects.storage import claim_spec as spec_rules
-from holdfast.api.objects.storage import claims, csi_migration, matching
+from holdfast.api.objects.storage import claims, csi_migration, matching, moves
 from holdfast.api.objects.storage.csi_migration import validation as cloud_rules
 
 if TYPE_CHECKING:
@@ -155,7 +155,10 @@ def _csi_source(source: core.CSIPersistentVolumeSource, errors: FieldErrors) -> 
 def validate_volume_update(
     old: core.PersistentVolume, new: core.PersistentVolume, errors: FieldErrors
 ) -> None:
-    """Reject changes to a PersistentVolume's source, its mode and, once set, its node affinity."""
+    """Reject changes to a PersistentVolume's source, its mode and, once set, its node affinity.
+
+    The node affinity can change while a VolumeMove holds the volume.
+    """
     before, after = old.spec, new.spec
     if path := changes.first_difference(
         before.persistentVolumeSource, after.persistentVolumeSource, "spec"
@@ -163,7 +166,8 @@ def validate_volume_update(
         errors.forbidden(path, "the source of a volume is immutable after creation")
     if before.volumeMode != after.volumeMode:
         errors.invalid("spec.volumeMode", after.volumeMode, IMMUTABLE)
-    if before.HasField("nodeAffinity") and before.nodeAffinity != after.nodeAffinity:
+    is_fixed = before.HasField("nodeAffinity") and not moves.holder(old)
+    if is_fixed and before.nodeAffinity != after.nodeAffinity:
         errors.forbidden("spec.nodeAffinity", IMMUTABLE)
 
 

@@ -15,7 +15,7 @@ from typing import Any
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.control.cache import Cache
-from holdfast.control.monitoring.state import samples
+from holdfast.control.monitoring.state import samples, volume_moves
 from holdfast.control.monitoring.state.samples import StateKind
 from holdfast.control.rest.messages import RestRequest, RestResponse
 from holdfast.control.timeslice import Slices
@@ -72,7 +72,7 @@ class StateEndpoint:
 
         slices = Slices()
         is_served = is_responsible and not await self._is_replaced(slices)
-        state_kinds = [cluster.TLS_SECRETS] if is_responsible else []
+        state_kinds = [cluster.TLS_SECRETS, volume_moves.VOLUME_MOVES] if is_responsible else []
         if is_served:
             state_kinds += [*cluster.KINDS, *workloads.KINDS, pods.PODS]
         text = _SERVED.format(is_served)

@@ -14,7 +14,7 @@ from holdfast.api.objects.storage import claims, matching
 from holdfast.control.cache.indexes import CLAIM
 from holdfast.control.controllers.persistentvolume import local_provisioner
 from holdfast.control.planning import event_history, pod_problems
-from holdfast.control.planning.diagnosis import generic, signals
+from holdfast.control.planning.diagnosis import generic, signals, volume_moves
 from holdfast.control.planning.diagnosis.context import (
     NAMED_MAX,
     Diagnosis,
@@ -55,6 +55,7 @@ def claim(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntr
         size = message.status.capacity.get(matching.STORAGE)
         diagnosis.summary = f"it is bound to the volume {message.spec.volumeName}"
         diagnosis.summary += f" ({size.string})" if size is not None else ""
+        volume_moves.add_volume_state(context, message, diagnosis)
         if pods:
             diagnosis.add(
                 f"it is bound, but cannot be mounted by {format_names(p.key.name for p in pods)}"

@@ -24,6 +24,7 @@ from holdfast.control.planning.diagnosis import (
     policies,
     services,
     storage,
+    volume_moves,
 )
 from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext
 from holdfast.control.planning.gateway import gateway_api, ingresses
@@ -71,6 +72,7 @@ _BY_RESOURCE: Mapping[str, Examination] = {
     ),
     claims.CLAIMS: Examination(storage.claim, storage.waiting_pods, storage.diagnose_configuration),
     claims.VOLUMES: Examination(storage.volume),
+    "volumemoves.holdfast.dev": Examination(volume_moves.diagnose),
     "horizontalpodautoscalers.autoscaling": Examination(
         autoscalers.diagnose_autoscaler, configuration=autoscalers.diagnose_configuration
     ),

@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds.columns import pods as pod_columns
 from holdfast.api.objects import configuration, readiness, slo
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, moves
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.cache.indexes import NODE
 from holdfast.control.planning.diagnosis import nodes as node_diagnosis
-from holdfast.control.planning.diagnosis import objectives, signals
+from holdfast.control.planning.diagnosis import objectives, signals, volume_moves
 from holdfast.control.planning.diagnosis import pods as pod_diagnosis
 from holdfast.control.planning.diagnosis.context import Diagnosis
 from holdfast.control.planning.overview import applications, faults, nodes, traffic
@@ -209,6 +209,10 @@ async def _claim_problems(scope: OverviewScope) -> list[_ListedProblem]:
             phase, since = entry.message.status.phase, entry.message.metadata.creationTimestamp
             known_since = 0 if phase == "Lost" else since.seconds
             problems.append(_ListedProblem(_Severity.CLAIM, entry, phase, known_since, cause))
+    async for entry in scope.entries(moves.RESOURCE):
+        if cause := volume_moves.fault(entry.message, scope.caller.now):
+            phase, ended = entry.message.status.phase, entry.message.status.completionTime
+            problems.append(_ListedProblem(_Severity.PARTIAL, entry, phase, ended.seconds, cause))
     return problems
 
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.objects import gateway, slo
 from holdfast.api.objects.ingress.classes import INGRESSES
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, moves
 from holdfast.control.controllers.gateway.gateway_api.objects import ROUTES
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import signals
@@ -34,7 +34,7 @@ _TRACKED = ("pods", "events")
 _WATCHED = frozenset(
     (
         *("pods", "nodes", "services", SLICES, INGRESSES, gateway.GATEWAYS, *ROUTES),
-        *(*workloads.OWNERS, claims.CLAIMS, slo.RESOURCE, AUTOSCALERS),
+        *(*workloads.OWNERS, claims.CLAIMS, moves.RESOURCE, slo.RESOURCE, AUTOSCALERS),
         *(
             f"{scope}{name}.rbac.authorization.k8s.io"
             for scope in ("", "cluster")

@@ -189,6 +189,7 @@ STABLE: dict[str, dict[str, Any]] = {
     "servicelevelobjectives.holdfast.dev": {"spec": {"percent": 99.9, "selector": {"app": "web"}}},
     "horizontalpodautoscalers.autoscaling": {"spec": {"maxReplicas": 3, "behavior": {}}},
     "poddisruptionbudgets.policy": {"spec": {"minAvailable": 1}},
+    "volumemoves.holdfast.dev": {"spec": {"claimName": "data"}},
     "operations.holdfast.dev": {"spec": {"restart": True}},
     "cronjobs.batch": {"spec": {"jobTemplate": {"spec": {"template": {"spec": {}}}}}},
     "jobs.batch": {"spec": {"template": {"spec": {"containers": []}}}},

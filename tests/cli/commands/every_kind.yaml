@@ -32,6 +32,7 @@
 - kind: HorizontalPodAutoscaler
   spec: {maxReplicas: 2, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: sample}}
 - {kind: PodDisruptionBudget, spec: {minAvailable: 1, selector: {matchLabels: {app: web}}}}
+- {kind: VolumeMove, spec: {claimName: missing}}
 - {kind: Operation, spec: {podNames: [missing], signal: SIGHUP}}
 - {kind: PriorityClass, value: 5}
 - {kind: PodGroup, spec: {schedulingPolicy: {gang: {minCount: 2}}}}

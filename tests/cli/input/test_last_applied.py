@@ -87,6 +87,7 @@ BASES: dict[str, Tree] = {
         }
     },
     "poddisruptionbudgets.policy": {"spec": {"minAvailable": "50%", "selector": {}}},
+    "volumemoves.holdfast.dev": {"spec": {"claimName": "data"}},
     "operations.holdfast.dev": {"spec": {"podNames": ["web"], "command": ["true"]}},
     "cronjobs.batch": {
         "spec": {
