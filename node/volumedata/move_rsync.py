@@ -57,7 +57,7 @@ _RECEIVE = ("rsync", "--server", "-qlHogDtpAXrSe.iLsfxCIvu", *_SHARED_OPTIONS, "
 """The command that `_SEND` asks for. After "e." follow the protocol features of rsync 3.2."""
 
 
-class FrameStream(Protocol):
+class TransferStream(Protocol):
     """The node's end of a ticket's stream."""
 
     async def read(self) -> wire.Frame: ...
@@ -71,7 +71,7 @@ def require_program() -> None:
         raise ApiError(Reason.BAD_REQUEST, "rsync is not installed")
 
 
-async def send(volume: Path, mountpoint: Path, stream: FrameStream, *, is_final: bool) -> None:
+async def send(volume: Path, mountpoint: Path, stream: TransferStream, *, is_final: bool) -> None:
     """Send a directory. `mountpoint` is any directory outside it. Raises ApiError or OSError."""
     await _run((str(mountpoint), str(volume), "ro", *_SEND), stream, is_final, lambda _: None)
 
@@ -79,7 +79,7 @@ async def send(volume: Path, mountpoint: Path, stream: FrameStream, *, is_final:
 async def receive(
     copy: Path,
     mountpoint: Path,
-    stream: FrameStream,
+    stream: TransferStream,
     on_data: Callable[[int], None],
     *,
     is_final: bool,
@@ -93,7 +93,7 @@ async def receive(
 
 
 async def _run(
-    arguments: Sequence[str], stream: FrameStream, is_final: bool, on_data: Callable[[int], None]
+    arguments: Sequence[str], stream: TransferStream, is_final: bool, on_data: Callable[[int], None]
 ) -> None:
     process = await asyncio.create_subprocess_exec(
         *("setpriv", "--pdeathsig=KILL", "unshare", "--mount", "--propagation=private"),
@@ -136,7 +136,7 @@ async def _run(
 
 
 async def _feed(
-    stream: FrameStream, stdin: asyncio.StreamWriter, on_data: Callable[[int], None]
+    stream: TransferStream, stdin: asyncio.StreamWriter, on_data: Callable[[int], None]
 ) -> None:
     with contextlib.suppress(ConnectionError):  # rsync has ended, and its status says why.
         while not (frame := await stream.read()).end and not stdin.is_closing():
@@ -146,7 +146,7 @@ async def _feed(
         stdin.close()
 
 
-async def _forward(stdout: asyncio.StreamReader, stream: FrameStream) -> None:
+async def _forward(stdout: asyncio.StreamReader, stream: TransferStream) -> None:
     while data := await stdout.read(FRAME_BYTES_MAX):
         await stream.write(wire.Frame(data=data))
 

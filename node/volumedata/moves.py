@@ -30,7 +30,7 @@ from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1.volume_moves_pb2 import VolumeMoveRequest, VolumeMoveSize
 from holdfast.node.machine.state import PodLifecycle
 from holdfast.node.volumedata import directories, move_manifests, move_rsync
-from holdfast.node.volumedata.move_rsync import FRAME_BYTES_MAX, FrameStream
+from holdfast.node.volumedata.move_rsync import FRAME_BYTES_MAX, TransferStream
 from holdfast.node.volumemanager import pvc
 from holdfast.node.volumes import mountpoints, project_quotas
 
@@ -79,7 +79,7 @@ class VolumeMover:
         self._reserve_bytes = reserve_bytes
         self._locks: WeakValueDictionary[str, _VolumeLock] = WeakValueDictionary()
 
-    async def serve(self, request: VolumeMoveRequest, stream: FrameStream) -> None:
+    async def serve(self, request: VolumeMoveRequest, stream: TransferStream) -> None:
         """Carry out a request, and report its success. Raises ApiError."""
         if names.subdomain(request.volume) or names.label(request.move_uid):
             raise ApiError(Reason.BAD_REQUEST, "the request names no valid volume and move")
@@ -97,7 +97,7 @@ class VolumeMover:
                 del state.tasks[request.move_uid]
         await stream.write(wire.Frame(exit_code=0))
 
-    async def _perform(self, request: VolumeMoveRequest, stream: FrameStream) -> None:
+    async def _perform(self, request: VolumeMoveRequest, stream: TransferStream) -> None:
         volume = pvc.volumes_dir(self._context.data) / request.volume
         work = volume.with_name(f".move-{request.volume}_{request.move_uid}")
         paths = _MovePaths(volume, work, work / "data", work / "manifest", work / "final")
@@ -122,7 +122,7 @@ class VolumeMover:
             case _:
                 raise ApiError(Reason.NOT_BUILT, "the agent needs an upgrade for this request")
 
-    async def _send(self, volume: Path, stream: FrameStream, *, is_final: bool) -> None:
+    async def _send(self, volume: Path, stream: TransferStream, *, is_final: bool) -> None:
         move_rsync.require_program()
         await _blocking(lambda: _check_plain_directory(volume))
         now_ns = time.time_ns()
@@ -152,7 +152,7 @@ class VolumeMover:
                 raise ApiError(Reason.CONFLICT, f'pod "{name}" still uses the volume')
 
     async def _receive(
-        self, paths: _MovePaths, request: VolumeMoveRequest, stream: FrameStream
+        self, paths: _MovePaths, request: VolumeMoveRequest, stream: TransferStream
     ) -> None:
         move_rsync.require_program()
         manifest = await _read_manifest(stream)
@@ -212,7 +212,7 @@ async def _to_the_end(work: Awaitable[_Result]) -> _Result:
         raise
 
 
-async def _read_manifest(stream: FrameStream) -> bytes:
+async def _read_manifest(stream: TransferStream) -> bytes:
     manifest = bytearray()
     while not (frame := await stream.read()).end:
         manifest += frame.data

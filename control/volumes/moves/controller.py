@@ -36,7 +36,6 @@ from holdfast.control.controllers.reconcile import (
     EventHandler,
     ReconcileKey,
     WriteAction,
-    own_key,
 )
 from holdfast.control.registry.intents import Intent, IntentVerb
 
@@ -93,14 +92,14 @@ class VolumeMoveController:
         """Keep a report for the next reconcile of its move, which the caller must queue."""
         self._reports[move_uid] = report
 
-    def _move_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+    def _move_changed(self, _: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         entry = update.new or update.old
         assert entry is not None
         move, key = entry.message, updates.key_of(entry)
         active = self._active.setdefault(key.namespace, {})
         if update.new is not None and (move.status.step or not moves.is_finished(move)):
             active[key] = None
-            return own_key(view, update)
+            return list(active) if moves.is_finished(move) else [key]  # Others may wait for it.
         self._reports.pop(move.metadata.uid, None)
         active.pop(key, None)
         if not active:

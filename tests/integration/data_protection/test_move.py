@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from holdfast.api.objects.storage import size_limits
 from tests.machines.light import journals
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
 from tests.machines.light.journals import CLAIM, WAIT_S
@@ -71,7 +72,13 @@ def test_the_pod_follows_its_data(lab: Cluster) -> None:
 def test_a_cancelled_move_leaves_the_pod_running(lab: Cluster) -> None:
     source, uid = node_with_pod_and_data(lab), journals.ready_pod(lab)["metadata"]["uid"]
     name = start_blocked_move(lab)
-    assert "disruption budget" in lab.attempt(HOLDFAST, "why", name).stdout
+    for command in (("why", name), ("check",), ("get", "volumemoves")):
+        # The message differs while the move copies again.
+        until(
+            lambda c=command: "budget journal" in lab.attempt(HOLDFAST, *c).stdout,
+            "it shows",
+            WAIT_S,
+        )
     lab.holdfast("volume", "cancel", name)
     lab.holdfast("wait", name, "--for=condition=CleanedUp", "--timeout=300s")
     lab.holdfast("delete", "pdb", "journal")
@@ -102,3 +109,14 @@ def test_drain_offers_to_move_volumes_and_does_it(lab: Cluster) -> None:
     lab.run(HOLDFAST, "drain", source, "--move-volumes", timeout_s=WAIT_S)
     lab.holdfast("uncordon", source)
     assert node_with_pod_and_data(lab) != source
+
+
+def test_the_node_corrects_its_report_of_the_size_limit(lab: Cluster) -> None:
+    volume = "pv/" + journals.get(lab, "pvc", CLAIM)["spec"]["volumeName"]
+    lab.holdfast("annotate", volume, f"{size_limits.ANNOTATION}=OverSize", "--overwrite")
+
+    def is_corrected() -> bool:
+        annotations = journals.get(lab, volume)["metadata"]["annotations"]
+        return bool(annotations[size_limits.ANNOTATION] != "OverSize")
+
+    until(is_corrected, "the node reports the limit", WAIT_S)
