@@ -297,6 +297,14 @@ class ClusterFact:
 
 
 @dataclass(frozen=True, slots=True)
+class VolumeMovesFact:
+    """The VolumeMoves that are unfinished, or still cleaning up."""
+
+    moves: tuple[tuple[str, str, str], ...]
+    """The namespace and name of each, and what it waits for or ""."""
+
+
+@dataclass(frozen=True, slots=True)
 class TokenFact:
     """A join token."""
 

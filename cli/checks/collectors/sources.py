@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any
 
 from holdfast.cli.checks import facts
-from holdfast.cli.checks.collectors import cluster, files, local, machine, preflight
+from holdfast.cli.checks.collectors import cluster, files, local, machine, preflight, volume_moves
 from holdfast.cli.checks.collectors.runner import Collector, run_collectors
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.checks.results import UnknownFact
@@ -36,6 +36,7 @@ CLUSTER: dict[type, Collector] = {
     facts.TokensFact: cluster.collect_tokens,
     facts.BackupFact: cluster.collect_backup,
     facts.PodsFact: cluster.collect_pods,
+    facts.VolumeMovesFact: volume_moves.collect_volume_moves,
 }
 """Collectors that always run, even on a machine that is only a client of the cluster.
 

@@ -56,6 +56,7 @@ HEALTHY: dict[type, Any] = {
         facts.CertificatesFact(NOW, (ADMIN, AGENT, CA_CERTIFICATE)),
         CLUSTER,
         facts.TokensFact((TOKEN,)),
+        facts.VolumeMovesFact((("a", "data", ""),)),
         facts.BackupFact(DAY_S, 90 * DAY_S),
         facts.PodsFact(
             (
@@ -245,6 +246,7 @@ PROBLEMS = [
     Problem(
         "control nodes", replace(CLUSTER, members=MEMBERS[:2]), WARNING, "no more", "member add"
     ),
+    Problem("volume moves", facts.VolumeMovesFact((("a", "b", "waiting"),)), WARNING, "a/b", "why"),
     Problem("nodes", replace(CLUSTER, nodes=()), WARNING, "no pod can run", "token create"),
     Problem(
         "nodes",
