@@ -26,7 +26,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1.sessions_pb2 import PolicyCheck, PolicyCheckResult
 from holdfast.api.rpc.v1.usage_pb2 import Followed, NodeUsage
 from holdfast.node import admission, checkpoints, directories, host
-from holdfast.node.agent import reclaim, shutdown
+from holdfast.node.agent import reclaim, shutdown, volume_requests
 from holdfast.node.agent.cni import CniConfigurator, PodNetwork
 from holdfast.node.agent.executor import InstructionExecutor
 from holdfast.node.agent.observability import AgentObservability
@@ -63,7 +63,6 @@ from holdfast.node.uplink.session import SessionHooks
 from holdfast.node.uplink.writer import StatusWriter
 from holdfast.node.volumedata.context import VolumeContext
 from holdfast.node.volumedata.executor import VolumeTaskExecutor
-from holdfast.node.volumedata.moves import VolumeMover
 from holdfast.node.volumemanager import mounter, pvc
 from holdfast.node.volumes.files import VolumeError
 from holdfast.runtime.interface import ContainerRuntimeError
@@ -268,8 +267,9 @@ class NodeAgent:
             if on_node is not None:
                 on_node(batch)
 
-        self._deps.objects.connect(client, ca_pem)
-        reserve_bytes = partial(self._eviction_settings.hard_minimum, EvictionSignal.NODE_DISK)
+        objects, eviction = self._deps.objects, self._eviction_settings
+        objects.connect(client, ca_pem)
+        on_volumes = volume_requests.performers(self._volume_tasks, objects, eviction)
         dialer = StreamDialer(
             client,
             self._deps,
@@ -277,9 +277,7 @@ class NodeAgent:
             self._images_imported,
             self._operations.serve,
             self._records.history,
-            metrics=self._records.exporter.serve,
-            volume_tasks=self._volume_tasks,
-            volume_mover=VolumeMover(self._volume_tasks, self._deps.objects, reserve_bytes),
+            {"metrics": self._records.exporter.serve, **on_volumes},
         )
         hooks = SessionHooks(
             host.is_shutting_down,

@@ -34,8 +34,6 @@ from holdfast.node.streams import exec as commands
 from holdfast.node.streams import logs, portforward
 from holdfast.node.streams.log_search import LogSearchServer
 from holdfast.node.streams.logs import LogOptions, LogReader
-from holdfast.node.volumedata.executor import VolumeTaskExecutor
-from holdfast.node.volumedata.moves import VolumeMover
 from holdfast.runtime.interface import AttachOptions, ContainerRuntimeError
 
 STREAMS_MAX = 256
@@ -187,14 +185,13 @@ class StreamDialer:
         imported: Callable[[], None] = lambda: None,
         operate: Callable[[wire.OperationRequest], Awaitable[wire.OperationReply]] | None = None,
         history: NodeHistory | None = None,
-        metrics: Perform | None = None,
-        volume_tasks: VolumeTaskExecutor | None = None,
-        volume_mover: VolumeMover | None = None,
+        performers: Mapping[str, Perform] | None = None,
     ) -> None:
-        """`imported` is called after each image import. `operate` carries out Operations."""
-        self._metrics = metrics
-        self._volume_tasks = volume_tasks
-        self._volume_mover = volume_mover
+        """`imported` is called after each image import. `operate` carries out Operations.
+
+        `performers` carry out further requests, by their field in the ticket.
+        """
+        self._performers = performers or {}
         self._imported = imported
         self._operate = operate
         self._history = history
@@ -251,22 +248,13 @@ class StreamDialer:
                 await history_queries.serve(
                     self._history, ticket.usage_history, time.time(), stream.write
                 )
-            case "metrics" if self._metrics is not None:
-                await self._metrics(ticket, stream)
             case "image_import":
                 await self._import_image(stream)
             case "operation" if self._operate is not None:
                 reply = await self._operate(ticket.operation)
                 await stream.write(wire.Frame(data=reply.SerializeToString()))
-            case _:
-                await self._dispatch_volume_request(ticket, stream)
-
-    async def _dispatch_volume_request(self, ticket: wire.Ticket, stream: TicketStream) -> None:
-        match ticket.WhichOneof("request"):
-            case "volume_task" if self._volume_tasks is not None:
-                await self._volume_tasks.serve(ticket.volume_task, stream.write)
-            case "volume_move" if self._volume_mover is not None:
-                await self._volume_mover.serve(ticket.volume_move, stream)
+            case str(field) if field in self._performers:
+                await self._performers[field](ticket, stream)
             case _:
                 raise ApiError(Reason.NOT_BUILT, "this node does not support this request")
 
