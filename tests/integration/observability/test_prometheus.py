@@ -261,8 +261,10 @@ def test_the_alerts_use_metrics_that_exist(shipped: Prometheus) -> None:
     names = set(
         re.findall(r"\b(?:apiserver|etcd|holdfast|kube[a-z]*|scheduler|workqueue)_\w+", rules)
     )
-    # This cluster has no gateway and no TLS Secret.
-    shipped.wait_for_data([name for name in names if not re.search("gateway|tls_secret", name)])
+    # This cluster has no gateway, no TLS Secret and no VolumeMove.
+    shipped.wait_for_data(
+        [name for name in names if not re.search("gateway|tls_secret|volumemove", name)]
+    )
     shipped.wait_for_data(['ALERTS{alertname="HoldfastPodsUnschedulable"}'])
 
 
