@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims
 from holdfast.control.controllers.persistentvolume import move_rules
@@ -26,16 +27,21 @@ if TYPE_CHECKING:
     from holdfast.control.cache import Cache
     from holdfast.control.scheduler.table import NodeTable
 
+_AWAY_TAINTS = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
+
 
 async def choose(cache: Cache, table: NodeTable, rng: np.random.Generator, move: VolumeMove) -> str:
     """Return a node that can take the volumes and their pods. Raises UnmovableError.
 
-    If the move has a target, only that node is considered.
+    If the move has a target, only that node is considered. While it is not ready, this raises
+    ApiError instead, so that a short outage does not discard a long copy.
     """
     group, wanted = (
         move_rules.find_group(cache, move),
         move.status.targetNode or move.spec.targetNode,
     )
+    if (node := cache.get("nodes", "", wanted)) and _is_away(node.message):
+        raise ApiError(Reason.UNAVAILABLE, f'node "{wanted}" is not ready')
     view = await _view_without_group(cache, table, group, wanted)
     pods = [pod for pod in group.pods if readiness.pod_active(pod)] or group.pods
     # Without a pod, the best node is the one that an unconstrained pod would get.
@@ -53,6 +59,12 @@ async def choose(cache: Cache, table: NodeTable, rng: np.random.Generator, move:
             reasons = _reasons(view, pod, wanted, rng)
             raise UnmovableError(f'pod "{pod.key[1]}" cannot run on node "{wanted}": {reasons}')
     return wanted
+
+
+def _is_away(node: core.Node) -> bool:
+    """Return whether a node is not ready, or still has the taint for that."""
+    is_tainted = any(taint.key in _AWAY_TAINTS for taint in node.spec.taints)
+    return is_tainted or not readiness.node_ready(node)
 
 
 async def _view_without_group(

@@ -290,6 +290,9 @@ async def test_the_target_must_suit_the_pods(scenario: MoveScenario) -> None:
     await scenario.finish("Place")
     with pytest.raises(UnmovableError, match=r'pod "db" cannot run on node "n2".*taint'):
         await scenario.choose()
+    await scenario.world.ready("n2", "Unknown")
+    with pytest.raises(ApiError, match="is not ready"):
+        await scenario.choose()
 
 
 async def test_a_plan_names_the_claims_and_pods(scenario: MoveScenario) -> None:
