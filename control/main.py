@@ -413,6 +413,7 @@ class ControlNode:
             operation_agents=OperationAgents(core.streams, self._auditor),
             volume_agents=VolumeTaskCaller(core.streams),
             federation=core.federation,
+            streams=core.streams,
             planner=core.planner,
             ca=self._ca,
             account_tokens=self._accounts,

@@ -18,6 +18,7 @@ from typing import Any
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.evaluators import cluster, installation, machine, security, versions
 from holdfast.cli.checks.evaluators.federation import check_federation
+from holdfast.cli.checks.evaluators.volume_moves import check_volume_moves
 from holdfast.cli.checks.results import HealthCheck
 
 CHECKS: tuple[HealthCheck[Any], ...] = (
@@ -101,4 +102,7 @@ CHECKS: tuple[HealthCheck[Any], ...] = (
     HealthCheck("backup", "age of the last backup", facts.BackupFact, cluster.check_backup),
     HealthCheck("pods", "pods with root access to their node", facts.PodsFact, security.check_pods),
     HealthCheck("federation", "silent member clusters", facts.FederationFact, check_federation),
+    HealthCheck(
+        "volume moves", "moves that cannot advance", facts.VolumeMovesFact, check_volume_moves
+    ),
 )

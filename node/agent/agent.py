@@ -26,7 +26,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1.sessions_pb2 import PolicyCheck, PolicyCheckResult
 from holdfast.api.rpc.v1.usage_pb2 import Followed, NodeUsage
 from holdfast.node import admission, checkpoints, directories, host
-from holdfast.node.agent import reclaim, shutdown
+from holdfast.node.agent import reclaim, shutdown, volume_requests
 from holdfast.node.agent.cni import CniConfigurator, PodNetwork
 from holdfast.node.agent.executor import InstructionExecutor
 from holdfast.node.agent.observability import AgentObservability
@@ -267,7 +267,9 @@ class NodeAgent:
             if on_node is not None:
                 on_node(batch)
 
-        self._deps.objects.connect(client, ca_pem)
+        objects, eviction = self._deps.objects, self._eviction_settings
+        objects.connect(client, ca_pem)
+        on_volumes = volume_requests.performers(self._volume_tasks, objects, eviction)
         dialer = StreamDialer(
             client,
             self._deps,
@@ -275,8 +277,7 @@ class NodeAgent:
             self._images_imported,
             self._operations.serve,
             self._records.history,
-            metrics=self._records.exporter.serve,
-            volume_tasks=self._volume_tasks,
+            {"metrics": self._records.exporter.serve, **on_volumes},
         )
         hooks = SessionHooks(
             host.is_shutting_down,
@@ -285,7 +286,8 @@ class NodeAgent:
             self._policy_gate.set_status,
             searches_logs=True,
         )
-        handlers = UplinkHandlers(dialer.serve_ticket, hooks, self._remove_volume)
+        limit_size = partial(pvc.limit_size, data=self._deps.node_context.data)
+        handlers = UplinkHandlers(dialer.serve_ticket, hooks, self._remove_volume, limit_size)
         self.uplink = Uplink(
             client, self._node_info, self._timers, self.writer, self.pods, handlers, self.milestones
         )

@@ -15,7 +15,7 @@ from typing import Any
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.control.cache import Cache
-from holdfast.control.monitoring.state import samples
+from holdfast.control.monitoring.state import samples, volume_moves
 from holdfast.control.monitoring.state.samples import StateKind
 from holdfast.control.rest.messages import RestRequest, RestResponse
 from holdfast.control.timeslice import Slices
@@ -72,7 +72,8 @@ class StateEndpoint:
 
         slices = Slices()
         is_served = is_responsible and not await self._is_replaced(slices)
-        state_kinds = [cluster.TLS_SECRETS, federation.MEMBERS] if is_responsible else []
+        own_kinds = [cluster.TLS_SECRETS, federation.MEMBERS, volume_moves.VOLUME_MOVES]
+        state_kinds = own_kinds if is_responsible else []
         if is_served:
             state_kinds += [*cluster.KINDS, *workloads.KINDS, pods.PODS]
         text = _SERVED.format(is_served)
