@@ -33,7 +33,6 @@ _MODULE = "core.v1.core_pb2"
 
 _REMOVED = "Kubernetes has removed this volume type; use a CSI driver instead"
 _LINUX = "only Linux pods are supported; remove this field"
-_CLONES_ONLY = "a claim can only be cloned from another claim; snapshots are not supported yet"
 _OWN_CREDENTIALS = "the CSI driver uses its own credentials; remove this field"
 
 
@@ -323,20 +322,16 @@ _PERSISTENT_VOLUME_CLAIM_SUPPORT = FieldSupport(
         "core.v1.PersistentVolumeClaimSpec": """
             accessModes dataSource dataSourceRef resources selector storageClassName
             volumeAttributesClassName volumeMode volumeName""",
-        "core.v1.TypedLocalObjectReference": "apiGroup name",
-        "core.v1.TypedObjectReference": "apiGroup name",
+        "core.v1.TypedLocalObjectReference": "apiGroup kind name",
+        "core.v1.TypedObjectReference": "apiGroup kind name",
     },
     values={
-        "core.v1.TypedLocalObjectReference.kind": ("PersistentVolumeClaim",),
-        "core.v1.TypedObjectReference.kind": ("PersistentVolumeClaim",),
         "core.v1.VolumeResourceRequirements.limits": ("storage",),
         "core.v1.VolumeResourceRequirements.requests": ("storage",),
     },
     reasons={
-        "core.v1.TypedLocalObjectReference.kind": _CLONES_ONLY,
-        "core.v1.TypedObjectReference.kind": _CLONES_ONLY,
         "core.v1.TypedObjectReference.namespace": (
-            "a claim can only be cloned within its own namespace; remove this field"
+            "a data source must be in the claim's own namespace; remove this field"
         ),
     },
 )

@@ -31,7 +31,7 @@ from holdfast.control.operations.dispatcher import OperationDispatcher
 from holdfast.control.planning.advice import SmallestChangeAdvisor
 from holdfast.control.planning.rebalancer import Rebalancer
 from holdfast.control.registry import bootstrap
-from holdfast.control.registry.gateway_crds import install_gateway_crds
+from holdfast.control.registry.shipped_crds import GATEWAY_API, install_crds
 from holdfast.control.scheduler.loop import SchedulerLoop
 from holdfast.control.store.engine import StoreError
 
@@ -286,7 +286,7 @@ class LeaderComponents:
         while True:
             try:
                 await bootstrap(self._deps.registry)
-                await install_gateway_crds(self._deps.registry, self._deps.cache)
+                await install_crds(self._deps.registry, self._deps.cache, GATEWAY_API)
                 await self._deps.encryption.begin()  # before anything can write a Secret
                 await self._deps.account_tokens.ensure_key()
                 await self._deps.member_list.announce()

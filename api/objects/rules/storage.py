@@ -54,18 +54,19 @@ def default_volume(volume: core.PersistentVolume) -> None:
 def default_claim(claim: core.PersistentVolumeClaim) -> None:
     """Fill in a claim's defaults.
 
-    If only one of `dataSource` and `dataSourceRef` is set and it names a PersistentVolumeClaim, it
-    is copied to the other.
+    If only one of `dataSource` and `dataSourceRef` is set, it is copied to the other.
     """
     if not claim.status.phase:
         claim.status.phase = "Pending"
     spec = claim.spec
     spec_rules.default(spec)
     source, source_ref = spec.dataSource, spec.dataSourceRef
-    if source.kind == spec_rules.CLAIM and not (source.apiGroup or spec.HasField("dataSourceRef")):
+    if spec_rules.may_be_data_source(source) and not spec.HasField("dataSourceRef"):
         source_ref.MergeFromString(source.SerializeToString())  # the field numbers are the same
-    elif source_ref.kind == spec_rules.CLAIM and not spec.HasField("dataSource"):
+    elif source_ref.kind and not spec.HasField("dataSource"):
         source.kind, source.name = source_ref.kind, source_ref.name
+        if source_ref.HasField("apiGroup"):
+            source.apiGroup = source_ref.apiGroup
 
 
 def default_class(item: storage.StorageClass) -> None:

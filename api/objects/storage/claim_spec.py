@@ -15,6 +15,7 @@ from holdfast.api import names, quantity
 from holdfast.api.kinds.columns.storage import ACCESS_MODES
 from holdfast.api.objects import labels, requests
 from holdfast.api.objects.pods.resources import parse_quantity
+from holdfast.api.objects.storage import claims
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -60,7 +61,17 @@ def validate(spec: core.PersistentVolumeClaimSpec, path: str, errors: FieldError
             source_ref.apiGroup,
         ):
             errors.invalid(path, f"{path}.dataSource", "must match dataSourceRef")
+    elif spec.dataSource.apiGroup and not may_be_data_source(spec.dataSource):
+        # Kubernetes drops such a source, and the claim gets an empty volume.
+        detail = "must be a PersistentVolumeClaim or a VolumeSnapshot; use dataSourceRef instead"
+        if spec.dataSource.kind != CLAIM:
+            errors.invalid(f"{path}.dataSource.kind", spec.dataSource.kind, detail)
     class_and_mode(spec, path, errors)
+
+
+def may_be_data_source(source: core.TypedLocalObjectReference) -> bool:
+    """Return whether a claim may name this object in `dataSource` without a `dataSourceRef`."""
+    return (source.apiGroup, source.kind) in (claims.FROM_CLAIM, claims.FROM_SNAPSHOT)
 
 
 def _validate_data_source(
@@ -75,6 +86,10 @@ def _validate_data_source(
         errors.required(f"{path}.kind")
     elif source.kind == CLAIM and source.apiGroup:
         errors.invalid(f"{path}.apiGroup", source.apiGroup, "must be empty for a claim")
+    elif source.kind != CLAIM and not source.apiGroup:
+        errors.required(f"{path}.apiGroup", f"only a {CLAIM} needs none")
+    elif source.apiGroup:
+        errors.rule(f"{path}.apiGroup", source.apiGroup, names.subdomain(source.apiGroup))
 
 
 def access_modes(modes: Iterable[str], path: str, errors: FieldErrors) -> None:

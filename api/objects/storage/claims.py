@@ -6,7 +6,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api.kinds.columns.storage import LEGACY_CLASS_ANNOTATION, is_default
 
@@ -52,6 +52,18 @@ BETA_PROVISIONER = "volume.beta.kubernetes.io/storage-provisioner"
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
 FILE_SYSTEM_PENDING = "FileSystemResizePending"
 """The claim condition for a volume that has been expanded while its file system has not."""
+
+
+class DataSourceKind(NamedTuple):
+    """The API group and kind of an object from which a new volume gets its data."""
+
+    group: str
+    kind: str
+
+
+FROM_CLAIM = DataSourceKind("", "PersistentVolumeClaim")
+FROM_SNAPSHOT = DataSourceKind("snapshot.storage.k8s.io", "VolumeSnapshot")
+FROM_BACKUP = DataSourceKind("holdfast.dev", "Backup")
 
 
 def specifies_class(claim: core.PersistentVolumeClaim) -> bool:
@@ -119,9 +131,28 @@ def is_expanding(claim: core.PersistentVolumeClaim) -> bool:
     )
 
 
+def source_kind(claim: core.PersistentVolumeClaim) -> DataSourceKind | None:
+    """Return the kind of the claim's data source, or None if its volume starts empty."""
+    source = claim.spec.dataSource
+    return DataSourceKind(source.apiGroup, source.kind) if source.kind else None
+
+
+def source_name(claim: core.PersistentVolumeClaim, kind: DataSourceKind) -> str:
+    """Return the name of the claim's data source if it is of this kind, or else ""."""
+    return claim.spec.dataSource.name if source_kind(claim) == kind else ""
+
+
+def needs_external_populator(claim: core.PersistentVolumeClaim) -> bool:
+    """Return whether Holdfast does not know the kind of the claim's data source.
+
+    Provisioners must leave such a claim to a volume populator, which brings a filled volume.
+    """
+    return source_kind(claim) not in (None, FROM_CLAIM, FROM_SNAPSHOT, FROM_BACKUP)
+
+
 def clone_source(claim: core.PersistentVolumeClaim) -> str:
     """Return the name of the claim that this claim is cloned from, or ""."""
-    return claim.spec.dataSource.name
+    return source_name(claim, FROM_CLAIM)
 
 
 def needs_driver(claim: core.PersistentVolumeClaim) -> bool:

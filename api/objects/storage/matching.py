@@ -42,8 +42,8 @@ def find_best_volume(
             continue
         if mismatch_reason(claim, volume) or not selector.matches(volume.metadata.labels):
             continue
-        if claims.clone_source(claim):
-            continue  # a clone needs a new volume
+        if claims.source_kind(claim) not in (None, claims.FROM_BACKUP):
+            continue  # Only a backup can be restored into an existing volume.
         rank = (len(volume.spec.accessModes), capacity_bytes(volume), volume.metadata.name)
         candidates.append((*rank, volume))
     return min(candidates, key=lambda candidate: candidate[:3])[3] if candidates else None

@@ -21,7 +21,7 @@ from holdfast.api.objects.storage.sidecars import Sidecar
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.csi import requests, services, sidecars
 from holdfast.control.controllers.csi.modifier import attributes_class_added
-from holdfast.control.controllers.persistentvolume import local_provisioner
+from holdfast.control.controllers.persistentvolume import binder, local_provisioner
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     ClusterView,
@@ -95,6 +95,8 @@ class CsiProvisioner:
             return sidecars.defer_to_sidecar(
                 now, updates.event_decision(entry, "ExternalProvisioning", text)
             )
+        if claims.source_kind(claim) not in (None, claims.FROM_CLAIM):
+            return binder.await_populator(entry)
         service = services.find(view, driver, near=node)
         if service is None:
             text = f'waiting for the controller service of the driver "{driver}" on a node'

@@ -285,6 +285,8 @@ def _provision(entry: CacheEntry, storage_class: CacheEntry, node: CacheEntry | 
     """Provision a volume if the class can. Otherwise clear the selected node."""
     claim = entry.message
     is_local = storage_class.message.provisioner == claims.LOCAL
+    if is_local and claims.needs_external_populator(claim):
+        return await_populator(entry)
     if is_local and claims.needs_driver(claim):
         text = f"{claims.LOCAL} creates only empty directories: name the class of a storage driver"
         return updates.event_decision(entry, "ProvisioningFailed", text, warning=True)
@@ -307,6 +309,13 @@ def _provision(entry: CacheEntry, storage_class: CacheEntry, node: CacheEntry | 
         "provisions none"
     )
     return updates.event_decision(entry, "FailedBinding", text)
+
+
+def await_populator(entry: CacheEntry) -> Decision:
+    """Report that a claim is left to the volume populator for the kind of its data source."""
+    source = entry.message.spec.dataSource
+    text = f"waiting for a volume populator for {source.kind}.{source.apiGroup} to bring the volume"
+    return updates.event_decision(entry, "ExternalProvisioning", text)
 
 
 def _delegate(entry: CacheEntry, driver: str) -> Decision:

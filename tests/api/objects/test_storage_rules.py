@@ -57,7 +57,7 @@ def test_unsupported_volume_fields_are_rejected(
 
 
 def test_claim_data_source_may_be_another_claim(validator: Validator) -> None:
-    """A claim's data source may be another claim (cloning), but not a snapshot."""
+    """A claim's data source may be another claim (cloning), or an object of any API group."""
     source = {"kind": "PersistentVolumeClaim", "name": "other"}
     for field in ("dataSource", "dataSourceRef"):
         tree = claim(**{field: source})
@@ -68,11 +68,17 @@ def test_claim_data_source_may_be_another_claim(validator: Validator) -> None:
     differing = {"dataSource": source, "dataSourceRef": {**source, "name": "x"}}
     (cause,) = validator.causes(CLAIMS, claim(**differing))
     assert "must match dataSourceRef" in cause
-    (text,) = validator.unsupported(
-        CLAIMS, claim(dataSource={"kind": "VolumeSnapshot", "name": "s"})
-    )
-    assert text.startswith("spec.dataSource.kind")
-    assert "snapshots are not supported yet" in text
+    (cause,) = validator.causes(CLAIMS, claim(dataSource={"kind": "VolumeSnapshot", "name": "s"}))
+    assert cause.startswith("spec.dataSource.apiGroup")
+    snapshot = {"apiGroup": "snapshot.storage.k8s.io", "kind": "VolumeSnapshot", "name": "s"}
+    other = {"apiGroup": "example.com", "kind": "Image", "name": "s"}
+    for tree in (claim(dataSource=snapshot), claim(dataSourceRef=other)):
+        assert not validator.causes(CLAIMS, tree)
+        assert not validator.unsupported(CLAIMS, tree)
+    (cause,) = validator.causes(CLAIMS, claim(dataSource=other))
+    assert "use dataSourceRef" in cause
+    causes = validator.causes(CLAIMS, claim(dataSourceRef={**other, "apiGroup": "A_b"}))
+    assert any(cause.startswith("spec.dataSourceRef.apiGroup") for cause in causes)
 
 
 def test_host_path_volume_cannot_be_a_block_device(validator: Validator) -> None:

@@ -1,4 +1,4 @@
-"""Test the installation of the shipped Gateway API definitions."""
+"""Test the installation of the shipped CustomResourceDefinitions."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from holdfast.api.objects import gateway
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.controllers import create_controllers
 from holdfast.control.registry import Intent, IntentVerb
-from holdfast.control.registry.gateway_crds import install_gateway_crds, shipped_definitions
+from holdfast.control.registry.shipped_crds import GATEWAY_API, install_crds, shipped_definitions
 from holdfast.control.validation.crd import crds
 from holdfast.control.validation.crd.shipped import SHIPPED_DIGESTS, is_shipped, version_digest
 from tests.control.controllers.world import ADMIN, World
@@ -19,7 +19,7 @@ def installed(world: World) -> list[str]:
 
 
 def test_the_definitions_that_skip_validation_are_valid() -> None:
-    definitions = shipped_definitions()
+    definitions = shipped_definitions(GATEWAY_API)
     versions = [version for definition in definitions for version in definition.spec.versions]
     assert set(map(version_digest, versions)) == SHIPPED_DIGESTS
     for version in versions:
@@ -34,20 +34,20 @@ def test_the_definitions_that_skip_validation_are_valid() -> None:
 async def test_the_definitions_are_installed_once() -> None:
     world = await World().boot()
     world.start(*create_controllers())
-    await install_gateway_crds(world.registry, world.cache)
+    await install_crds(world.registry, world.cache, GATEWAY_API)
     assert len(installed(world)) == 7
     assert gateway.HTTP_ROUTES in installed(world)
     deletes = [Intent(IntentVerb.DELETE, CRD_RESOURCE, "", name) for name in installed(world)]
     await world.registry.commit(deletes, ADMIN)
     await world.settle()
-    await install_gateway_crds(world.registry, world.cache)
+    await install_crds(world.registry, world.cache, GATEWAY_API)
     assert installed(world) == []
 
 
 async def test_a_cluster_with_its_own_definitions_gets_none() -> None:
     world = await World().boot()
-    await world.create(CRD_RESOURCE, codec.to_json(shipped_definitions()[0]))
-    await install_gateway_crds(world.registry, world.cache)
+    await world.create(CRD_RESOURCE, codec.to_json(shipped_definitions(GATEWAY_API)[0]))
+    await install_crds(world.registry, world.cache, GATEWAY_API)
     assert installed(world) == [gateway.GATEWAY_CLASSES]
 
 
@@ -72,9 +72,9 @@ async def test_a_policy_that_rejects_the_definitions_does_not_stop_the_leader() 
     }
     for resource, spec in specs.items():
         await world.create(resource, {"metadata": {"name": "no-crds"}, "spec": spec})
-    await install_gateway_crds(world.registry, world.cache)
+    await install_crds(world.registry, world.cache, GATEWAY_API)
     assert installed(world) == []
     for resource in specs:
         await world.delete(resource, "no-crds")
-    await install_gateway_crds(world.registry, world.cache)
+    await install_crds(world.registry, world.cache, GATEWAY_API)
     assert len(installed(world)) == 7
