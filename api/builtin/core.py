@@ -24,7 +24,7 @@ from holdfast.api.kinds.declaration import (
     KindRules,
     VersionConversion,
 )
-from holdfast.api.kinds.indexes import CLAIM, FREE, INVOLVED, MISSING_FEATURE, NODE, node_name
+from holdfast.api.kinds.indexes import CLAIM, DATA_SOURCE, FREE, INVOLVED, MISSING_FEATURE, NODE, node_name
 
 ORDER = 1
 """The position of these kinds in discovery documents. Lower numbers come first."""
@@ -317,6 +317,16 @@ def _persistent_volume_claim_rules() -> KindRules:
     return KindRules(rules.default_claim, rules.validate_claim, rules.validate_claim_update)
 
 
+def _persistent_volume_claim_indexes() -> CacheIndexes:
+    from holdfast.api.objects.storage import claims
+
+    def data_source(claim: Any) -> str:
+        kind, name = claims.source_kind(claim), claim.spec.dataSource.name
+        return claims.source_key(kind, claim.metadata.namespace, name) if kind else ""
+
+    return CacheIndexes({DATA_SOURCE: data_source})
+
+
 _PERSISTENT_VOLUME_CLAIM_SUPPORT = FieldSupport(
     fields={
         "core.v1.PersistentVolumeClaimSpec": """
@@ -491,7 +501,8 @@ KINDS = (
         subresources=("status",),
         columns=storage.CLAIMS,
         rules=_persistent_volume_claim_rules,
-        field_support=_PERSISTENT_VOLUME_CLAIM_SUPPORT,
+        field_indexes=_persistent_volume_claim_indexes,
+        support=_PERSISTENT_VOLUME_CLAIM_SUPPORT,
         read_role="view", write_role="edit",
         returns_deleted_object=True,
         built=True,

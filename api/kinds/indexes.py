@@ -20,6 +20,8 @@ CLAIM = "claim"
 for. The values are "namespace/name", or `FREE`."""
 FREE = "-"
 """The value in the `CLAIM` index of a PersistentVolume that is not reserved."""
+DATA_SOURCE = "data-source"
+"""Claims by their data source. `claims.source_key` returns the values."""
 MISSING_FEATURE = "lacks"
 """Nodes whose agent does not support service account token volumes.
 

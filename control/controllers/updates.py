@@ -38,6 +38,14 @@ def update_object(
     return Decision([WriteAction(intent)])
 
 
+def add_finalizer(entry: CacheEntry, finalizer: str) -> Decision:
+    """Return the update that adds a finalizer, unless the object has it or is being deleted."""
+    meta = entry.message.metadata
+    if finalizer in meta.finalizers or meta.HasField("deletionTimestamp"):
+        return NOTHING
+    return update_object(entry, lambda copy: copy.metadata.finalizers.append(finalizer))
+
+
 def remove_finalizer(entry: CacheEntry, finalizer: str) -> Decision:
     """Return the update that removes a finalizer from the object."""
 

@@ -17,6 +17,7 @@ from holdfast.api import codec, kinds
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import gateway
+from holdfast.api.objects.storage import snapshots
 from holdfast.control.registry.bootstrap import IDENTITY
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.store import formats
@@ -41,6 +42,7 @@ class CrdBundle(NamedTuple):
 
 
 GATEWAY_API = CrdBundle(gateway.GROUP, "gateway_api", 3)
+VOLUME_SNAPSHOTS = CrdBundle(snapshots.GROUP, "volume_snapshots", formats.DATA_PROTECTION)
 
 
 def shipped_definitions(bundle: CrdBundle) -> list[Any]:

@@ -220,9 +220,11 @@ def _obstacle(view: StorageView, key: ClaimKey, entry: CacheEntry | None, in_use
         text = f'persistentvolumeclaim "{name}" bound to non-existent persistentvolume "{volume}"'
         return text if lost else ""
     storage_class = view.get(claims.CLASSES, "", class_of(claim))
-    return (
-        "" if storage_class and storage_class.message.volumeBindingMode == claims.WAIT else UNBOUND
-    )
+    if storage_class is None or storage_class.message.volumeBindingMode != claims.WAIT:
+        return UNBOUND
+    # The node of a built-in copy is that of its source, and not the scheduler's choice.
+    is_local = storage_class.message.provisioner == claims.LOCAL
+    return UNBOUND if is_local and claims.is_copy(claim) else ""
 
 
 def _volume_of(

@@ -39,6 +39,10 @@ PROVISIONER_FINALIZER = "external-provisioner.volume.kubernetes.io/finalizer"
 """The finalizer that keeps a volume until its driver has deleted the data."""
 NODE_DATA_FINALIZER = "holdfast.dev/data-on-node"
 """The finalizer that keeps a volume until the node agent has deleted the data."""
+BEING_COPIED = "holdfast.dev/being-copied"
+"""The finalizer that keeps a built-in volume while its node may have an unfinished copy for it."""
+CLONE_SOURCE = "holdfast.dev/clone-source"
+"""The finalizer that keeps a claim while built-in volumes are being filled from it."""
 
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
 BOUND_BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"
@@ -142,6 +146,16 @@ def source_name(claim: core.PersistentVolumeClaim, kind: DataSourceKind) -> str:
     return claim.spec.dataSource.name if source_kind(claim) == kind else ""
 
 
+def source_key(kind: DataSourceKind, namespace: str, name: str) -> str:
+    """Return the value under which the index `DATA_SOURCE` lists the claims with this source."""
+    return f"{kind.group}/{kind.kind}/{namespace}/{name}"
+
+
+def is_copy(claim: core.PersistentVolumeClaim) -> bool:
+    """Return whether the claim's data source is another claim or a VolumeSnapshot."""
+    return source_kind(claim) in (FROM_CLAIM, FROM_SNAPSHOT)
+
+
 def needs_external_populator(claim: core.PersistentVolumeClaim) -> bool:
     """Return whether Holdfast does not know the kind of the claim's data source.
 
@@ -156,12 +170,12 @@ def clone_source(claim: core.PersistentVolumeClaim) -> str:
 
 
 def needs_driver(claim: core.PersistentVolumeClaim) -> bool:
-    """Return whether the claim asks for a block device, a clone or a VolumeAttributesClass.
+    """Return whether the claim asks for a block device or a VolumeAttributesClass.
 
-    The built-in provisioner cannot serve such a claim, because it only creates empty directories.
+    The built-in provisioner cannot serve such a claim, because it only creates directories.
     """
     spec = claim.spec
-    return spec.volumeMode == "Block" or bool(clone_source(claim) or spec.volumeAttributesClassName)
+    return spec.volumeMode == "Block" or bool(spec.volumeAttributesClassName)
 
 
 def is_driver(provisioner: str) -> bool:

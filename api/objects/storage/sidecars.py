@@ -1,7 +1,8 @@
 """Detection of a CSI driver's sidecars, such as external-provisioner, from API objects.
 
-Source: the main programs of kubernetes-csi/external-provisioner, external-attacher and
-external-resizer for the Lease names, and their deploy/ folders for image and container names.
+Source: the main programs of kubernetes-csi/external-provisioner, external-attacher,
+external-resizer and external-snapshotter for the Lease names, and their deploy/ folders for image
+and container names.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -19,11 +20,12 @@ if TYPE_CHECKING:
 ANNOTATION = "holdfast.dev/sidecars"
 """A CSIDriver annotation that lists its sidecars, separated by commas. It overrides detection."""
 WORKLOADS = ("deployments.apps", "statefulsets.apps", "daemonsets.apps")
+SNAPSHOT_CONTROLLER_LEASE = "snapshot-controller-leader"
 LEASES = "leases.coordination.k8s.io"
 
 _SIDECAR_NAME = re.compile(
     r"(?:csi|external)-(provisioner|attacher|resizer|snapshotter)|driver-registrar"
-    r"|liveness-?probe|health-monitor"
+    r"|liveness-?probe|health-monitor|snapshot-controller"
 )
 """Matches the image or container name of a CSI sidecar. Group 1 is the sidecar's role."""
 _WORD = re.compile(r"[\w.-]+")
@@ -37,6 +39,7 @@ class Sidecar(StrEnum):
     ATTACHER = "attacher"
     RESIZER = "resizer"
     """Expands volumes and modifies their attributes."""
+    SNAPSHOTTER = "snapshotter"
 
 
 def sanitize_driver_name(driver: str) -> str:
@@ -47,7 +50,7 @@ def sanitize_driver_name(driver: str) -> str:
 
 def lease_name(sidecar: Sidecar, driver: str) -> str:
     """Return the name of the Lease with which the replicas of a sidecar elect their leader."""
-    prefix = {Sidecar.ATTACHER: "external-attacher-leader-", Sidecar.RESIZER: "external-resizer-"}
+    prefix = {Sidecar.ATTACHER: "external-attacher-leader-", Sidecar.RESIZER: "external-resizer-", Sidecar.SNAPSHOTTER: "external-snapshotter-leader-"}
     return prefix.get(sidecar, "") + sanitize_driver_name(driver)
 
 
@@ -62,6 +65,12 @@ def has_sidecar(spec: core.PodSpec, sidecar: Sidecar) -> bool:
         (match := _match_sidecar(container)) and match[1] == sidecar
         for container in _containers(spec)
     )
+
+
+def has_snapshot_controller(spec: core.PodSpec) -> bool:
+    """Return whether a pod runs Kubernetes' snapshot-controller."""
+    matches = map(_match_sidecar, _containers(spec))
+    return any(match and match[0] == "snapshot-controller" for match in matches)
 
 
 def driver_images(spec: core.PodSpec) -> set[str]:

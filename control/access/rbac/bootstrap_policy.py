@@ -75,6 +75,10 @@ system:aggregated-gateway-api-writer > edit
         tlsroutes
 system:aggregated-metrics-reader > view
     read metrics.k8s.io: nodes pods
+system:aggregated-snapshot-reader > view
+    read snapshot.storage.k8s.io: volumesnapshots volumesnapshots/status
+system:aggregated-snapshot-writer > edit
+    write snapshot.storage.k8s.io: volumesnapshots
 system:auth-delegator
     create authentication.k8s.io: tokenreviews
     create authorization.k8s.io: subjectaccessreviews

@@ -14,6 +14,7 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from holdfast.api import kinds
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects.storage import claims, csi, csi_migration, matching
@@ -21,7 +22,7 @@ from holdfast.api.objects.storage.sidecars import Sidecar
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.csi import requests, services, sidecars
 from holdfast.control.controllers.csi.modifier import attributes_class_added
-from holdfast.control.controllers.persistentvolume import binder, local_provisioner
+from holdfast.control.controllers.persistentvolume import binder, data_sources, local_provisioner
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     ClusterView,
@@ -59,6 +60,7 @@ class CsiProvisioner:
             CLAIMS: _claim_changed,
             VOLUMES: _volume_added,
             csi.ATTRIBUTES: attributes_class_added,
+            kinds.CUSTOM: data_sources.affected_copies,
             csi.NODES: _drivers_changed,
         }
 
@@ -95,7 +97,7 @@ class CsiProvisioner:
             return sidecars.defer_to_sidecar(
                 now, updates.event_decision(entry, "ExternalProvisioning", text)
             )
-        if claims.source_kind(claim) not in (None, claims.FROM_CLAIM):
+        if claims.source_kind(claim) and not claims.is_copy(claim):
             return binder.await_populator(entry)
         service = services.find(view, driver, near=node)
         if service is None:
@@ -119,6 +121,8 @@ def _unsupported_reason(
         return f'the driver "{driver}" does not support volumeAttributesClassName'
     if claims.clone_source(claim) and csi.CLONE not in service.capabilities:
         return f'the driver "{driver}" cannot clone volumes (spec.dataSource)'
+    if claims.source_kind(claim) == claims.FROM_SNAPSHOT and csi.SNAPSHOT not in service.capabilities:
+        return f'the driver "{driver}" does not support snapshots (spec.dataSource)'
     return ""
 
 
@@ -244,15 +248,9 @@ def _on_error(
 
 
 def _claim_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    """Yield the claim's key and, if it has just been bound, the claims that clone it."""
+    """Yield the claim's key, and those of the claims that wait to clone it."""
     yield from own_key(view, update)
-    entry, old = update.new, update.old
-    if entry is None or not claims.is_bound(entry.message):
-        return
-    if old is None or not claims.is_bound(old.message):
-        for other in view.list(CLAIMS, entry.key.namespace):
-            if claims.clone_source(other.message) == entry.key.name:
-                yield updates.key_of(other)
+    yield from data_sources.affected_copies(view, update)
 
 
 def _volume_added(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:

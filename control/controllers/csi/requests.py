@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import quantity
 from holdfast.api.csi.v1 import csi_pb2 as wire
 from holdfast.api.objects.storage import claims, csi, csi_migration, matching
-from holdfast.control.controllers.persistentvolume import local_provisioner
+from holdfast.control.controllers.persistentvolume import data_sources, local_provisioner
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -75,12 +75,12 @@ def create_volume_request(
     if claim.spec.volumeAttributesClassName:
         name = claim.spec.volumeAttributesClassName
         request.mutable_parameters.update(attributes(view, name, storage_class.provisioner))
-    if claims.clone_source(claim):
+    if claims.is_copy(claim):
         try:
-            handle = _source_volume_handle(view, claim, storage_class.provisioner)
-            request.volume_content_source.volume.volume_id = handle
+            source = _content_source(view, claim, storage_class.provisioner)
+            request.volume_content_source.CopyFrom(source)
         except MissingReferenceError:
-            # A claim that is being deleted does not need its clone source. Its request only serves
+            # A claim that is being deleted does not need its data source. Its request only serves
             # to find, by name, a volume that was already created and must be deleted.
             if not claim.metadata.HasField("deletionTimestamp"):
                 raise
@@ -107,17 +107,19 @@ def _extra_create_metadata(
     Drivers use them to expand templates in their own parameters, for example to give each claim its
     own directory.
     """
-    csi_driver = view.get(csi.DRIVERS, "", driver)
-    if (
-        csi_driver is not None
-        and csi_driver.message.metadata.annotations.get(csi.EXTRA_METADATA) == "false"
-    ):
+    if not wants_extra_metadata(view, driver):
         return {}
     return {
         f"{RESERVED_PREFIX}pvc/name": claim.metadata.name,
         f"{RESERVED_PREFIX}pvc/namespace": claim.metadata.namespace,
         f"{RESERVED_PREFIX}pv/name": claims.volume_name_for(claim),
     }
+
+
+def wants_extra_metadata(view: ClusterView, driver: str) -> bool:
+    """Return whether the parameters of a driver's new volumes and snapshots name their objects."""
+    entry = view.get(csi.DRIVERS, "", driver)
+    return entry is None or entry.message.metadata.annotations.get(csi.EXTRA_METADATA) != "false"
 
 
 def attributes(view: ClusterView, name: str, driver: str) -> dict[str, str]:
@@ -130,6 +132,21 @@ def attributes(view: ClusterView, name: str, driver: str) -> dict[str, str]:
             f'the VolumeAttributesClass "{name}" does not belong to the driver "{driver}"'
         )
     return dict(entry.message.parameters)
+
+
+def _content_source(
+    view: ClusterView, claim: core.PersistentVolumeClaim, driver: str
+) -> wire.VolumeContentSource:
+    """Return the volume or snapshot that the claim is a copy of. Raises MissingReferenceError."""
+    source = wire.VolumeContentSource()
+    if claims.clone_source(claim):
+        source.volume.volume_id = _source_volume_handle(view, claim, driver)
+        return source
+    try:
+        source.snapshot.snapshot_id = data_sources.snapshot_handle(view, claim, driver)
+    except data_sources.DataSourceError as error:
+        raise MissingReferenceError(str(error)) from None
+    return source
 
 
 def _source_volume_handle(view: ClusterView, claim: core.PersistentVolumeClaim, driver: str) -> str:
@@ -167,11 +184,18 @@ def secret_reference(
         "pv.name": claims.volume_name_for(claim),
         **{f"pvc.annotations['{k}']": v for k, v in claim.metadata.annotations.items()},
     }
+    return expand_secret_reference(parameters, operation, values)
+
+
+def expand_secret_reference(
+    parameters: Mapping[str, str], operation: str, values: Mapping[str, str]
+) -> tuple[str, str]:
+    """Like `secret_reference`, for any class. `values` has the value of each template."""
 
     def substitute(match: re.Match[str]) -> str:
         if match[1] not in values:
             raise MissingReferenceError(
-                f'the storage class names a secret by "{match[0]}", which is unknown'
+                f'the class names a secret by "{match[0]}", which is unknown'
             )
         return values[match[1]]
 

@@ -44,6 +44,17 @@ def find(view: ClusterView, driver: str, sidecar: sidecars.Sidecar) -> str:
     return ""
 
 
+def has_snapshot_controller(view: ClusterView) -> bool:
+    """Return whether Kubernetes' snapshot-controller, which serves all drivers, is installed."""
+    leases = view.by_index(sidecars.LEASES, LEASE_NAME, sidecars.SNAPSHOT_CONTROLLER_LEASE)
+    workloads = [
+        entry
+        for entry in _sidecar_workloads(view)
+        if sidecars.has_snapshot_controller(_pod_spec(entry))
+    ]
+    return any(_is_trusted(view, entry.key.namespace) for entry in (*workloads, *leases))
+
+
 def defer_to_sidecar(now: float, decision: Decision = NOTHING) -> Decision:
     """Return the decision of a controller that leaves a step to a sidecar."""
     return replace(decision, requeue_at=now + RECHECK_S)
@@ -56,9 +67,7 @@ def _workloads(view: ClusterView, driver: str, sidecar: sidecars.Sidecar) -> lis
     belongs to the driver if its pod names the driver, mounts the directory of the driver's socket,
     or runs the same image as a pod that does either.
     """
-    workloads = [
-        entry for kind in sidecars.WORKLOADS for entry in view.by_index(kind, CSI_SIDECARS, "yes")
-    ]
+    workloads = _sidecar_workloads(view)
     candidates = [entry for entry in workloads if sidecars.has_sidecar(_pod_spec(entry), sidecar)]
     if not candidates:
         return []
@@ -75,6 +84,12 @@ def _workloads(view: ClusterView, driver: str, sidecar: sidecars.Sidecar) -> lis
         entry
         for entry in candidates
         if is_of_driver(_pod_spec(entry)) or images & sidecars.driver_images(_pod_spec(entry))
+    ]
+
+
+def _sidecar_workloads(view: ClusterView) -> list[CacheEntry]:
+    return [
+        entry for kind in sidecars.WORKLOADS for entry in view.by_index(kind, CSI_SIDECARS, "yes")
     ]
 
 

@@ -8,7 +8,8 @@ chooses again. A deleted claim remains while a scheduled pod uses it. The rules 
 Kubernetes' persistent volume controller.
 
 A built-in volume is a directory on one node, created by Holdfast's own provisioner
-(`local_provisioner`).
+(`local_provisioner`). A copy of a claim or of a snapshot can only be on its source's node, so it
+does not wait for a pod.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -19,12 +20,13 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from holdfast.api import kinds
 from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects import conditions
 from holdfast.api.objects.storage import claims, csi_migration, directories, matching
 from holdfast.control.cache.indexes import CLAIM, FREE, NODE_AT
 from holdfast.control.controllers import updates
-from holdfast.control.controllers.persistentvolume import local_provisioner
+from holdfast.control.controllers.persistentvolume import data_sources, local_provisioner
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     ClusterView,
@@ -36,12 +38,15 @@ from holdfast.control.controllers.reconcile import (
 )
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.store import formats
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.control.cache import CacheEntry, CacheUpdate
 
 CLAIMS, VOLUMES, CLASSES = claims.CLAIMS, claims.VOLUMES, claims.CLASSES
+RECHECK_S = 30.0
+"""How often a copy checks whether the node of its source has become usable."""
 
 
 class ClaimBinder:
@@ -52,9 +57,10 @@ class ClaimBinder:
 
     def __init__(self) -> None:
         self.event_handlers: Mapping[str, EventHandler] = {
-            CLAIMS: own_key,
+            CLAIMS: _claim_changed,
             VOLUMES: _volume_changed,
             CLASSES: _class_changed,
+            kinds.CUSTOM: data_sources.affected_copies,
             "pods": _pod_changed,
             "nodes": _disk_changed,
         }
@@ -75,7 +81,7 @@ class ClaimBinder:
         return (
             _bind_named_volume(view, entry)
             if claim.spec.volumeName
-            else _bind_any_volume(view, entry)
+            else _bind_any_volume(view, entry, now)
         )
 
 
@@ -218,7 +224,7 @@ def _bind_named_volume(view: ClusterView, entry: CacheEntry) -> Decision:
     return _bind(entry, volume)
 
 
-def _bind_any_volume(view: ClusterView, entry: CacheEntry) -> Decision:
+def _bind_any_volume(view: ClusterView, entry: CacheEntry, now: float) -> Decision:
     """Bind a claim to any suitable volume, or have one provisioned."""
     claim = entry.message
     class_name = class_of(claim)
@@ -250,6 +256,8 @@ def _bind_any_volume(view: ClusterView, entry: CacheEntry) -> Decision:
             return updates.event_decision(entry, "FailedBinding", text)
         text = f'storageclass.storage.k8s.io "{class_name}" not found'
         return updates.event_decision(entry, "ProvisioningFailed", text, warning=True)
+    if storage_class.message.provisioner == claims.LOCAL and claims.is_copy(claim):
+        return _provision_copy(view, entry, storage_class, now)
     if waits_for_consumer and node is None:
         return _wait_for_consumer(view, entry)
     return _provision(entry, storage_class, node)
@@ -281,6 +289,26 @@ def _wait_for_consumer(view: ClusterView, entry: CacheEntry) -> Decision:
     return updates.event_decision(entry, "WaitForFirstConsumer", text)
 
 
+def _provision_copy(view: ClusterView, entry: CacheEntry, storage_class: CacheEntry, now: float) -> Decision:
+    """Provision a built-in volume on the node that has the claim's data source."""
+    try:
+        name = data_sources.find_local(view, entry.message).node
+    except data_sources.DataSourceError as error:
+        return updates.event_decision(entry, "ProvisioningFailed", str(error), warning=True)
+    node = view.get("nodes", "", name)
+    if formats.in_view(view) < formats.DATA_PROTECTION:
+        problem = f"can copy it once the cluster writes data format {formats.DATA_PROTECTION}"
+    elif node is None:
+        problem = "is not in the cluster"
+    elif not local_provisioner.allows_node(storage_class.message, dict(node.message.metadata.labels)):
+        problem = "the allowedTopologies of the storage class exclude"
+    else:
+        return _provision(entry, storage_class, node)
+    text = f"the data source is on node {name}, which {problem}"
+    decision = updates.event_decision(entry, "ProvisioningFailed", text, warning=True)
+    return replace(decision, requeue_at=now + RECHECK_S)
+
+
 def _provision(entry: CacheEntry, storage_class: CacheEntry, node: CacheEntry | None) -> Decision:
     """Provision a volume if the class can. Otherwise clear the selected node."""
     claim = entry.message
@@ -288,7 +316,7 @@ def _provision(entry: CacheEntry, storage_class: CacheEntry, node: CacheEntry | 
     if is_local and claims.needs_external_populator(claim):
         return await_populator(entry)
     if is_local and claims.needs_driver(claim):
-        text = f"{claims.LOCAL} creates only empty directories: name the class of a storage driver"
+        text = f"{claims.LOCAL} creates only directories: name the class of a storage driver"
         return updates.event_decision(entry, "ProvisioningFailed", text, warning=True)
     if (
         is_local
@@ -384,8 +412,13 @@ def _pods_using(view: ClusterView, entry: CacheEntry) -> Iterable[CacheEntry]:
     return view.by_index("pods", CLAIM, f"{entry.key.namespace}/{entry.key.name}")
 
 
+def _claim_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+    return (*own_key(view, update), *data_sources.affected_copies(view, update))
+
+
 def _volume_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    """Yield the volume's claim and, if the volume is available, every unbound claim."""
+    """Yield the volume's claim, its clones and, if the volume is available, all unbound claims."""
+    yield from data_sources.affected_copies(view, update)
     for entry in (update.old, update.new):
         if entry is not None and entry.message.spec.HasField("claimRef"):
             reference = entry.message.spec.claimRef

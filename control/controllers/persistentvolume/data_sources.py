@@ -1,0 +1,134 @@
+"""Finds the claim or VolumeSnapshot that a new claim is a copy of, and checks that it fits.
+
+The binder and the populator use it for built-in volumes, and the CSI provisioner for the others.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from holdfast.api.kinds.columns.storage import node_of
+from holdfast.api.kinds.indexes import DATA_SOURCE
+from holdfast.api.objects.storage import claims, directories, matching, snapshots
+from holdfast.control.controllers import updates
+
+if TYPE_CHECKING:
+    from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.control.cache import CacheEntry, CacheUpdate
+    from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey
+
+
+class DataSourceError(Exception):
+    """A claim's data source cannot be used, or not yet. The message says why."""
+
+
+class LocalDataSource(NamedTuple):
+    """The data with which a built-in volume is filled."""
+
+    node: str
+    volume: str = ""
+    """The name of the PersistentVolume to clone, or "" for a snapshot."""
+    snapshot_handle: str = ""
+
+
+def snapshot_handle(view: ClusterView, claim: core.PersistentVolumeClaim, driver: str) -> str:
+    """Return the driver's ID of the claim's source snapshot. Raises DataSourceError."""
+    name = claims.source_name(claim, claims.FROM_SNAPSHOT)
+    subject = f'the VolumeSnapshot "{name}" (spec.dataSource)'
+    entry = view.get(snapshots.SNAPSHOTS, claim.metadata.namespace, name)
+    if entry is None:
+        raise DataSourceError(f"{subject} does not exist")
+    snapshot = snapshots.read_snapshot(entry.message)
+    is_protected = snapshots.SOURCE_FINALIZER in snapshot.metadata.finalizers
+    if snapshot.metadata.HasField("deletionTimestamp") and not is_protected:
+        raise DataSourceError(f"{subject} is being deleted")
+    content_entry = view.get(snapshots.CONTENTS, "", snapshot.content)
+    content = snapshots.read_content(content_entry.message) if content_entry else None
+    # Only the content proves who owns the data, because it is not in the user's namespace.
+    if content is None or not (content.is_ready and content.is_bound_to(snapshot.metadata)):
+        raise DataSourceError(f"{subject} is not ready to use")
+    if content.driver != driver:
+        raise DataSourceError(f'{subject} belongs to the driver "{content.driver}", not "{driver}"')
+    may_change_mode = content.metadata.annotations.get(snapshots.ALLOW_MODE_CHANGE) == "true"
+    if content.volume_mode not in ("", claim.spec.volumeMode) and not may_change_mode:
+        raise DataSourceError(f"{subject} has another volumeMode")
+    if matching.requested_bytes(claim) < content.status.get("restoreSize", 0):
+        raise DataSourceError(f"{subject} is larger than the claim's request")
+    return content.handle
+
+
+def find_local(view: ClusterView, claim: core.PersistentVolumeClaim) -> LocalDataSource:
+    """Return the source of a claim of the built-in class that is a copy. Raises DataSourceError."""
+    if claims.source_kind(claim) == claims.FROM_SNAPSHOT:
+        handle = snapshot_handle(view, claim, claims.LOCAL)
+        place = snapshots.parse_local_handle(handle)
+        if place is None:
+            raise DataSourceError(f'"{handle}" is not the handle of a built-in snapshot')
+        return LocalDataSource(place.node, snapshot_handle=handle)
+    name = claims.clone_source(claim)
+    subject = f'the claim "{name}" (spec.dataSource)'
+    source = view.get(claims.CLAIMS, claim.metadata.namespace, name)
+    volume = bound_volume(view, source.message) if source else None
+    if volume is None:
+        raise DataSourceError(f"{subject} does not exist or has no volume yet")
+    if not claims.is_builtin(volume):
+        raise DataSourceError(f"{subject} has no built-in volume: name its storage class")
+    if is_populating(volume):
+        raise DataSourceError(f"{subject} is still being filled itself")
+    # Once the copy has its volume, an expansion of the source must not strand it.
+    is_new = view.get(claims.VOLUMES, "", claims.volume_name_for(claim)) is None
+    if is_new and matching.requested_bytes(claim) < matching.capacity_bytes(volume):
+        raise DataSourceError(f"{subject} is larger")
+    return LocalDataSource(node_of(volume), volume=volume.metadata.name)
+
+
+def bound_volume(
+    view: ClusterView, claim: core.PersistentVolumeClaim
+) -> core.PersistentVolume | None:
+    """Return the volume that the claim is bound to, and that is bound to the claim, or None."""
+    entry = view.get(claims.VOLUMES, "", claim.spec.volumeName) if claims.is_bound(claim) else None
+    if entry is None or entry.message.spec.claimRef.uid != claim.metadata.uid:
+        return None
+    volume: core.PersistentVolume = entry.message
+    return volume
+
+
+def is_populating(volume: core.PersistentVolume) -> bool:
+    """Return whether a built-in volume still lacks the data of its claim's source."""
+    return directories.state(volume, ()) is directories.DirectoryState.POPULATING
+
+
+def awaits_data(view: ClusterView, claim: core.PersistentVolumeClaim) -> bool:
+    """Return whether a claim still needs its data source."""
+    volume = bound_volume(view, claim)
+    return not claims.is_bound(claim) or (volume is not None and is_populating(volume))
+
+
+def copies_of(
+    view: ClusterView, kind: claims.DataSourceKind, namespace: str, name: str
+) -> Sequence[CacheEntry]:
+    """Return the claims that name this object as their data source, and still need it."""
+    copies = view.by_index(claims.CLAIMS, DATA_SOURCE, claims.source_key(kind, namespace, name))
+    return [entry for entry in copies if awaits_data(view, entry.message)]
+
+
+def affected_copies(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+    """Return the claims that wait for an updated claim, volume, snapshot or snapshot content."""
+    entry = update.new or update.old
+    assert entry is not None
+    resource, namespace, name = entry.key
+    kind = claims.FROM_SNAPSHOT
+    if resource == claims.CLAIMS:
+        kind = claims.FROM_CLAIM
+    elif resource == claims.VOLUMES:
+        reference = entry.message.spec.claimRef
+        kind, namespace, name = claims.FROM_CLAIM, reference.namespace, reference.name
+    elif resource == snapshots.CONTENTS:
+        content = snapshots.read_content(entry.message)
+        namespace, name = content.snapshot_namespace, content.snapshot_name
+    elif resource != snapshots.SNAPSHOTS:
+        return ()
+    return map(updates.key_of, copies_of(view, kind, namespace, name))
