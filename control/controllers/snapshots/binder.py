@@ -322,10 +322,9 @@ def _finalize(
                 text = f'the claim "{copies[0].key.name}" still needs the data of this snapshot'
                 pending = writes.event(entry, "SnapshotDeletePending", text, warning=True)
                 return Decision(events=[pending])
-            if snapshots.BOUND_FINALIZER not in snapshot.metadata.finalizers:
-                return _release_content(content_entry, content) or _remove_finalizers(entry)
-            # From here on, no further claim starts to use the snapshot.
-            return updates.remove_finalizer(entry, snapshots.SOURCE_FINALIZER)
+            if snapshots.BOUND_FINALIZER in snapshot.metadata.finalizers:
+                # From here on, no further claim starts to use the snapshot.
+                return updates.remove_finalizer(entry, snapshots.SOURCE_FINALIZER)
         if decision := _release_content(content_entry, content):
             return decision
     return _remove_finalizers(entry)
