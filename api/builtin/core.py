@@ -24,7 +24,15 @@ from holdfast.api.kinds.declaration import (
     KindRules,
     VersionConversion,
 )
-from holdfast.api.kinds.indexes import CLAIM, DATA_SOURCE, FREE, INVOLVED, MISSING_FEATURE, NODE, node_name
+from holdfast.api.kinds.indexes import (
+    CLAIM,
+    DATA_SOURCE,
+    FREE,
+    INVOLVED,
+    MISSING_FEATURE,
+    NODE,
+    node_name,
+)
 
 ORDER = 1
 """The position of these kinds in discovery documents. Lower numbers come first."""
@@ -501,8 +509,8 @@ KINDS = (
         subresources=("status",),
         columns=storage.CLAIMS,
         rules=_persistent_volume_claim_rules,
-        field_indexes=_persistent_volume_claim_indexes,
-        support=_PERSISTENT_VOLUME_CLAIM_SUPPORT,
+        indexes=_persistent_volume_claim_indexes,
+        field_support=_PERSISTENT_VOLUME_CLAIM_SUPPORT,
         read_role="view", write_role="edit",
         returns_deleted_object=True,
         built=True,

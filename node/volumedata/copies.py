@@ -1,8 +1,8 @@
 """Takes and removes snapshots and clones of built-in volumes, which are directories beside them.
 
 A copy always shows the files as they were at one moment, as a power cut would have left them. It is
-made while the pods run. If files changed meanwhile, further passes catch up, and the pods are paused
-for the last one.
+made while the pods run. If files changed meanwhile, further passes catch up, and the pods are
+paused for the last one.
 """
 
 from __future__ import annotations
@@ -97,7 +97,7 @@ async def _fill(context: VolumeContext, request: VolumeCopy, source: Path, stage
 
 
 async def _run_to_end(work: Callable[[], _T], stop: Callable[[], None] = lambda: None) -> _T:
-    """Run `work` in a thread. If cancelled, wait for it, so that it never races with the cleanup."""
+    """Run `work` in a thread. If cancelled, wait for it, so that no cleanup races with it."""
     thread = asyncio.ensure_future(asyncio.to_thread(work))
     try:
         return await asyncio.shield(thread)

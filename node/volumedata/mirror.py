@@ -43,8 +43,8 @@ class DirectoryMirror:
         self._reserved_bytes = reserved_bytes
         self._origins: dict[int, int] = {}
         """The inode of the source directory that each target directory, by inode, is a copy of."""
-        self._first_links: dict[tuple[int, int], Path] = {}
-        """The copy of each file with several links, by its device and inode, in this pass."""
+        self._first_links: dict[tuple[int, int], tuple[Path, int]] = {}
+        """The path and inode of this pass's copy of each file that has several links."""
         self._started_ns = 0
         self._is_stable = True
 
@@ -101,16 +101,22 @@ class DirectoryMirror:
             os.close(handle)
 
     def _sync_file(self, handle: int, status: os.stat_result, target: Path, since_ns: int) -> None:
-        """Copy anything but a directory. A changed file is replaced, because it may have links."""
+        """Copy or link anything but a directory."""
         key = status.st_dev, status.st_ino
         if first_link := self._first_links.get(key):
-            _remove(target)
-            os.link(first_link, target, follow_symlinks=False)
-            return
+            path, inode = first_link
+            # A listing can repeat a name, so the first copy or its directory may be replaced.
+            if path != target and (first := _status(path)) and first.st_ino == inode:
+                _remove(target)
+                os.link(path, target, follow_symlinks=False)
+                return
+        if status.st_ctime_ns >= since_ns or not _looks_equal(status, _status(target)):
+            self._replace_file(handle, status, target)
         if status.st_nlink > 1:
-            self._first_links[key] = target
-        if status.st_ctime_ns < since_ns and _looks_equal(status, _status(target)):
-            return
+            self._first_links[key] = target, target.lstat().st_ino
+
+    def _replace_file(self, handle: int, status: os.stat_result, target: Path) -> None:
+        """Make a new copy. The old one is not written to, because it may have other links."""
         _remove(target)
         if stat.S_ISREG(status.st_mode):
             with (
@@ -203,7 +209,7 @@ def _looks_equal(status: os.stat_result, copy: os.stat_result | None) -> bool:
 def _status(path: str | Path, parent: int | None = None) -> os.stat_result | None:
     try:
         return os.lstat(path, dir_fd=parent)
-    except FileNotFoundError:
+    except (FileNotFoundError, NotADirectoryError):
         return None
 
 

@@ -50,7 +50,11 @@ def sanitize_driver_name(driver: str) -> str:
 
 def lease_name(sidecar: Sidecar, driver: str) -> str:
     """Return the name of the Lease with which the replicas of a sidecar elect their leader."""
-    prefix = {Sidecar.ATTACHER: "external-attacher-leader-", Sidecar.RESIZER: "external-resizer-", Sidecar.SNAPSHOTTER: "external-snapshotter-leader-"}
+    prefix = {
+        Sidecar.ATTACHER: "external-attacher-leader-",
+        Sidecar.RESIZER: "external-resizer-",
+        Sidecar.SNAPSHOTTER: "external-snapshotter-leader-",
+    }
     return prefix.get(sidecar, "") + sanitize_driver_name(driver)
 
 

@@ -121,7 +121,10 @@ def _unsupported_reason(
         return f'the driver "{driver}" does not support volumeAttributesClassName'
     if claims.clone_source(claim) and csi.CLONE not in service.capabilities:
         return f'the driver "{driver}" cannot clone volumes (spec.dataSource)'
-    if claims.source_kind(claim) == claims.FROM_SNAPSHOT and csi.SNAPSHOT not in service.capabilities:
+    if (
+        claims.source_kind(claim) == claims.FROM_SNAPSHOT
+        and csi.SNAPSHOT not in service.capabilities
+    ):
         return f'the driver "{driver}" does not support snapshots (spec.dataSource)'
     return ""
 

@@ -289,7 +289,9 @@ def _wait_for_consumer(view: ClusterView, entry: CacheEntry) -> Decision:
     return updates.event_decision(entry, "WaitForFirstConsumer", text)
 
 
-def _provision_copy(view: ClusterView, entry: CacheEntry, storage_class: CacheEntry, now: float) -> Decision:
+def _provision_copy(
+    view: ClusterView, entry: CacheEntry, storage_class: CacheEntry, now: float
+) -> Decision:
     """Provision a built-in volume on the node that has the claim's data source."""
     try:
         name = data_sources.find_local(view, entry.message).node
@@ -300,7 +302,9 @@ def _provision_copy(view: ClusterView, entry: CacheEntry, storage_class: CacheEn
         problem = f"can copy it once the cluster writes data format {formats.DATA_PROTECTION}"
     elif node is None:
         problem = "is not in the cluster"
-    elif not local_provisioner.allows_node(storage_class.message, dict(node.message.metadata.labels)):
+    elif not local_provisioner.allows_node(
+        storage_class.message, dict(node.message.metadata.labels)
+    ):
         problem = "the allowedTopologies of the storage class exclude"
     else:
         return _provision(entry, storage_class, node)

@@ -50,6 +50,8 @@ def snapshot_handle(view: ClusterView, claim: core.PersistentVolumeClaim, driver
     # Only the content proves who owns the data, because it is not in the user's namespace.
     if content is None or not (content.is_ready and content.is_bound_to(snapshot.metadata)):
         raise DataSourceError(f"{subject} is not ready to use")
+    if snapshots.BEING_DELETED in content.metadata.annotations and content.deletes_data:
+        raise DataSourceError(f"{subject} is being deleted")
     if content.driver != driver:
         raise DataSourceError(f'{subject} belongs to the driver "{content.driver}", not "{driver}"')
     may_change_mode = content.metadata.annotations.get(snapshots.ALLOW_MODE_CHANGE) == "true"

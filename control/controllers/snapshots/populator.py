@@ -55,7 +55,7 @@ class VolumePopulator:
             kinds.CUSTOM: _volumes_of_copies,
         }
 
-    def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
+    def reconcile(self, view: ClusterView, key: ReconcileKey, _now: float) -> Decision:
         """Take the next step in filling a volume, or release a claim whose clones are complete."""
         entry = view.get(key.resource, key.namespace, key.name)
         if entry is None:
@@ -129,7 +129,9 @@ def _on_copied(
     return Decision([replace(action, success_event=event) for action in actions])
 
 
-def _on_error(claim: CacheEntry, _view: ClusterView, error: CsiDriverError, _now: float) -> Decision:
+def _on_error(
+    claim: CacheEntry, _view: ClusterView, error: CsiDriverError, _now: float
+) -> Decision:
     return updates.event_decision(claim, FAILED, str(error), warning=True)
 
 

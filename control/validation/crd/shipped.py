@@ -1,4 +1,4 @@
-"""Recognizes the versions of the Gateway API CRDs that every new cluster installs.
+"""Recognizes the versions of the CRDs that every new cluster installs.
 
 Validating their schemas would delay the cluster's first start by a quarter of a second, so a test
 validates them instead.
@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 SHIPPED_DIGESTS = frozenset(
     {
+        # Gateway API
         "31bfe4f4339683048fb8e22e59017b032f5c2c719f36ee425dd515dd390e9b18",
         "601cfa66f5bfef9c8549e3b58f94af3fb7c8ca3d392404120f0b074397ba16e0",
         "605dc5c25f19526a15de1e44d0c7595f9c5f24242981fb69c8b08a769c18a0df",
@@ -29,6 +30,13 @@ SHIPPED_DIGESTS = frozenset(
         "f99164bcbaae508c0743c01aa9c93e8a74dc30c39267c76f4991805d7e5f64ea",
         "fa0bb7265a0b77dea9cbe0487ec77730d067ee3bc266f1fc4428462cb8af8fd2",
         "fb32e79433948b0d416ac11dfc2e0963847cb930250e2cd22932de1c1fde4551",
+        # The VolumeSnapshot API
+        "19db3a0d4e8e901292e0eef3c174c20646e1f267112cd1d834f06a7d83ebf6ad",
+        "20e7329298c5bcfb5acb72cc33787737b5ce0920c6c698e933ebab6a92dfdda4",
+        "2eac6815ff80597d59f91ada3d861fab51b026927ae11cbf12ea71fc88ebef0f",
+        "32fc230a1164b2845105e3ea822780028da44084c379c5b180dd0efbb6628ad4",
+        "8d29e9466cd8471a086d5cdddfb8de233964e55eccf20309d107bd6c2ac10c73",
+        "c9ec172b8fa6717695922cfcfb827197b8630c6890cc5f48f97758008b308f4b",
     }
 )
 

@@ -8,7 +8,12 @@ from holdfast.api.objects import gateway
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.controllers import create_controllers
 from holdfast.control.registry import Intent, IntentVerb
-from holdfast.control.registry.shipped_crds import GATEWAY_API, install_crds, shipped_definitions
+from holdfast.control.registry.shipped_crds import (
+    GATEWAY_API,
+    VOLUME_SNAPSHOTS,
+    install_crds,
+    shipped_definitions,
+)
 from holdfast.control.validation.crd import crds
 from holdfast.control.validation.crd.shipped import SHIPPED_DIGESTS, is_shipped, version_digest
 from tests.control.controllers.world import ADMIN, World
@@ -19,7 +24,7 @@ def installed(world: World) -> list[str]:
 
 
 def test_the_definitions_that_skip_validation_are_valid() -> None:
-    definitions = shipped_definitions(GATEWAY_API)
+    definitions = [*shipped_definitions(GATEWAY_API), *shipped_definitions(VOLUME_SNAPSHOTS)]
     versions = [version for definition in definitions for version in definition.spec.versions]
     assert set(map(version_digest, versions)) == SHIPPED_DIGESTS
     for version in versions:
