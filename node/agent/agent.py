@@ -170,7 +170,16 @@ class NodeAgent:
     @cached_property
     def _volume_tasks(self) -> VolumeTaskExecutor:
         node, deps = self._node_info.name, self._deps
-        context = VolumeContext(node, deps.node_context.data, deps.cgroups, self.pods.machines)
+        context = VolumeContext(
+            node,
+            deps.node_context.data,
+            deps.cgroups,
+            self.pods.machines,
+            reserved_disk_bytes=partial(
+                self._eviction_settings.hard_minimum, EvictionSignal.NODE_DISK
+            ),
+            expect_volumes=lambda: self.uplink.volumes.wanted.set() if self.uplink else None,
+        )
         return VolumeTaskExecutor(context)
 
     def _observability(self, proxies: Path, settings: AgentSettings) -> AgentObservability:

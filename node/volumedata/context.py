@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 
 RESTIC_AT_ONCE_MAX = 2
 """The most backups and restores that run at once on a node. Others wait."""
+COPIES_AT_ONCE_MAX = 2
+"""The most snapshots and clones that are made at once on a node. Others wait."""
 
 ReportBytes = Callable[[int, int], None]
 """Takes the bytes that are done, and the total or 0."""
@@ -34,6 +36,13 @@ class VolumeContext:
     cgroups: CgroupManager
     machines: Mapping[str, PodMachine]
     """The state machines of the node's pods, by UID."""
+    reserved_disk_bytes: Callable[[int], int] = lambda _capacity: 0
+    """Returns how much of a disk with this many bytes must stay free, lest pods be evicted."""
+    expect_volumes: Callable[[], None] = lambda: None
+    """Tells the agent that the node may have a volume, although no pod has used one."""
+    copy_slots: asyncio.Semaphore = field(
+        default_factory=lambda: asyncio.Semaphore(COPIES_AT_ONCE_MAX)
+    )
     pause_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     restic_slots: asyncio.Semaphore = field(
         default_factory=lambda: asyncio.Semaphore(RESTIC_AT_ONCE_MAX)

@@ -58,6 +58,11 @@ def flush(path: Path) -> None:
         os.close(descriptor)
 
 
+def staging_path(path: Path) -> Path:
+    """Return a name for a directory that is being removed. The next agent finishes the removal."""
+    return path.with_name(f"{_STAGING_PREFIX}{path.name}")
+
+
 def staging_leftovers(parent: Path) -> list[Path]:
     """Return the staging directories in `parent`."""
     return list(parent.glob(f"{_STAGING_PREFIX}*"))
