@@ -31,9 +31,11 @@ from holdfast.control.operations.dispatcher import OperationDispatcher
 from holdfast.control.planning.advice import SmallestChangeAdvisor
 from holdfast.control.planning.rebalancer import Rebalancer
 from holdfast.control.registry import bootstrap
-from holdfast.control.registry.shipped_crds import GATEWAY_API, install_crds
+from holdfast.control.registry.shipped_crds import GATEWAY_API, VOLUME_SNAPSHOTS, install_crds
 from holdfast.control.scheduler.loop import SchedulerLoop
 from holdfast.control.store.engine import StoreError
+from holdfast.control.volumes import snapshot_class
+from holdfast.control.volumes.local_driver import LocalCsiDriver
 
 if TYPE_CHECKING:
     import numpy as np
@@ -152,6 +154,7 @@ class LeaderComponents:
             component("traffic", run=self._run_traffic),
             component("scheduler", run=self._run_scheduler),
             component("operations", run=self._run_operations),
+            component("snapshot-class", run=partial(snapshot_class.run, deps.registry, deps.cache)),
             component("api-service-status", run=self._run_api_service_status),
         ]
         if self._config.moves_per_minute:
@@ -214,7 +217,7 @@ class LeaderComponents:
             controllers,
             deps.clock,
             self._recorder,
-            deps.drivers,
+            LocalCsiDriver(deps.cache, deps.volume_agents, deps.drivers, deps.clock),
             deps.sessions.subscribe_metrics,
         )
         objectives = next(item for item in controllers if isinstance(item, ObjectiveController))
@@ -286,7 +289,8 @@ class LeaderComponents:
         while True:
             try:
                 await bootstrap(self._deps.registry)
-                await install_crds(self._deps.registry, self._deps.cache, GATEWAY_API)
+                for bundle in (GATEWAY_API, VOLUME_SNAPSHOTS):
+                    await install_crds(self._deps.registry, self._deps.cache, bundle)
                 await self._deps.encryption.begin()  # before anything can write a Secret
                 await self._deps.account_tokens.ensure_key()
                 await self._deps.member_list.announce()
