@@ -211,7 +211,9 @@ class LocalCsiDriver:
                 raise
         await self._agents.cancel(node, task.id)  # The node forgets the result.
 
-    async def _run(self, node: str, task: VolumeTask, on_progress: OnProgress | None = None) -> None:
+    async def _run(
+        self, node: str, task: VolumeTask, on_progress: OnProgress | None = None
+    ) -> None:
         if self._view.get("nodes", "", node) is None:
             raise ApiError(Reason.NOT_FOUND, f'node "{node}" is not in the cluster')
         try:
@@ -231,7 +233,9 @@ def _parse_pause_s(parameters: Mapping[str, str]) -> int:
     """Check the parameters of a VolumeSnapshotClass, and return the pause. Raises ApiError."""
     for name in sorted(parameters):
         if name != MAX_PAUSE and not name.startswith(RESERVED_PREFIX):
-            text = f"parameters.{name} of the VolumeSnapshotClass is unknown: only {MAX_PAUSE} exists"
+            text = (
+                f"parameters.{name} of the VolumeSnapshotClass is unknown: only {MAX_PAUSE} exists"
+            )
             raise ApiError(Reason.INVALID, text)
     text = parameters.get(MAX_PAUSE, str(PAUSE_S_DEFAULT))
     if not (text.isdecimal() and len(text) < 5 and int(text) <= PAUSE_S_MAX):

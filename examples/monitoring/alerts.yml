@@ -176,6 +176,13 @@ groups:
     annotations:
       summary: "The gateway on node {{ $labels.node }} is disconnected or reports a problem."
 
+  - alert: HoldfastVolumeSnapshotFailing
+    expr: max by (namespace, volumesnapshot) (holdfast_volumesnapshot_failed) == 1
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "The snapshot {{ $labels.namespace }}/{{ $labels.volumesnapshot }} cannot be taken."
+
   - alert: HoldfastVolumeFilling
     expr: |
       min by (namespace, persistentvolumeclaim) (

@@ -330,6 +330,20 @@ tests:
       exp_annotations:
         summary: "The gateway on node n is disconnected or reports a problem."
 
+- name: HoldfastVolumeSnapshotFailing
+  interval: 1m
+  input_series:
+  - series: holdfast_volumesnapshot_failed{namespace="shop",volumesnapshot="nightly"}
+    values: 0x30 1x30
+  alert_rule_test:
+  - {eval_time: 30m, alertname: HoldfastVolumeSnapshotFailing}
+  - eval_time: 60m
+    alertname: HoldfastVolumeSnapshotFailing
+    exp_alerts:
+    - exp_labels: {severity: warning, namespace: shop, volumesnapshot: nightly}
+      exp_annotations:
+        summary: "The snapshot shop/nightly cannot be taken."
+
 - name: HoldfastVolumeFilling
   interval: 1m
   input_series:

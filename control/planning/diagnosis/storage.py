@@ -14,7 +14,7 @@ from holdfast.api.objects.storage import claims, matching
 from holdfast.control.cache.indexes import CLAIM
 from holdfast.control.controllers.persistentvolume import local_provisioner
 from holdfast.control.planning import event_history, pod_problems
-from holdfast.control.planning.diagnosis import generic, signals
+from holdfast.control.planning.diagnosis import generic, signals, snapshots
 from holdfast.control.planning.diagnosis.context import (
     NAMED_MAX,
     Diagnosis,
@@ -106,6 +106,7 @@ def diagnose_blockers(context: DiagnosisContext, entry: CacheEntry) -> Diagnosis
         )
     elif claims.is_bound(message):
         _check_data_node(context, message, diagnosis)
+        snapshots.add_copy_progress(context, entry, diagnosis)
     else:
         _explain_unbound(context, entry, diagnosis)
     return diagnosis

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.objects import eviction, gateway, network_policy, slo
 from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage.snapshots import SNAPSHOTS
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.controllers.gateway.gateway_api.objects import ROUTES
 from holdfast.control.planning import workloads
@@ -23,6 +24,7 @@ from holdfast.control.planning.diagnosis import (
     owners,
     policies,
     services,
+    snapshots,
     storage,
 )
 from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext
@@ -70,6 +72,7 @@ _BY_RESOURCE: Mapping[str, Examination] = {
         network_policies.diagnose_configuration,
     ),
     claims.CLAIMS: Examination(storage.claim, storage.waiting_pods, storage.diagnose_configuration),
+    SNAPSHOTS: Examination(snapshots.diagnose),
     claims.VOLUMES: Examination(storage.volume),
     "horizontalpodautoscalers.autoscaling": Examination(
         autoscalers.diagnose_autoscaler, configuration=autoscalers.diagnose_configuration

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds.columns import pods as pod_columns
 from holdfast.api.objects import configuration, readiness, slo
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, snapshots
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.cache.indexes import NODE
 from holdfast.control.planning.diagnosis import nodes as node_diagnosis
@@ -136,6 +136,7 @@ async def _find_problems(scope: OverviewScope, reply: wire.ProblemsReply) -> lis
     groups = await applications.examine_pods(scope)
     states = await applications.examine_workloads(scope, groups)
     problems = [*await _node_problems(scope, reply), *await _claim_problems(scope)]
+    problems += await _snapshot_problems(scope)
     roots = {problem.entry.key for problem in problems}
     degraded = [state for state in states if state.health is HealthState.DEGRADED]
     reply.counts.add(group="workloads", total=len(states), healthy=len(states) - len(degraded))
@@ -209,6 +210,16 @@ async def _claim_problems(scope: OverviewScope) -> list[_ListedProblem]:
             phase, since = entry.message.status.phase, entry.message.metadata.creationTimestamp
             known_since = 0 if phase == "Lost" else since.seconds
             problems.append(_ListedProblem(_Severity.CLAIM, entry, phase, known_since, cause))
+    return problems
+
+
+async def _snapshot_problems(scope: OverviewScope) -> list[_ListedProblem]:
+    problems = []
+    async for entry in scope.entries(snapshots.SNAPSHOTS):
+        since = entry.message.metadata.creationTimestamp.seconds
+        error = snapshots.read_snapshot(entry.message).error
+        if error and scope.readiness.has_lasted(since, PROVISIONING_S):
+            problems.append(_ListedProblem(_Severity.PARTIAL, entry, "Failed", since, error))
     return problems
 
 

@@ -10,9 +10,11 @@ from typing import TYPE_CHECKING
 from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage.snapshots import read_snapshot
+from holdfast.control.controllers.persistentvolume import data_sources
 from holdfast.control.planning import pod_problems
 from holdfast.control.planning.diagnosis import pods as pod_diagnosis
-from holdfast.control.planning.diagnosis import storage
+from holdfast.control.planning.diagnosis import snapshots, storage
 from holdfast.control.planning.readiness.context import (
     GRACE_S,
     READY,
@@ -134,10 +136,18 @@ def _is_being_provisioned(claim: core.PersistentVolumeClaim) -> bool:
     return not claims.is_bound(claim) and claims.PROVISIONER in claim.metadata.annotations
 
 
+def evaluate_snapshot(context: ReadinessContext, entry: CacheEntry) -> ObjectReadiness:
+    """Evaluate a VolumeSnapshot. An error is no failure, because the snapshot is tried again."""
+    if read_snapshot(entry.message).is_ready:
+        return READY
+    return in_progress("; ".join(snapshots.diagnose(context.caller, entry).problems))
+
+
 def evaluate_claim(context: ReadinessContext, entry: CacheEntry) -> ObjectReadiness:
     """Evaluate a PersistentVolumeClaim. One that waits for its first consumer is ready."""
     claim: core.PersistentVolumeClaim = entry.message
-    if claim.status.phase == "Bound":
+    is_filling = claims.is_copy(claim) and data_sources.awaits_data(context.caller.cluster, claim)
+    if claim.status.phase == "Bound" and not is_filling:
         return READY
     problems = "; ".join(storage.diagnose_blockers(context.caller, entry).problems)
     if claim.status.phase == "Lost":

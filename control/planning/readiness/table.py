@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.objects import gateway
 from holdfast.api.objects.ingress.classes import INGRESSES
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, snapshots
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis.generic import describe_deletion
 from holdfast.control.planning.readiness import generic, pods, rollouts, traffic
@@ -33,6 +33,7 @@ _BY_RESOURCE: Mapping[str, Callable[[ReadinessContext, CacheEntry], ObjectReadin
     **dict.fromkeys(("configmaps", "secrets"), rollouts.evaluate_configuration),
     "pods": pods.evaluate,
     claims.CLAIMS: pods.evaluate_claim,
+    snapshots.SNAPSHOTS: pods.evaluate_snapshot,
     "services": traffic.evaluate_service,
     INGRESSES: traffic.evaluate_ingress,
     **dict.fromkeys((gateway.GATEWAYS, gateway.LISTENER_SETS), traffic.evaluate_gateway),
