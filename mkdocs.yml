@@ -45,6 +45,7 @@ nav:
       - guides/network-policy.md
       - guides/volumes.md
       - guides/storage.md
+      - guides/snapshots.md
       - guides/extending.md
   - Releasing and scaling:
       - guides/apply.md
