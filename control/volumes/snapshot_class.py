@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api import codec, kinds
 from holdfast.api.crd import definitions
+from holdfast.api.crd.objects import decode_tree
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.storage import claims, snapshots
+from holdfast.control.cache import served_kinds
 from holdfast.control.registry.bootstrap import IDENTITY, STORAGE_CLASS
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.store import formats
@@ -40,7 +41,7 @@ async def create_default_class(registry: Registry, cache: Cache) -> None:
                 await changed.wait()
                 continue
             try:
-                return await registry.create_once(_creation(), IDENTITY)
+                return await registry.create_once(_creation(cache), IDENTITY)
             except (ApiError, StoreError) as error:
                 log.warning("the default VolumeSnapshotClass was not created", error=str(error))
                 await asyncio.sleep(RETRY_S)
@@ -61,11 +62,11 @@ def _is_possible(cache: Cache) -> bool:
     return is_served and formats.in_view(cache) >= formats.DATA_PROTECTION
 
 
-def _creation() -> Intent:
+def _creation(cache: Cache) -> Intent:
     tree = {
         "metadata": {"name": STORAGE_CLASS, "annotations": {snapshots.DEFAULT_CLASS: "true"}},
         "driver": claims.LOCAL,
         "deletionPolicy": "Delete",
     }
-    message = codec.from_json(kinds.by_resource(snapshots.CLASSES).message, tree)[0]
+    message = decode_tree(served_kinds.by_resource(cache, snapshots.CLASSES), tree)[0]
     return Intent(IntentVerb.CREATE, snapshots.CLASSES, "", STORAGE_CLASS, message)

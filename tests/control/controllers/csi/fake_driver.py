@@ -29,6 +29,7 @@ class FakeCsiDriver:
         self.name = name
         self.volumes: dict[str, tuple[str, int]] = {}
         self.attached: set[tuple[str, str]] = set()
+        self.snapshots: dict[str, wire.Snapshot] = {}  # By ID. Each is ready at the second call.
         self.calls: list[tuple[str, str, Any]] = []
         self.free_bytes: dict[str, int] = {}  # By rack, the driver's only topology key.
         self.failure_rate = 0.0
@@ -60,6 +61,25 @@ class FakeCsiDriver:
             raise CsiDriverError(EXISTS, "a smaller volume with this name exists")
         volume = wire.Volume(volume_id=volume_id, capacity_bytes=size)
         return wire.CreateVolumeResponse(volume=volume)
+
+    def _CreateSnapshot(self, request: wire.CreateSnapshotRequest) -> Any:  # noqa: N802
+        snapshot_id = f"id-of-{request.name}"
+        if snapshot_id in self.snapshots:
+            self.snapshots[snapshot_id].ready_to_use = True
+        elif request.source_volume_id not in self.volumes:
+            raise CsiDriverError(NOT_FOUND, "no such volume")
+        else:
+            size = self.volumes[request.source_volume_id][1]
+            self.snapshots[snapshot_id] = wire.Snapshot(snapshot_id=snapshot_id, size_bytes=size)
+        return wire.CreateSnapshotResponse(snapshot=self.snapshots[snapshot_id])
+
+    def _ListSnapshots(self, request: wire.ListSnapshotsRequest) -> Any:  # noqa: N802
+        snapshot = self.snapshots.get(request.snapshot_id)
+        return wire.ListSnapshotsResponse(entries=[{"snapshot": snapshot}] if snapshot else [])
+
+    def _DeleteSnapshot(self, request: wire.DeleteSnapshotRequest) -> Any:  # noqa: N802
+        self.snapshots.pop(request.snapshot_id, None)
+        return wire.DeleteSnapshotResponse()
 
     def _GetCapacity(self, request: wire.GetCapacityRequest) -> Any:  # noqa: N802
         rack = request.accessible_topology.segments.get(f"{self.name}/rack", "")
