@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 import structlog
 
+from holdfast.api import codec
 from holdfast.api.crd import definitions
-from holdfast.api.crd.objects import decode_tree
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.storage import claims, snapshots
 from holdfast.control.cache import served_kinds
@@ -68,5 +68,5 @@ def _creation(cache: Cache) -> Intent:
         "driver": claims.LOCAL,
         "deletionPolicy": "Delete",
     }
-    message = decode_tree(served_kinds.by_resource(cache, snapshots.CLASSES), tree)[0]
+    message = codec.from_json(served_kinds.by_resource(cache, snapshots.CLASSES).message, tree)[0]
     return Intent(IntentVerb.CREATE, snapshots.CLASSES, "", STORAGE_CLASS, message)

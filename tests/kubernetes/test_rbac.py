@@ -94,7 +94,8 @@ def test_default_roles_match_kubernetes() -> None:
     actual = [
         codec.to_json(e) for e in (*roles, *defaults.cluster_bindings(), *defaults.bindings())
     ]
-    for name in ("metrics-reader", "gateway-api-reader", "gateway-api-writer"):
+    extras = "metrics-reader gateway-api-reader gateway-api-writer snapshot-reader snapshot-writer"
+    for name in extras.split():
         [extra] = [t for t in actual if t["metadata"]["name"] == f"system:aggregated-{name}"]
         actual.remove(extra)
     for tree in (*actual, *DEFAULTS):

@@ -18,7 +18,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import codec, kinds
-from holdfast.api.crd.objects import content_of, decode_tree
+from holdfast.api.crd.objects import content_of
 from holdfast.api.objects.storage import claims, csi_migration, snapshots
 from holdfast.api.objects.storage.snapshots import CONTENTS, SNAPSHOTS, VolumeSnapshotInfo
 from holdfast.control.cache import served_kinds
@@ -228,7 +228,7 @@ def _create_content(view: ClusterView, entry: CacheEntry, snapshot: VolumeSnapsh
     }
     if (decision := updates.add_finalizer(claim, snapshots.CLAIM_FINALIZER)).actions:
         return decision
-    content = decode_tree(served_kinds.by_resource(view, CONTENTS), tree)[0]
+    content = codec.from_json(served_kinds.by_resource(view, CONTENTS).message, tree)[0]
     action = WriteAction(
         Intent(IntentVerb.CREATE, CONTENTS, "", snapshot.content, content),
         writes.event(entry, "CreatingSnapshot", f'waiting for the driver "{driver}"'),
