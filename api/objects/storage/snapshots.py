@@ -12,7 +12,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.api.crd.objects import content_of
+import orjson
 
 if TYPE_CHECKING:
     from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
@@ -110,7 +110,7 @@ def parse_local_handle(handle: str) -> LocalSnapshot | None:
 
 def read_snapshot(message: Any) -> VolumeSnapshotInfo:
     """Return the fields of a VolumeSnapshot."""
-    tree = content_of(message)
+    tree = orjson.loads(message.json or b"{}")
     spec, status = tree.get("spec") or {}, tree.get("status") or {}
     source = spec.get("source") or {}
     bound_content = status.get("boundVolumeSnapshotContentName")
@@ -128,7 +128,7 @@ def read_snapshot(message: Any) -> VolumeSnapshotInfo:
 
 def read_content(message: Any) -> SnapshotContentInfo:
     """Return the fields of a VolumeSnapshotContent."""
-    tree = content_of(message)
+    tree = orjson.loads(message.json or b"{}")
     spec, status = tree.get("spec") or {}, tree.get("status") or {}
     source, reference = spec.get("source") or {}, spec.get("volumeSnapshotRef") or {}
     return SnapshotContentInfo(

@@ -21,7 +21,6 @@ from holdfast.api import codec, kinds
 from holdfast.api.crd.objects import content_of
 from holdfast.api.objects.storage import claims, csi_migration, snapshots
 from holdfast.api.objects.storage.snapshots import CONTENTS, SNAPSHOTS, VolumeSnapshotInfo
-from holdfast.control.cache import served_kinds
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.csi import requests, sidecars
 from holdfast.control.controllers.persistentvolume import data_sources
@@ -228,7 +227,7 @@ def _create_content(view: ClusterView, entry: CacheEntry, snapshot: VolumeSnapsh
     }
     if (decision := updates.add_finalizer(claim, snapshots.CLAIM_FINALIZER)).actions:
         return decision
-    content = codec.from_json(served_kinds.by_resource(view, CONTENTS).message, tree)[0]
+    content = codec.from_json(type(entry.message), tree)[0]  # Custom resources share one type.
     action = WriteAction(
         Intent(IntentVerb.CREATE, CONTENTS, "", snapshot.content, content),
         writes.event(entry, "CreatingSnapshot", f'waiting for the driver "{driver}"'),

@@ -54,6 +54,7 @@ _REASONS = {
 }
 """The reason of the Event for each failed call."""
 
+_Step = Callable[[ClusterView, "CacheEntry", SnapshotContentInfo, float], Decision]
 _OnResponse = Callable[["CacheEntry", Any, float], Decision]
 
 
@@ -81,6 +82,7 @@ class Snapshotter:
             return sidecars.defer_to_sidecar(now)
         if is_marked and content.handle:
             return writes.set_annotation(entry, BEING_CREATED, present=False)
+        step: _Step
         if is_deleted and not is_marked:
             is_protected = snapshots.CONTENT_FINALIZER in content.metadata.finalizers
             if not (content.deletes_data and content.handle and is_protected):
