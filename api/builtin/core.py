@@ -24,7 +24,15 @@ from holdfast.api.kinds.declaration import (
     KindRules,
     VersionConversion,
 )
-from holdfast.api.kinds.indexes import CLAIM, FREE, INVOLVED, MISSING_FEATURE, NODE, node_name
+from holdfast.api.kinds.indexes import (
+    CLAIM,
+    DATA_SOURCE,
+    FREE,
+    INVOLVED,
+    MISSING_FEATURE,
+    NODE,
+    node_name,
+)
 
 ORDER = 1
 """The position of these kinds in discovery documents. Lower numbers come first."""
@@ -33,7 +41,6 @@ _MODULE = "core.v1.core_pb2"
 
 _REMOVED = "Kubernetes has removed this volume type; use a CSI driver instead"
 _LINUX = "only Linux pods are supported; remove this field"
-_CLONES_ONLY = "a claim can only be cloned from another claim; snapshots are not supported yet"
 _OWN_CREDENTIALS = "the CSI driver uses its own credentials; remove this field"
 
 
@@ -318,25 +325,31 @@ def _persistent_volume_claim_rules() -> KindRules:
     return KindRules(rules.default_claim, rules.validate_claim, rules.validate_claim_update)
 
 
+def _persistent_volume_claim_indexes() -> CacheIndexes:
+    from holdfast.api.objects.storage import claims
+
+    def data_source(claim: Any) -> str:
+        kind, name = claims.source_kind(claim), claim.spec.dataSource.name
+        return claims.source_key(kind, claim.metadata.namespace, name) if kind else ""
+
+    return CacheIndexes({DATA_SOURCE: data_source})
+
+
 _PERSISTENT_VOLUME_CLAIM_SUPPORT = FieldSupport(
     fields={
         "core.v1.PersistentVolumeClaimSpec": """
             accessModes dataSource dataSourceRef resources selector storageClassName
             volumeAttributesClassName volumeMode volumeName""",
-        "core.v1.TypedLocalObjectReference": "apiGroup name",
-        "core.v1.TypedObjectReference": "apiGroup name",
+        "core.v1.TypedLocalObjectReference": "apiGroup kind name",
+        "core.v1.TypedObjectReference": "apiGroup kind name",
     },
     values={
-        "core.v1.TypedLocalObjectReference.kind": ("PersistentVolumeClaim",),
-        "core.v1.TypedObjectReference.kind": ("PersistentVolumeClaim",),
         "core.v1.VolumeResourceRequirements.limits": ("storage",),
         "core.v1.VolumeResourceRequirements.requests": ("storage",),
     },
     reasons={
-        "core.v1.TypedLocalObjectReference.kind": _CLONES_ONLY,
-        "core.v1.TypedObjectReference.kind": _CLONES_ONLY,
         "core.v1.TypedObjectReference.namespace": (
-            "a claim can only be cloned within its own namespace; remove this field"
+            "a data source must be in the claim's own namespace; remove this field"
         ),
     },
 )
@@ -496,6 +509,7 @@ KINDS = (
         subresources=("status",),
         columns=storage.CLAIMS,
         rules=_persistent_volume_claim_rules,
+        indexes=_persistent_volume_claim_indexes,
         field_support=_PERSISTENT_VOLUME_CLAIM_SUPPORT,
         read_role="view", write_role="edit",
         returns_deleted_object=True,

@@ -6,7 +6,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api.kinds.columns.storage import LEGACY_CLASS_ANNOTATION, is_default
 
@@ -39,6 +39,10 @@ PROVISIONER_FINALIZER = "external-provisioner.volume.kubernetes.io/finalizer"
 """The finalizer that keeps a volume until its driver has deleted the data."""
 NODE_DATA_FINALIZER = "holdfast.dev/data-on-node"
 """The finalizer that keeps a volume until the node agent has deleted the data."""
+BEING_COPIED = "holdfast.dev/being-copied"
+"""The finalizer that keeps a built-in volume while its node may have an unfinished copy for it."""
+CLONE_SOURCE = "holdfast.dev/clone-source"
+"""The finalizer that keeps a claim while built-in volumes are being filled from it."""
 
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
 BOUND_BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"
@@ -52,6 +56,18 @@ BETA_PROVISIONER = "volume.beta.kubernetes.io/storage-provisioner"
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
 FILE_SYSTEM_PENDING = "FileSystemResizePending"
 """The claim condition for a volume that has been expanded while its file system has not."""
+
+
+class DataSourceKind(NamedTuple):
+    """The API group and kind of an object from which a new volume gets its data."""
+
+    group: str
+    kind: str
+
+
+FROM_CLAIM = DataSourceKind("", "PersistentVolumeClaim")
+FROM_SNAPSHOT = DataSourceKind("snapshot.storage.k8s.io", "VolumeSnapshot")
+FROM_BACKUP = DataSourceKind("holdfast.dev", "Backup")
 
 
 def specifies_class(claim: core.PersistentVolumeClaim) -> bool:
@@ -119,18 +135,47 @@ def is_expanding(claim: core.PersistentVolumeClaim) -> bool:
     )
 
 
+def source_kind(claim: core.PersistentVolumeClaim) -> DataSourceKind | None:
+    """Return the kind of the claim's data source, or None if its volume starts empty."""
+    source = claim.spec.dataSource
+    return DataSourceKind(source.apiGroup, source.kind) if source.kind else None
+
+
+def source_name(claim: core.PersistentVolumeClaim, kind: DataSourceKind) -> str:
+    """Return the name of the claim's data source if it is of this kind, or else ""."""
+    return claim.spec.dataSource.name if source_kind(claim) == kind else ""
+
+
+def source_key(kind: DataSourceKind, namespace: str, name: str) -> str:
+    """Return the value under which the index `DATA_SOURCE` lists the claims with this source."""
+    return f"{kind.group}/{kind.kind}/{namespace}/{name}"
+
+
+def is_copy(claim: core.PersistentVolumeClaim) -> bool:
+    """Return whether the claim's data source is another claim or a VolumeSnapshot."""
+    return source_kind(claim) in (FROM_CLAIM, FROM_SNAPSHOT)
+
+
+def needs_external_populator(claim: core.PersistentVolumeClaim) -> bool:
+    """Return whether Holdfast does not know the kind of the claim's data source.
+
+    Provisioners must leave such a claim to a volume populator, which brings a filled volume.
+    """
+    return source_kind(claim) not in (None, FROM_CLAIM, FROM_SNAPSHOT, FROM_BACKUP)
+
+
 def clone_source(claim: core.PersistentVolumeClaim) -> str:
     """Return the name of the claim that this claim is cloned from, or ""."""
-    return claim.spec.dataSource.name
+    return source_name(claim, FROM_CLAIM)
 
 
 def needs_driver(claim: core.PersistentVolumeClaim) -> bool:
-    """Return whether the claim asks for a block device, a clone or a VolumeAttributesClass.
+    """Return whether the claim asks for a block device or a VolumeAttributesClass.
 
-    The built-in provisioner cannot serve such a claim, because it only creates empty directories.
+    The built-in provisioner cannot serve such a claim, because it only creates directories.
     """
     spec = claim.spec
-    return spec.volumeMode == "Block" or bool(clone_source(claim) or spec.volumeAttributesClassName)
+    return spec.volumeMode == "Block" or bool(spec.volumeAttributesClassName)
 
 
 def is_driver(provisioner: str) -> bool:

@@ -68,12 +68,11 @@ class StateEndpoint:
 
     async def _chunks(self, is_responsible: bool) -> AsyncGenerator[bytes, None]:
         # Imported here, so that a cluster without Prometheus does not load them.
-        from holdfast.control.monitoring.state import cluster, federation, pods, workloads
+        from holdfast.control.monitoring.state import cluster, own_kinds, pods, workloads
 
         slices = Slices()
         is_served = is_responsible and not await self._is_replaced(slices)
-        own_kinds = [cluster.TLS_SECRETS, federation.MEMBERS, volume_moves.VOLUME_MOVES]
-        state_kinds = own_kinds if is_responsible else []
+        state_kinds = [*own_kinds.KINDS] if is_responsible else []
         if is_served:
             state_kinds += [*cluster.KINDS, *workloads.KINDS, pods.PODS]
         text = _SERVED.format(is_served)

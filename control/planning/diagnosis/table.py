@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.objects import eviction, gateway, network_policy, slo
 from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage.snapshots import SNAPSHOTS
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.controllers.gateway.gateway_api.objects import ROUTES
 from holdfast.control.planning import workloads
@@ -24,6 +25,7 @@ from holdfast.control.planning.diagnosis import (
     owners,
     policies,
     services,
+    snapshots,
     storage,
     volume_moves,
 )
@@ -72,6 +74,7 @@ _BY_RESOURCE: Mapping[str, Examination] = {
         network_policies.diagnose_configuration,
     ),
     claims.CLAIMS: Examination(storage.claim, storage.waiting_pods, storage.diagnose_configuration),
+    SNAPSHOTS: Examination(snapshots.diagnose),
     claims.VOLUMES: Examination(storage.volume),
     "volumemoves.holdfast.dev": Examination(volume_moves.diagnose),
     "horizontalpodautoscalers.autoscaling": Examination(

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds.columns import pods as pod_columns
 from holdfast.api.objects import configuration, readiness, slo
-from holdfast.api.objects.storage import claims, moves
+from holdfast.api.objects.storage import claims, moves, snapshots
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.cache.indexes import NODE
 from holdfast.control.planning.diagnosis import nodes as node_diagnosis
@@ -138,6 +138,7 @@ async def _find_problems(scope: OverviewScope, reply: wire.ProblemsReply) -> lis
     states = await applications.examine_workloads(scope, groups)
     problems = [*await _node_problems(scope, reply), *await _claim_problems(scope)]
     problems += [_ListedProblem(_Severity.NODE, *fault) for fault in member_faults(scope)]
+    problems += await _snapshot_problems(scope)
     roots = {problem.entry.key for problem in problems}
     degraded = [state for state in states if state.health is HealthState.DEGRADED]
     reply.counts.add(group="workloads", total=len(states), healthy=len(states) - len(degraded))
@@ -215,6 +216,16 @@ async def _claim_problems(scope: OverviewScope) -> list[_ListedProblem]:
         if cause := volume_moves.fault(entry.message, scope.caller.now):
             phase, ended = entry.message.status.phase, entry.message.status.completionTime
             problems.append(_ListedProblem(_Severity.PARTIAL, entry, phase, ended.seconds, cause))
+    return problems
+
+
+async def _snapshot_problems(scope: OverviewScope) -> list[_ListedProblem]:
+    problems = []
+    async for entry in scope.entries(snapshots.SNAPSHOTS):
+        since = entry.message.metadata.creationTimestamp.seconds
+        error = snapshots.read_snapshot(entry.message).error
+        if error and scope.readiness.has_lasted(since, PROVISIONING_S):
+            problems.append(_ListedProblem(_Severity.PARTIAL, entry, "Failed", since, error))
     return problems
 
 

@@ -1,0 +1,12 @@
+"""The state metrics that kube-state-metrics lacks, which are served even if it is installed."""
+
+from __future__ import annotations
+
+from holdfast.control.monitoring.state import cluster, federation, snapshots, volume_moves
+
+KINDS = (
+    cluster.TLS_SECRETS,
+    federation.MEMBERS,
+    snapshots.VOLUME_SNAPSHOTS,
+    volume_moves.VOLUME_MOVES,
+)
