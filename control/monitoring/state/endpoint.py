@@ -15,7 +15,7 @@ from typing import Any
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.control.cache import Cache
-from holdfast.control.monitoring.state import samples, volume_moves
+from holdfast.control.monitoring.state import samples
 from holdfast.control.monitoring.state.samples import StateKind
 from holdfast.control.rest.messages import RestRequest, RestResponse
 from holdfast.control.timeslice import Slices
