@@ -1,0 +1,77 @@
+"""The annotations and the condition of a claim that is filled from a backup.
+
+Such a claim names a Backup in `spec.dataSourceRef`. A volume of the built-in class is provisioned
+for it as usual, and no pod mounts that until it is filled. Any other volume is filled first, and is
+bound to the claim afterwards.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import TYPE_CHECKING
+
+from holdfast.api.objects import conditions
+from holdfast.api.objects.storage import claims
+
+if TYPE_CHECKING:
+    from holdfast.api.core.v1 import core_pb2 as core
+
+BACKUPS = "backups.holdfast.dev"
+SOURCE_CLAIM = "holdfast.dev/source-claim"
+"""A claim annotation: the claim in the backup, as NAMESPACE/NAME. By default, the claim itself."""
+WAIT_FOR_POD = "holdfast.dev/restore-waits-for-pod"
+"""A claim annotation. With "true", only the scheduler chooses the volume's node, for a pod."""
+RESTORED_FOR = "holdfast.dev/restored-for"
+"""The annotation of a completely filled PersistentVolume: the UID of the claim that it is for."""
+CONDITION = "holdfast.dev/Restored"
+"""The type of the claim condition that is True once the data is complete."""
+
+
+class RestoreReason(StrEnum):
+    """The reasons of a claim's `CONDITION`."""
+
+    WAITING = "Waiting"
+    RESTORING = "Restoring"
+    FAILED = "RestoreFailed"
+    """The last attempt failed, or none can be made. The leader keeps trying."""
+    ABANDONED = "Abandoned"
+    """The claim's owner has accepted an empty volume instead."""
+    RESTORED = "Restored"
+
+
+def backup_of(claim: core.PersistentVolumeClaim) -> str:
+    """Return the name of the Backup that is the claim's data source, or ""."""
+    return claims.source_name(claim, claims.FROM_BACKUP)
+
+
+def source_claim(claim: core.PersistentVolumeClaim) -> tuple[str, str]:
+    """Return the namespace and name of the claim in the backup whose data this claim gets."""
+    meta = claim.metadata
+    text = meta.annotations.get(SOURCE_CLAIM)
+    if text is None:
+        return meta.namespace, meta.name
+    namespace, _, name = text.partition("/")
+    return namespace, name
+
+
+def is_incomplete(claim: core.PersistentVolumeClaim) -> bool:
+    """Return whether the claim still needs data from its backup."""
+    if not backup_of(claim) or claim.metadata.HasField("deletionTimestamp"):
+        return False
+    condition = conditions.condition(claim.status.conditions, CONDITION)
+    final = (RestoreReason.RESTORED, RestoreReason.ABANDONED)
+    return condition is None or condition.reason not in final
+
+
+def may_bind(claim: core.PersistentVolumeClaim, volume: core.PersistentVolume) -> bool:
+    """Return whether binding the two is safe, because no pod could see incomplete data."""
+    if not backup_of(claim) or is_filled(volume, claim):
+        return True
+    return claims.is_builtin(volume) and volume.metadata.name == claims.volume_name_for(claim)
+
+
+def is_filled(volume: core.PersistentVolume, claim: core.PersistentVolumeClaim) -> bool:
+    """Return whether the volume holds all the data that the claim asks for."""
+    return volume.metadata.annotations.get(RESTORED_FOR) == claim.metadata.uid
