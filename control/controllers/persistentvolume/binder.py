@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects import conditions
-from holdfast.api.objects.storage import claims, csi_migration, directories, matching
+from holdfast.api.objects.storage import claims, csi_migration, directories, matching, restores
 from holdfast.control.cache.indexes import CLAIM, FREE, NODE_AT
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.persistentvolume import local_provisioner
@@ -204,7 +204,7 @@ def _bind_named_volume(view: ClusterView, entry: CacheEntry) -> Decision:
     """Bind a claim that names its volume, or keep it waiting if that is missing or unsuitable."""
     claim = entry.message
     volume = view.get(VOLUMES, "", claim.spec.volumeName)
-    if volume is None:
+    if volume is None or not restores.may_bind(claim, volume.message):
         return NOTHING
     name = volume.key.name
     if volume.message.spec.HasField("claimRef"):
@@ -230,6 +230,7 @@ def _bind_any_volume(view: ClusterView, entry: CacheEntry) -> Decision:
     free = view.by_index(VOLUMES, CLAIM, FREE)
     reserved = view.by_index(VOLUMES, CLAIM, f"{entry.key.namespace}/{entry.key.name}")
     volumes = [candidate.message for candidate in (*reserved, *free)]
+    volumes = [candidate for candidate in volumes if restores.may_bind(claim, candidate)]
     if waits_for_consumer:
         volumes = [
             candidate
@@ -285,6 +286,8 @@ def _provision(entry: CacheEntry, storage_class: CacheEntry, node: CacheEntry | 
     """Provision a volume if the class can. Otherwise clear the selected node."""
     claim = entry.message
     is_local = storage_class.message.provisioner == claims.LOCAL
+    if restores.backup_of(claim) and not is_local:
+        return NOTHING  # `control.backups.populate` brings the volume.
     if is_local and claims.needs_external_populator(claim):
         return await_populator(entry)
     if is_local and claims.needs_driver(claim):

@@ -102,7 +102,7 @@ def _record_directory(view: ClusterView, entry: CacheEntry) -> Decision:
     pod_entries = view.by_index("pods", CLAIM, f"{reference.namespace}/{reference.name}")
     pods = [pod_entry.message for pod_entry in pod_entries]
     state = directories.state(volume, pods)
-    if any(map(readiness.pod_ready, pods)):
+    if state is directories.DirectoryState.PENDING and any(map(readiness.pod_ready, pods)):
         state = directories.DirectoryState.CREATED
 
     def record(copy: Any) -> None:

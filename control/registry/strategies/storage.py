@@ -14,7 +14,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects.storage import claims, matching
 from holdfast.control.registry.drafts import RequestContext
-from holdfast.control.registry.strategies import limit_ranges
+from holdfast.control.registry.strategies import limit_ranges, restores
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store.commands import StoreWrite
 
@@ -44,7 +44,8 @@ class ClaimStrategy(Strategy):
             _check_expansion(old, context)
         return []
 
-    def admit(self, new: Any, _old: Any, context: RequestContext) -> None:
+    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+        restores.admit(new, old, context)
         limit_ranges.check_claim(
             new, limit_ranges.in_namespace(new.metadata.namespace, context.view)
         )
