@@ -1,0 +1,154 @@
+"""What BackupRepositories, BackupSchedules and Backups mean, and how to show them.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import TYPE_CHECKING
+
+from holdfast.api.identity import Identity
+from holdfast.api.objects import conditions
+
+if TYPE_CHECKING:
+    from holdfast.api.authentication.v1.authentication_pb2 import UserInfo
+    from holdfast.api.backups.v1.backups_pb2 import Backup, BackupHook, BackupSpec
+
+REPOSITORIES = "backuprepositories.holdfast.dev"
+SCHEDULES = "backupschedules.holdfast.dev"
+BACKUPS = "backups.holdfast.dev"
+
+BY_REPOSITORY, BY_SCHEDULE = "repository", "schedule"
+"""The cache indexes of Backups."""
+FINALIZER = "holdfast.dev/backup-data"
+"""Keeps a deleted Backup until its data has been deleted from the repository."""
+CLAIM_ANNOTATION = "holdfast.dev/backup"
+"""With the value "false", backups leave out the claim's data."""
+
+READY, HEALTHY, VERIFIED = "Ready", "Healthy", "Verified"
+"""The condition types of a repository, a schedule and a backup."""
+RECONCILING, COMPLETE, FAILED, STALLED = "Reconciling", "Complete", "Failed", "Stalled"
+"""The condition types for a backup's progress, which are those of an Operation."""
+
+
+class BackupPhase(StrEnum):
+    """The phase of a Backup."""
+
+    PENDING = "Pending"
+    RUNNING = "Running"
+    COMPLETED = "Completed"
+    FAILED = "Failed"
+
+
+class BackupSkipReason(StrEnum):
+    """Why a backup does not hold a claim's data."""
+
+    EXCLUDED = "Excluded"
+    NO_DATA = "NoData"
+    DELETED = "Deleted"
+    NOT_MOUNTED = "NotMounted"
+    BLOCK_DEVICE = "BlockDevice"
+    POPULATING = "Populating"
+
+
+UNPROTECTED = (
+    BackupSkipReason.NOT_MOUNTED,
+    BackupSkipReason.BLOCK_DEVICE,
+    BackupSkipReason.POPULATING,
+)
+"""The reasons which mean that a claim may hold data that its owner expects in the backup."""
+
+
+def is_finished(backup: Backup) -> bool:
+    """Return whether the backup has completed or failed."""
+    return backup.status.phase in (BackupPhase.COMPLETED, BackupPhase.FAILED)
+
+
+def is_deleted(backup: Backup) -> bool:
+    """Return whether the backup is being deleted."""
+    return backup.metadata.HasField("deletionTimestamp")
+
+
+def damage(backup: Backup) -> str:
+    """Return the error of the last verification, or "" if there was none."""
+    verified = conditions.condition(backup.status.conditions, VERIFIED)
+    return verified.message if verified is not None and verified.status == "False" else ""
+
+
+def is_good(backup: Backup) -> bool:
+    """Return whether the backup is completed, not being deleted, and not known to be damaged."""
+    is_completed = backup.status.phase == BackupPhase.COMPLETED
+    return is_completed and not is_deleted(backup) and not damage(backup)
+
+
+def unreadable_reason(backup: Backup) -> str:
+    """Return why nothing can be restored from the backup, or ""."""
+    name, status = backup.metadata.name, backup.status
+    if is_deleted(backup):
+        return f'backup "{name}" is being deleted'
+    if status.phase == BackupPhase.FAILED:
+        return f'backup "{name}" failed: {status.message}'
+    return "" if is_finished(backup) else f'backup "{name}" has not finished'
+
+
+def taken_at(backup: Backup) -> int:
+    """Return the Unix time of the backup's data, or of its creation if it has not started."""
+    return backup.status.startTime.seconds or backup.metadata.creationTimestamp.seconds
+
+
+def age_order(backup: Backup) -> tuple[int, str]:
+    """Return the key that sorts backups with the oldest first."""
+    return taken_at(backup), backup.metadata.name
+
+
+def hook_namespace(spec: BackupSpec, hook: BackupHook) -> str:
+    """Return the namespace of a hook's pods, or "" if the spec does not determine it."""
+    return hook.namespace or (spec.namespaces[0] if len(spec.namespaces) == 1 else "")
+
+
+def creator(user: UserInfo) -> Identity:
+    """Return the identity that `status.creator` records."""
+    extra = tuple((key, tuple(values.items)) for key, values in sorted(user.extra.items()))
+    return Identity(user.username, tuple(user.groups), user.uid, extra)
+
+
+def scope_text(spec: BackupSpec) -> str:
+    """Return what a backup covers, for a table."""
+    return ",".join(spec.namespaces) or "<cluster>"
+
+
+def warnings(backup: Backup) -> list[str]:
+    """Return what a user should know about a backup although it did not fail."""
+    status = backup.status
+    return [
+        *status.warnings,
+        *(
+            f"claim {volume.namespace}/{volume.claim}: {volume.warning}"
+            for volume in status.volumes
+            if volume.warning
+        ),
+        *(
+            f"claim {skipped.namespace}/{skipped.claim} was skipped: {skipped.message}"
+            for skipped in status.skipped
+            if skipped.reason in UNPROTECTED
+        ),
+    ]
+
+
+def summary(backup: Backup) -> str:
+    """Return in one line what is wrong with a backup or what it is doing, or ""."""
+    if text := damage(backup) or backup.status.message:
+        return text
+    texts = warnings(backup)
+    more = f" (and {len(texts) - 1} more warnings)" if len(texts) > 1 else ""
+    return texts[0] + more if texts else ""
+
+
+def size_text(size_bytes: float) -> str:
+    """Format a size such as "512B" or "1.5Gi"."""
+    for unit in ("B", "Ki", "Mi", "Gi"):
+        if size_bytes < 1024:
+            return f"{size_bytes:.{unit != 'B':d}f}{unit}"
+        size_bytes /= 1024
+    return f"{size_bytes:.1f}Ti"
