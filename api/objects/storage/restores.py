@@ -18,13 +18,14 @@ from holdfast.api.objects.storage import claims
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
 
-BACKUPS = "backups.holdfast.dev"
 SOURCE_CLAIM = "holdfast.dev/source-claim"
 """A claim annotation: the claim in the backup, as NAMESPACE/NAME. By default, the claim itself."""
 WAIT_FOR_POD = "holdfast.dev/restore-waits-for-pod"
 """A claim annotation. With "true", only the scheduler chooses the volume's node, for a pod."""
 RESTORED_FOR = "holdfast.dev/restored-for"
 """The annotation of a completely filled PersistentVolume: the UID of the claim that it is for."""
+HELPER_NAMESPACE, HELPER_PREFIX = "kube-system", "holdfast-restore-"
+"""Where the claims and pods are through which the leader fills volumes, and how their names start."""
 CONDITION = "holdfast.dev/Restored"
 """The type of the claim condition that is True once the data is complete."""
 
@@ -60,9 +61,13 @@ def is_incomplete(claim: core.PersistentVolumeClaim) -> bool:
     """Return whether the claim still needs data from its backup."""
     if not backup_of(claim) or claim.metadata.HasField("deletionTimestamp"):
         return False
+    return state(claim) not in (RestoreReason.RESTORED, RestoreReason.ABANDONED)
+
+
+def state(claim: core.PersistentVolumeClaim) -> str:
+    """Return the `RestoreReason` of a claim that is filled from a backup."""
     condition = conditions.condition(claim.status.conditions, CONDITION)
-    final = (RestoreReason.RESTORED, RestoreReason.ABANDONED)
-    return condition is None or condition.reason not in final
+    return RestoreReason.WAITING if condition is None else str(condition.reason)
 
 
 def may_bind(claim: core.PersistentVolumeClaim, volume: core.PersistentVolume) -> bool:

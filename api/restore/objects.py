@@ -1,0 +1,89 @@
+"""The plain data that a restore works on: the objects of a backup, and the part to restore.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from holdfast.api.bulk.batching import BulkKey
+
+RESTORED_FROM = "holdfast.dev/restored-from"
+"""The annotation of every restored object: the name of the backup. A second run resumes by it."""
+NAMESPACES = "namespaces"
+JOBS = "jobs.batch"
+
+JsonObject = dict[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class BackupContents:
+    """What the caller has read of one backup."""
+
+    name: str
+    objects: Mapping[BulkKey, JsonObject]
+    volume_bytes: Mapping[BulkKey, int]
+    """The size of the saved files, for each claim whose data the backup holds."""
+    withheld: tuple[tuple[str, str], ...] = ()
+    """The resource and namespace of the objects that the caller may not read."""
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreScope:
+    """The part of a backup to restore, and what to change on the way."""
+
+    namespaces: Mapping[str, str] = field(default_factory=dict)
+    """The namespaces to restore, each with its new name. If empty, everything is restored."""
+    claim: tuple[str, str] | None = None
+    """The only claim to restore, and its new name. `namespaces` then has one entry."""
+    storage_classes: Mapping[str, str] = field(default_factory=dict)
+    """The storage classes to replace, each with its replacement."""
+    overwrite: bool = False
+    """Whether to replace the existing objects that differ. Claims are never replaced."""
+    reuse_volumes: bool = False
+    """Whether claims get their old CSI, NFS or static volumes back, with the data now on them."""
+
+    def target_of(self, key: BulkKey) -> BulkKey:
+        """Return the key under which an object of the backup is restored."""
+        if key.resource == NAMESPACES:
+            return key._replace(name=self.namespaces.get(key.name, key.name))
+        namespace = self.namespaces.get(key.namespace, key.namespace)
+        return BulkKey(key.resource, namespace, self.claim[1] if self.claim else key.name)
+
+
+def value_at(tree: Any, *path: str) -> Any:
+    """Return the value at a path of field names, or None."""
+    for name in path:
+        tree = tree.get(name) if isinstance(tree, dict) else None
+    return tree
+
+
+def annotation(tree: JsonObject, key: str) -> str:
+    """Return an object's annotation, or ""."""
+    return value_at(tree, "metadata", "annotations", key) or ""
+
+
+def label(tree: JsonObject, key: str) -> str:
+    """Return an object's label, or ""."""
+    return value_at(tree, "metadata", "labels", key) or ""
+
+
+def owners(tree: JsonObject) -> list[JsonObject]:
+    """Return an object's owner references."""
+    return value_at(tree, "metadata", "ownerReferences") or []
+
+
+def is_finished_job(tree: JsonObject) -> bool:
+    """Return whether a Job has completed or failed."""
+    return any(
+        condition.get("type") in ("Complete", "Failed") and condition.get("status") == "True"
+        for condition in value_at(tree, "status", "conditions") or ()
+    )
+
+
+def describe(key: BulkKey) -> str:
+    """Return an object's name for messages, such as "deployments.apps shop/web"."""
+    return f"{key.resource} {key.namespace}/{key.name}".replace(" /", " ")

@@ -1,0 +1,300 @@
+"""`holdfast restore`: brings back objects and volume data from a backup in a repository."""
+
+from __future__ import annotations
+
+import hashlib
+import sys
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+import click
+
+from holdfast.api import names
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.objects import backups
+from holdfast.api.restore.objects import RestoreScope
+from holdfast.cli import session
+from holdfast.cli.backups import repositories
+from holdfast.cli.progress import StatusLine
+from holdfast.cli.waits import parse_duration
+
+if TYPE_CHECKING:
+    from holdfast.api.backups.v1.backups_pb2 import Backup
+    from holdfast.api.bulk.batching import BulkKey
+    from holdfast.api.client import Client
+    from holdfast.api.restore.data import ClaimProgress
+    from holdfast.api.restore.plan import RestorePlan
+    from holdfast.cli.session import ClusterTarget
+
+MANAGER = "holdfast-restore"
+
+
+@dataclass(frozen=True, slots=True)
+class _Source:
+    """The flags that select the backup."""
+
+    name: str
+    schedule: str
+    repository: str
+    url: str
+    secret_data: Mapping[str, bytes] | None
+
+
+@dataclass(frozen=True, slots=True)
+class _Conduct:
+    """The flags that say how the command behaves."""
+
+    dry_run: bool
+    yes: bool
+    verbose: bool
+    wait: bool
+    timeout_s: float
+
+
+@click.command("restore")
+@click.argument("backup", required=False)
+@click.option("--schedule", metavar="NAME", help="Restore the newest backup of this schedule.")
+@click.option(
+    "--from", "url", metavar="URL", help="Add this repository, read-only, and restore from it."
+)
+@click.option(
+    "--repository",
+    metavar="NAME",
+    help="Restore the newest backup of this repository. With --from, the name to give it.",
+)
+@repositories.credential_flags
+@click.option("--namespaces", metavar="A,B", help="Restore only these namespaces.")
+@click.option("--to-namespace", metavar="NAME", help="Restore one namespace under this name.")
+@click.option("--claim", metavar="NAME", help="Restore only this claim of the namespace.")
+@click.option("--to-claim", metavar="NAME", help="Restore the claim under this name.")
+@click.option(
+    "--storage-class",
+    "storage_classes",
+    metavar="OLD=NEW",
+    multiple=True,
+    help="Replace a storage class. May be repeated.",
+)
+@click.option(
+    "--overwrite", is_flag=True, help="Replace existing objects, except claims, pods and Jobs."
+)
+@click.option(
+    "--reuse-volumes",
+    is_flag=True,
+    help="Bind claims to their old CSI, NFS or static volumes, and leave the data there as it is.",
+)
+@click.option("--dry-run", is_flag=True, help="Only print the plan.")
+@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
+@click.option("-v", "--verbose", is_flag=True, help="Name every object in the plan.")
+@click.option("--wait/--no-wait", default=True, help="Wait until the claims have their data.")
+@click.option(
+    "--timeout",
+    type=parse_duration,
+    metavar="DURATION",
+    default="0s",
+    help="How long to wait for the data. 0s means no limit.",
+)
+@session.flags
+def command(
+    target: ClusterTarget,
+    credentials: repositories.CredentialFiles,
+    backup: str | None,
+    schedule: str | None,
+    url: str | None,
+    repository: str | None,
+    namespaces: str | None,
+    to_namespace: str | None,
+    claim: str | None,
+    to_claim: str | None,
+    storage_classes: tuple[str, ...],
+    overwrite: bool,
+    reuse_volumes: bool,
+    dry_run: bool,
+    yes: bool,
+    verbose: bool,
+    wait: bool,
+    timeout: float,
+) -> None:
+    """Restore objects and volume data from a backup.
+
+    Restores all that BACKUP holds, the namespace given with -n, or one claim. It prints a plan and
+    asks first, and leaves existing objects alone. If it is interrupted, run it again. For a file
+    from `backup save`, use `holdfast backup restore`.
+    """
+    if backup and schedule:
+        raise click.UsageError("give either BACKUP or --schedule")
+    if not (backup or schedule or url or repository):
+        raise click.UsageError("name a backup, or give --schedule, --repository or --from")
+    if url is None and credentials != repositories.CredentialFiles():
+        raise click.UsageError("the flags for credentials need --from")
+    if to_claim is not None and claim is None:
+        raise click.UsageError("--to-claim needs --claim")
+    if claim is not None and reuse_volumes:
+        raise click.UsageError("--reuse-volumes cannot be used with --claim")
+    claim_names = None
+    if claim is not None:
+        claim_names = (claim, _checked("--to-claim", to_claim or claim, names.subdomain))
+    scope = RestoreScope(
+        _namespaces(target, namespaces, to_namespace, is_one_claim=claim is not None),
+        claim_names,
+        dict(map(_class_pair, storage_classes)),
+        overwrite,
+        reuse_volumes,
+    )
+    secret_data = None if url is None else repositories.secret_data(url, credentials)
+    source = _Source(backup or "", schedule or "", repository or "", url or "", secret_data)
+    conduct = _Conduct(dry_run, yes, verbose, wait, timeout)
+    session.run(target, lambda client: _restore(client, source, scope, conduct), MANAGER)
+
+
+def _checked(flag: str, name: str, rule: Callable[[str], str]) -> str:
+    if problem := rule(name):
+        raise click.UsageError(f'{flag}: "{name}" is invalid: {problem}')
+    return name
+
+
+def _namespaces(
+    target: ClusterTarget, listed: str | None, new_name: str | None, *, is_one_claim: bool
+) -> dict[str, str]:
+    """Return the selected namespaces, each with its new name."""
+    if listed is not None and target.namespace_flag:
+        raise click.UsageError("give either -n or --namespaces")
+    if listed is not None:
+        selected = [_checked("--namespaces", name, names.label) for name in listed.split(",")]
+    else:
+        selected = [target.namespace] if target.namespace_flag or is_one_claim else []
+    if (is_one_claim or new_name is not None) and len(selected) != 1:
+        flag = "--claim" if is_one_claim else "--to-namespace"
+        raise click.UsageError(f"{flag} needs exactly one namespace: give it with -n")
+    if new_name is not None:
+        _checked("--to-namespace", new_name, names.label)
+    return {name: new_name or name for name in selected}
+
+
+def _class_pair(text: str) -> tuple[str, str]:
+    old, separator, new = text.partition("=")
+    if not separator:
+        raise click.UsageError(f'--storage-class: "{text}" must have the form OLD=NEW')
+    return old, _checked("--storage-class", new, names.subdomain)
+
+
+async def _restore(client: Client, source: _Source, scope: RestoreScope, conduct: _Conduct) -> None:
+    from holdfast.api.restore import reading
+
+    repository, is_added = await _open_repository(client, source)
+    is_confirmed = False
+    try:
+        backup = await _find_backup(client, source, repository, scope)
+        async with StatusLine(f"reading backup {backup.metadata.name}"):
+            plan = await reading.make_plan(client, backup, scope)
+        is_confirmed = _confirm(backup, plan, conduct)
+    finally:
+        if is_added and not is_confirmed:
+            await repositories.remove(client, repository)
+    if is_confirmed:
+        await _run(client, plan, conduct)
+
+
+async def _open_repository(client: Client, source: _Source) -> tuple[str, bool]:
+    """Return the name of the repository to search, if any, and whether it was added just now."""
+    if source.secret_data is None:
+        return source.repository, False
+    existing = await repositories.find(client, source.url)
+    name = existing.metadata.name if existing else ""
+    digest = hashlib.sha256(source.url.encode()).hexdigest()[:8]
+    name = source.repository or name or f"restore-{digest}"
+    read_only = existing is None or existing.spec.readOnly
+    await repositories.add(client, name, source.url, dict(source.secret_data), read_only=read_only)
+    return name, existing is None
+
+
+async def _find_backup(
+    client: Client, source: _Source, repository: str, scope: RestoreScope
+) -> Backup:
+    from holdfast.api.client.backups import list_backups
+    from holdfast.api.restore import choice
+
+    available = await list_backups(client, source.name)
+    if not source.name:
+        return choice.newest(
+            available, repository=repository, schedule=source.schedule, namespaces=scope.namespaces
+        )
+    backup = next((item for item in available if repository in ("", item.spec.repository)), None)
+    if backup is None:
+        message = f'backup "{source.name}" not found: `holdfast backup list` shows those you may read'
+        raise ApiError(Reason.NOT_FOUND, message)
+    if reason := backups.unreadable_reason(backup):
+        raise ApiError(Reason.BAD_REQUEST, reason)
+    return backup
+
+
+def _confirm(backup: Backup, plan: RestorePlan, conduct: _Conduct) -> bool:
+    """Print the plan, and return whether to carry it out."""
+    from holdfast.api.restore.plan import WRITES
+    from holdfast.cli.output import restore as output
+
+    click.echo("\n".join(output.plan_lines(backup, plan, verbose=conduct.verbose)))
+    for warning in filter(None, (backups.damage(backup), *backups.warnings(backup))):
+        session.warn(warning)
+    if conduct.dry_run:
+        return False
+    if plan.with_action(*WRITES) and not conduct.yes:
+        if not sys.stdin.isatty():
+            raise click.UsageError("nothing was restored: add --yes to carry out this plan")
+        click.confirm("Restore?", abort=True, err=True)
+    return True
+
+
+async def _run(client: Client, plan: RestorePlan, conduct: _Conduct) -> None:
+    from holdfast.api.restore.plan import WRITES, RestoreAction
+    from holdfast.api.restore.runner import RestoreRunner
+    from holdfast.cli.output import restore as output
+
+    total = len(plan.with_action(*WRITES))
+    async with StatusLine("writing objects") as status:
+        runner = RestoreRunner(client, plan, lambda n: status.text(f"wrote {n} of {total} objects"))
+        outcome = await runner.run()
+    for line in output.message_lines("Note", outcome.notes):
+        click.echo(line)
+    click.echo(f"Wrote {len(outcome.written)} of {total} objects.")
+    for line in output.message_lines("Failed", outcome.failures):
+        click.echo(line, err=True)
+    if outcome.failures:
+        message = (
+            f"{len(outcome.failures)} of the objects failed; when you have removed the cause,"
+            f" restore the backup {plan.backup} again"
+        )
+        raise ApiError(Reason.NOT_READY, message)
+    restored = plan.with_action(RestoreAction.CREATE, RestoreAction.RESTORED)
+    keys = [item.key for item in restored if item.data_bytes is not None]
+    if keys and conduct.wait:
+        await _wait_for_data(client, keys, conduct.timeout_s)
+    elif keys:
+        click.echo("The cluster fills the claims. Their pods start when the data is complete.")
+
+
+async def _wait_for_data(client: Client, keys: list[BulkKey], timeout_s: float) -> None:
+    from holdfast.api.objects.storage.restores import RestoreReason
+    from holdfast.api.restore import data
+    from holdfast.cli.output import restore as output
+
+    shown: dict[BulkKey, str] = {}
+    async with StatusLine("waiting for the data") as status:
+
+        def show(states: Mapping[BulkKey, ClaimProgress]) -> None:
+            status.text(output.progress_text(states))
+            for key, state in states.items():
+                is_active = state.reason in (RestoreReason.RESTORING, RestoreReason.RESTORED)
+                if is_active and shown.get(key) != state.reason:
+                    shown[key] = state.reason
+                    status.echo(f"claim {key.namespace}/{key.name}: {state.message}")
+
+        states = await data.wait_for_data(client, keys, timeout_s or None, show)
+    pending = [key for key in keys if states[key].reason != RestoreReason.RESTORED]
+    if pending:
+        key = min(pending, key=lambda key: states[key].reason not in data.UNSUCCESSFUL)
+        message = f"claim {key.namespace}/{key.name} does not have its data: {states[key].message}"
+        if states[key].reason != RestoreReason.ABANDONED:
+            message += " (the cluster keeps trying, and starts no pod with incomplete data)"
+        raise ApiError(Reason.NOT_READY, message)
+    click.echo("All claims have their data.")
