@@ -112,6 +112,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
         "Recover a cluster that lost most of its control nodes.",
     ),
     "replace": ("holdfast.cli.commands.replace", "Replace resources from files."),
+    "restore": ("holdfast.cli.commands.restore", "Restore objects and volume data from a backup."),
     "rollout": ("holdfast.cli.commands.rollout", "Manage the rollout of a workload."),
     "run": ("holdfast.cli.commands.run", "Run an image in a new pod."),
     "scale": ("holdfast.cli.commands.scale", "Set the number of replicas."),

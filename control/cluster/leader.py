@@ -19,6 +19,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.control.access.client_signer import issue_certificate
 from holdfast.control.aggregation.autoregister import REGISTRATION as AUTOREGISTER
 from holdfast.control.aggregation.reconciler import ApiServiceReconciler
+from holdfast.control.backups.populate_start import run_populator
 from holdfast.control.certificates.loop import CertificateLoop
 from holdfast.control.cluster.format_upgrade import FormatUpgrader
 from holdfast.control.controllers import create_controllers, tainteviction
@@ -145,6 +146,7 @@ class LeaderComponents:
             component("node-sessions", run=deps.sessions.run),
             component("quotas", run=lambda _: deps.registry.quotas.run()),
             component("event-recorder", run=self._run_recorder),
+            component("backup-populator", run=self._run_populator),
             component("network-policy", run=self._run_network_policy),
             component("routing", run=lambda term: deps.routing.lead(term, self._recorder)),
             component("controllers", run=self._run_controllers),
@@ -184,6 +186,12 @@ class LeaderComponents:
     def _run_recorder(self, term: int) -> Coroutine[Any, Any, None]:
         self._recorder = self._deps.new_recorder()
         return self._recorder.run(term)
+
+    def _run_populator(self, term: int) -> Coroutine[Any, Any, None]:
+        deps = self._deps
+        return run_populator(
+            deps.cache, deps.registry, deps.volume_agents, deps.clock, self._recorder, term
+        )
 
     def _run_network_policy(self, term: int) -> Coroutine[Any, Any, None]:
         return self._deps.policies.run(term, self._recorder.record)

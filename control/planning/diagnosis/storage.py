@@ -10,11 +10,12 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects import readiness
-from holdfast.api.objects.storage import claims, matching
+from holdfast.api.objects.storage import claims, matching, restores
 from holdfast.control.cache.indexes import CLAIM
 from holdfast.control.controllers.persistentvolume import local_provisioner
 from holdfast.control.planning import event_history, pod_problems
 from holdfast.control.planning.diagnosis import generic, signals
+from holdfast.control.planning.diagnosis import restores as restore_diagnosis
 from holdfast.control.planning.diagnosis.context import (
     NAMED_MAX,
     Diagnosis,
@@ -81,7 +82,7 @@ def diagnose_configuration(
     """Return a claim's obstacles, and the ways in which its volume differs from its request."""
     diagnosis = diagnose_blockers(context, entry)
     for condition in entry.message.status.conditions:
-        if condition.status != "True":
+        if condition.status != "True" or condition.type == restores.CONDITION:
             continue
         if condition.type == local_provisioner.NOT_HONORED:
             diagnosis.add(condition.message)
@@ -104,6 +105,9 @@ def diagnose_blockers(context: DiagnosisContext, entry: CacheEntry) -> Diagnosis
             f"its volume {message.spec.volumeName} was deleted or belongs to another claim",
             "restore the PersistentVolume, or delete the claim and create it again, empty",
         )
+    elif restores.is_incomplete(message):
+        restore_diagnosis.add_progress(message, diagnosis)
+        _check_data_node(context, message, diagnosis)
     elif claims.is_bound(message):
         _check_data_node(context, message, diagnosis)
     else:

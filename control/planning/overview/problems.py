@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds.columns import pods as pod_columns
 from holdfast.api.objects import configuration, readiness, slo
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, restores
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.cache.indexes import NODE
 from holdfast.control.planning.diagnosis import nodes as node_diagnosis
@@ -193,7 +193,8 @@ async def _node_problems(scope: OverviewScope, reply: wire.ProblemsReply) -> lis
 def claim_fault(scope: OverviewScope, entry: CacheEntry) -> str:
     """Return why a claim has no volume although it should have one by now, or ""."""
     claim, context = entry.message, scope.readiness
-    if claim.status.phase == "Bound" or claim.metadata.HasField("deletionTimestamp"):
+    is_usable = claim.status.phase == "Bound" and not restores.is_incomplete(claim)
+    if is_usable or claim.metadata.HasField("deletionTimestamp"):
         return ""
     created_at = claim.metadata.creationTimestamp.seconds
     result = pod_readiness.evaluate_claim(context, entry)

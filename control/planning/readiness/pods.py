@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects import readiness
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, restores
 from holdfast.control.planning import pod_problems
 from holdfast.control.planning.diagnosis import pods as pod_diagnosis
 from holdfast.control.planning.diagnosis import storage
@@ -131,16 +131,17 @@ def _is_unschedulable(context: ReadinessContext, entry: CacheEntry) -> bool:
 
 
 def _is_being_provisioned(claim: core.PersistentVolumeClaim) -> bool:
-    return not claims.is_bound(claim) and claims.PROVISIONER in claim.metadata.annotations
+    is_awaited = claims.PROVISIONER in claim.metadata.annotations or restores.is_incomplete(claim)
+    return is_awaited and not claims.is_bound(claim)
 
 
 def evaluate_claim(context: ReadinessContext, entry: CacheEntry) -> ObjectReadiness:
     """Evaluate a PersistentVolumeClaim. One that waits for its first consumer is ready."""
     claim: core.PersistentVolumeClaim = entry.message
-    if claim.status.phase == "Bound":
+    if claim.status.phase == "Bound" and not restores.is_incomplete(claim):
         return READY
     problems = "; ".join(storage.diagnose_blockers(context.caller, entry).problems)
-    if claim.status.phase == "Lost":
+    if claim.status.phase == "Lost" or restores.state(claim) == restores.RestoreReason.FAILED:
         return failed(problems)
     class_name = class_of(claim)
     if class_name and context.caller.cluster.get(claims.CLASSES, "", class_name) is None:
