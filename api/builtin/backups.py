@@ -49,6 +49,7 @@ def _backup_indexes() -> CacheIndexes:
         {
             backups.BY_REPOSITORY: lambda backup: backup.spec.repository,
             backups.BY_SCHEDULE: lambda backup: backup.spec.schedule,
+            backups.BY_WORK: backups.work,
         }
     )
 

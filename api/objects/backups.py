@@ -20,7 +20,9 @@ SCHEDULES = "backupschedules.holdfast.dev"
 BACKUPS = "backups.holdfast.dev"
 
 BY_REPOSITORY, BY_SCHEDULE = "repository", "schedule"
-"""The cache indexes of Backups."""
+"""Cache indexes of Backups."""
+BY_WORK, UNFINISHED, DELETED = "work", "unfinished", "deleted"
+"""The cache index of the Backups that the leader must work on, and its two values."""
 FINALIZER = "holdfast.dev/backup-data"
 """Keeps a deleted Backup until its data has been deleted from the repository."""
 CLAIM_ANNOTATION = "holdfast.dev/backup"
@@ -50,12 +52,14 @@ class BackupSkipReason(StrEnum):
     NOT_MOUNTED = "NotMounted"
     BLOCK_DEVICE = "BlockDevice"
     POPULATING = "Populating"
+    LOST = "Lost"
 
 
 UNPROTECTED = (
     BackupSkipReason.NOT_MOUNTED,
     BackupSkipReason.BLOCK_DEVICE,
     BackupSkipReason.POPULATING,
+    BackupSkipReason.LOST,
 )
 """The reasons which mean that a claim may hold data that its owner expects in the backup."""
 
@@ -68,6 +72,13 @@ def is_finished(backup: Backup) -> bool:
 def is_deleted(backup: Backup) -> bool:
     """Return whether the backup is being deleted."""
     return backup.metadata.HasField("deletionTimestamp")
+
+
+def work(backup: Backup) -> str:
+    """Return the backup's value in the `BY_WORK` index."""
+    if not is_finished(backup):
+        return UNFINISHED
+    return DELETED if is_deleted(backup) else ""
 
 
 def damage(backup: Backup) -> str:

@@ -2,50 +2,32 @@
 
 The backup holds all objects at one revision, chosen when the call begins, and so covers every write
 acknowledged before. It includes the cluster CA and its key, without which a restored cluster could
-admit no node, so only administrators may call it. Objects are read and sent in pages that each take
-a few milliseconds of the event loop; the backup is never held in memory.
+admit no node, so only administrators may call it.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import aclosing, contextmanager
-from typing import Any, NamedTuple
+from typing import Any
 
 import grpc
 
-from holdfast.api import release
-from holdfast.api.backup.format import BackupEncoder
-from holdfast.api.backup.v1 import backup_pb2
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
+from holdfast.api.objects.backups import BACKUPS
 from holdfast.api.rpc.v1 import cluster_pb2
 from holdfast.api.tls import keys
 from holdfast.control.access import authorize
 from holdfast.control.access.ca import CertificateAuthority
+from holdfast.control.backups.cluster_file import ClusterFile
 from holdfast.control.cache import Cache
 from holdfast.control.rpc.cluster import NAME
 from holdfast.control.rpc.interceptors import Authenticate, streaming_handler
-from holdfast.control.store import formats
-from holdfast.control.store.backup.export import read_chunks
-from holdfast.control.store.commands import StoreRow
 from holdfast.control.store.engine import Engine
 
-BACKUPS = "backups.holdfast.dev"
-"""The pseudo-resource by which this call is authorized. Backups are not API objects."""
 CONCURRENT_MAX = 2
 """The limit of concurrent backups on one control node."""
-
-
-class _Snapshot(NamedTuple):
-    """Facts about the store at one revision, read without yielding to the event loop."""
-
-    revision: int
-    objects: int
-    """The number of stored objects."""
-    resources: Sequence[str]
-    format: int
-    """The storage format number."""
 
 
 class BackupService:
@@ -61,10 +43,9 @@ class BackupService:
     ) -> None:
         """`clock` returns Unix seconds."""
         self._engine = engine
-        self._cache = cache
+        self._file = ClusterFile(engine, cache, ca, clock)
         self._ca = ca
         self._authenticate = authenticate
-        self._clock = clock
         self._running = 0
 
     def handler(self) -> grpc.GenericRpcHandler:
@@ -84,14 +65,13 @@ class BackupService:
         With `request.key_apart`, the CA's private key is sent in a reply of its own, and is left
         out of the backup file.
         """
+        # Without a view, RBAC does not apply: a role that grants Backups must not grant the CA key.
         authorize(identity, "create", BACKUPS)
         with self._limit_concurrency():
             await self._engine.barrier()
-            key_pem = keys.to_pem(self._ca.key)
             if request.key_apart:
-                yield cluster_pb2.BackupReply(key_pem=key_pem).SerializeToString()
-                key_pem = b""
-            async with aclosing(self._chunks(self._snapshot(), key_pem)) as pieces:
+                yield cluster_pb2.BackupReply(key_pem=keys.to_pem(self._ca.key)).SerializeToString()
+            async with aclosing(self._file.chunks(with_key=not request.key_apart)) as pieces:
                 async for data in pieces:
                     yield cluster_pb2.BackupReply(data=data).SerializeToString()
 
@@ -105,43 +85,3 @@ class BackupService:
             yield
         finally:
             self._running -= 1
-
-    def _snapshot(self) -> _Snapshot:
-        engine = self._engine
-        objects, resources = engine.status().objects, self._cache.resources()
-        return _Snapshot(engine.revision, objects, resources, formats.current(engine.row))
-
-    async def _chunks(self, snapshot: _Snapshot, key_pem: bytes) -> AsyncGenerator[bytes, None]:
-        encoder = BackupEncoder(snapshot.format)
-        yield encoder.begin(self._header(snapshot.revision, key_pem))
-        read = read_chunks(self._engine, snapshot.revision, snapshot.resources)
-        async with aclosing(read) as chunks:
-            async for resource, rows in chunks:
-                for piece in encoder.objects(resource, list(map(_object, rows))):
-                    yield piece
-        if encoder.count != snapshot.objects:
-            # Fail rather than deliver an incomplete backup.
-            message = f"the backup found {encoder.count} objects of {snapshot.objects}: try again"
-            raise ApiError(Reason.INTERNAL, message)
-        yield encoder.end()
-
-    def _header(self, revision: int, key_pem: bytes) -> backup_pb2.Header:
-        ca = self._ca
-        return backup_pb2.Header(
-            cluster_id=self._engine.status().cluster_id,
-            revision=revision,
-            created_at_ms=int(self._clock() * 1000),
-            version=release.version(),
-            authority=backup_pb2.Authority(certificate_pem=ca.pem, key_pem=key_pem),
-        )
-
-
-def _object(row: StoreRow) -> backup_pb2.Object:
-    _, namespace, name = row.key
-    return backup_pb2.Object(
-        namespace=namespace,
-        name=name,
-        revision=row.revision,
-        created=row.created,
-        value=row.value,
-    )

@@ -1,0 +1,70 @@
+"""Calls the Backups service, which also serves users who may not read Backup objects.
+
+All functions raise ApiError.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Sequence
+from typing import TYPE_CHECKING, Any
+
+import grpc
+
+from holdfast.api.backups.v1.backups_pb2 import Backup
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.rpc.v1 import backups_pb2 as wire
+from holdfast.api.rpc.v1.backups_pb2_grpc import BackupsStub
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
+    from holdfast.api.client.client import Client
+
+ATTEMPTS_MAX = 60
+RETRY_S = 0.5
+_TRANSIENT = (Reason.NOT_LEADER, Reason.UNAVAILABLE, Reason.TOO_MANY_REQUESTS)
+
+
+async def list_backups(client: Client, name: str = "") -> list[Backup]:
+    """Return what the user may see of all backups or of one, the oldest first."""
+    replies = _stream(client, "List", wire.BackupListRequest(name=name))
+    return [Backup.FromString(reply.backup) async for reply in replies]
+
+
+def read_objects(
+    client: Client, name: str, namespaces: Sequence[str] = ()
+) -> AsyncGenerator[wire.BackupObjectsReply, None]:
+    """Yield a backup's objects. They are complete only if the iteration ends without an error."""
+    request = wire.BackupObjectsRequest(name=name, namespaces=namespaces)
+    return _stream(client, "ReadObjects", request)
+
+
+def verify(client: Client, name: str) -> AsyncGenerator[wire.BackupVerifyReply, None]:
+    """Have the leader read all data of a backup, and yield each part that is intact."""
+    return _stream(client, "Verify", wire.BackupVerifyRequest(name=name))
+
+
+async def _stream(client: Client, method: str, request: Message) -> AsyncGenerator[Any, None]:
+    """Yield the leader's replies. The call is retried only until the first one arrives."""
+    has_replied = False
+    for attempt in range(1, ATTEMPTS_MAX + 1):
+        await client.find_leader()
+        address = client.address
+        call = getattr(BackupsStub(client.channel), method)(request, metadata=client.metadata())
+        try:
+            async for reply in call:
+                has_replied = True
+                yield reply
+        except grpc.aio.AioRpcError as rpc_error:
+            error = client.refusal(rpc_error, address)
+            if error.reason is Reason.METHOD_NOT_ALLOWED:
+                message = f"the control node at {address} runs a release without scheduled backups"
+                raise ApiError(error.reason, message) from None
+            if has_replied or error.reason not in _TRANSIENT or attempt == ATTEMPTS_MAX:
+                raise error from None
+        else:
+            return
+        finally:
+            call.cancel()
+        await asyncio.sleep(RETRY_S)
