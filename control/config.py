@@ -124,6 +124,11 @@ class ControlConfig:
         return (*self.listen, *filter(None, names), *self.tls_sans)
 
     @property
+    def restic_dir(self) -> Path:
+        """The directory of restic's cache. It exists only once a backup repository was opened."""
+        return self.data_dir / "restic"
+
+    @property
     def rest(self) -> int:
         """The effective port of the REST API, or 0 if it is disabled."""
         return self.port - REST_PORT_OFFSET if self.rest_port is None else self.rest_port

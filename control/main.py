@@ -458,6 +458,7 @@ class ControlNode:
             kubelet_access=KubeletAccess(kubelets, readiness.authenticate, self._auditor),
             planner=core.planner,
             group=self._group,
+            restic_dir=config.restic_dir,
             require=core.leadership.require,
             encryption=self._encryption,
             peers=self._store.replicates,

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 
 import grpc
 
@@ -35,6 +36,7 @@ from holdfast.control.rpc.overview import OverviewService
 from holdfast.control.rpc.planning import PlanningService
 from holdfast.control.rpc.pods import ImagesService, PodsService
 from holdfast.control.rpc.policies import PoliciesService
+from holdfast.control.rpc.repository_backups import RepositoryBackupsService
 from holdfast.control.rpc.sessions import SessionsService
 from holdfast.control.rpc.traces import TracesService
 from holdfast.control.rpc.traffic import TrafficServices
@@ -77,6 +79,7 @@ NAMES = tuple(
         "GatewayTraffic",
         "Routes",
         "Traces",
+        "Backups",
     )
 )
 """The full service names, for health checks and reflection."""
@@ -124,6 +127,8 @@ class ServiceDependencies:
     """What this control node keeps of the usage history, or None if that is switched off."""
     tracer: ChangeTracer | None = None
     """Keeps the traces of changes, or None if tracing is switched off."""
+    restic_dir: Path = Path("restic")
+    """restic's working directory."""
 
 
 def build_handlers(
@@ -168,6 +173,9 @@ def build_handlers(
             engine, cache, authenticate, parts.group, clock, require, flow_control
         ).handler(),
         backups.BackupService(backup_engine, cache, parts.ca, authenticate, clock).handler(),
+        RepositoryBackupsService(cache, parts.registry, parts.restic_dir, clock).handler(
+            authenticate, require
+        ),
         access.AccessService(deps, clock, rng).handler(),
         DashboardService(parts.dashboard, authenticate, require, flow_control).handler(),
         SessionsService(
