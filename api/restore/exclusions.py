@@ -76,7 +76,9 @@ def named_copies(objects: Mapping[BulkKey, JsonObject]) -> set[BulkKey]:
         BulkKey(binding["resource"], key.namespace, binding["name"])
         for key, tree in objects.items()
         if key.resource in configuration.WORKLOADS
-        for binding in json.loads(annotation(tree, configuration.RECORD) or "{}").get("bindings", ())
+        for binding in json.loads(annotation(tree, configuration.RECORD) or "{}").get(
+            "bindings", ()
+        )
         if binding["name"] != binding["source"]
     }
 

@@ -214,7 +214,9 @@ def _check_scope(contents: BackupContents, scope: RestoreScope) -> None:
         if resource == claims.CLAIMS:
             message = f'you may not read the claims of the namespace "{namespace}" in {backup}'
             raise ApiError(Reason.FORBIDDEN, message)
-    present = {key.name if key.resource == NAMESPACES else key.namespace for key in contents.objects}
+    present = {
+        key.name if key.resource == NAMESPACES else key.namespace for key in contents.objects
+    }
     for namespace in scope.namespaces:
         if namespace not in present:
             message = f'{backup} has no namespace "{namespace}" that you may read'
@@ -256,11 +258,18 @@ def _action(
     if exclusions.is_default_account(item.key, current):
         return RestoreAction.REPLACE
     is_same = item.key.resource != claims.CLAIMS and _is_same(item, current)
-    if overwrite and not is_same and item.key.resource not in _NEVER_REPLACED:
+    may_replace = overwrite or (item.key.resource == NAMESPACES and _is_blank_namespace(current))
+    if may_replace and not is_same and item.key.resource not in _NEVER_REPLACED:
         return RestoreAction.REPLACE
     if annotation(current, RESTORED_FROM) == backup:
         return RestoreAction.RESTORED
     return RestoreAction.SAME if is_same else RestoreAction.KEEP
+
+
+def _is_blank_namespace(namespace: JsonObject) -> bool:
+    """Return whether a Namespace has no settings that its replacement could overwrite."""
+    meta = namespace["metadata"]
+    return not meta.get("annotations") and len(meta.get("labels", ())) <= 1  # the name's label
 
 
 def _is_same(item: RestoreItem, current: JsonObject) -> bool:

@@ -166,7 +166,8 @@ class RestoreRunner:
                 reference
                 for reference in references
                 if not any(
-                    owner.uid == reference["uid"] or (owner.controller and reference.get("controller"))
+                    owner.uid == reference["uid"]
+                    or (owner.controller and reference.get("controller"))
                     for owner in present
                 )
             ]

@@ -43,8 +43,8 @@ class ClaimData(StrEnum):
     OLD_VOLUME = "old volume"
     LOST = "lost"
     """It had a volume, whose data is out of reach."""
-    UNBOUND = "unbound"
-    """It had no volume yet."""
+    NONE_YET = "none yet"
+    """It had no volume yet, or was still waiting for the data of an earlier backup."""
 
 
 class StoragePlanner:
@@ -58,6 +58,8 @@ class StoragePlanner:
     def data_of(self, key: BulkKey) -> ClaimData:
         """Return where the data of a claim in the backup comes from."""
         saved = self._contents.objects[key]
+        if key not in self._contents.volume_bytes and _was_being_restored(saved):
+            return ClaimData.NONE_YET
         name = value_at(saved, "spec", "volumeName") or ""
         volume = self._contents.objects.get(BulkKey(claims.VOLUMES, "", name))
         if volume is None:  # Only a volume that the user has named is known to be no directory.
@@ -70,7 +72,7 @@ class StoragePlanner:
             return ClaimData.BACKUP
         if can_reuse:
             return ClaimData.OLD_VOLUME
-        return ClaimData.LOST if name else ClaimData.UNBOUND
+        return ClaimData.LOST if name else ClaimData.NONE_YET
 
     def complete_claim(self, key: BulkKey, tree: JsonObject) -> str:
         """Give a rewritten claim its source. Return a note for the user, or ""."""
@@ -83,7 +85,9 @@ class StoragePlanner:
         replace_storage_class(tree, self._scope)
         if annotation(saved, claims.BOUND_BY_CONTROLLER) or self._scope.target_of(key) != key:
             discard(spec, "volumeName")
-        if data is ClaimData.UNBOUND:
+        if data is ClaimData.NONE_YET:
+            if _was_being_restored(saved):
+                annotations.setdefault(restores.SOURCE_CLAIM, f"{key.namespace}/{key.name}")
             return ""
         discard(spec, "dataSource", "dataSourceRef")
         if data is ClaimData.LOST:
@@ -126,8 +130,15 @@ class StoragePlanner:
         return key if is_bound else None
 
 
+def _was_being_restored(claim: JsonObject) -> bool:
+    return any(
+        condition["type"] == restores.CONDITION and condition.get("reason") not in restores.FINAL
+        for condition in value_at(claim, "status", "conditions") or ()
+    )
+
+
 def _claims_of_returning_pods(contents: BackupContents) -> set[BulkKey]:
-    """Return the claims of the pods that come back. Those of Jobs and of paused rollouts may not."""
+    """Return the claims of the pods that come back, unlike those of Jobs or paused Deployments."""
     paused = {
         (key.namespace, key.name)
         for key, tree in contents.objects.items()

@@ -221,7 +221,9 @@ async def _find_backup(
         )
     backup = next((item for item in available if repository in ("", item.spec.repository)), None)
     if backup is None:
-        message = f'backup "{source.name}" not found: `holdfast backup list` shows those you may read'
+        message = (
+            f'backup "{source.name}" not found: `holdfast backup list` shows those you may read'
+        )
         raise ApiError(Reason.NOT_FOUND, message)
     if reason := backups.unreadable_reason(backup):
         raise ApiError(Reason.BAD_REQUEST, reason)
@@ -284,9 +286,11 @@ async def _wait_for_data(client: Client, keys: list[BulkKey], timeout_s: float) 
         def show(states: Mapping[BulkKey, ClaimProgress]) -> None:
             status.text(output.progress_text(states))
             for key, state in states.items():
-                is_active = state.reason in (RestoreReason.RESTORING, RestoreReason.RESTORED)
-                if is_active and shown.get(key) != state.reason:
-                    shown[key] = state.reason
+                # The message of a running restore changes with its progress.
+                step = state.reason if state.reason == RestoreReason.RESTORING else state.message
+                is_notable = state != data.ClaimProgress() and state.reason not in data.UNSUCCESSFUL
+                if is_notable and shown.get(key) != step:
+                    shown[key] = step
                     status.echo(f"claim {key.namespace}/{key.name}: {state.message}")
 
         states = await data.wait_for_data(client, keys, timeout_s or None, show)

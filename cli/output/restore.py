@@ -50,7 +50,8 @@ def plan_lines(backup: Backup, plan: RestorePlan, *, verbose: bool) -> Iterator[
         counts = [f"{n} {key[1]}" for key, n in sorted(plan.skipped.items()) if key[0] == reason]
         yield from _section(f"Leave out, because {reason}", counts)
     if plan.skipped and not verbose:
-        yield f"Leave out {sum(plan.skipped.values())} objects such as generated ones (see --verbose)"
+        count = sum(plan.skipped.values())
+        yield f"Leave out {count} other objects, such as generated ones (see --verbose)"
     written = plan.with_action(RestoreAction.CREATE, RestoreAction.REPLACE)
     notes = [f"{describe(item.key)}: {item.note}" for item in written if item.note]
     yield from _section("Note", notes)

@@ -162,7 +162,9 @@ class BackupPopulator:
             return filter(None, [populate_helpers.target_of(entry.message.metadata)])
         if not self._incomplete:
             return ()  # Most pod updates end here, before the pod is decoded.
-        used = (view.get(claims.CLAIMS, entry.key[1], name) for name in claims.used_by(entry.message))
+        used = (
+            view.get(claims.CLAIMS, entry.key[1], name) for name in claims.used_by(entry.message)
+        )
         keys = (_key_of(claim.message) for claim in used if claim is not None)
         return [key for key in keys if key in self._incomplete]
 

@@ -25,7 +25,7 @@ WAIT_FOR_POD = "holdfast.dev/restore-waits-for-pod"
 RESTORED_FOR = "holdfast.dev/restored-for"
 """The annotation of a completely filled PersistentVolume: the UID of the claim that it is for."""
 HELPER_NAMESPACE, HELPER_PREFIX = "kube-system", "holdfast-restore-"
-"""Where the claims and pods are through which the leader fills volumes, and how their names start."""
+"""The namespace and name prefix of the claims and pods through which the leader fills volumes."""
 CONDITION = "holdfast.dev/Restored"
 """The type of the claim condition that is True once the data is complete."""
 
@@ -40,6 +40,9 @@ class RestoreReason(StrEnum):
     ABANDONED = "Abandoned"
     """The claim's owner has accepted an empty volume instead."""
     RESTORED = "Restored"
+
+
+FINAL = (RestoreReason.RESTORED, RestoreReason.ABANDONED)
 
 
 def backup_of(claim: core.PersistentVolumeClaim) -> str:
@@ -61,7 +64,7 @@ def is_incomplete(claim: core.PersistentVolumeClaim) -> bool:
     """Return whether the claim still needs data from its backup."""
     if not backup_of(claim) or claim.metadata.HasField("deletionTimestamp"):
         return False
-    return state(claim) not in (RestoreReason.RESTORED, RestoreReason.ABANDONED)
+    return state(claim) not in FINAL
 
 
 def state(claim: core.PersistentVolumeClaim) -> str:

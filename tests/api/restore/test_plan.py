@@ -1,0 +1,206 @@
+"""What a restore plans for the objects of a backup."""
+
+import pytest
+
+from holdfast.api.backups.v1.backups_pb2 import Backup
+from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
+from holdfast.api.errors import ApiError
+from holdfast.api.objects.storage import claims, restores
+from holdfast.api.restore import choice, exclusions, plan
+from holdfast.api.restore.objects import RESTORED_FROM, BackupContents, RestoreScope
+from holdfast.api.restore.plan import RestoreAction
+
+WHOLE = RestoreScope()
+RENAMED = RestoreScope({"shop": "copy"})
+CLAIM_KEY = BulkKey(claims.CLAIMS, "shop", "data")
+BOUND = {claims.BIND_COMPLETED: "yes", claims.BOUND_BY_CONTROLLER: "yes"}
+
+
+def saved(resource, name, namespace="shop", metadata=None, **fields):
+    meta = {"name": name, "uid": f"uid-{name}", **(metadata or {})}
+    return {BulkKey(resource, namespace, name): {"metadata": meta, **fields}}
+
+
+def owned_by(kind):
+    return {"ownerReferences": [{"kind": kind, "name": "o", "uid": "uid-o", "controller": True}]}
+
+
+def claim_with_volume(provisioner):
+    reference = {"namespace": "shop", "name": "data", "uid": "uid-data"}
+    spec = {"claimRef": reference, "persistentVolumeReclaimPolicy": "Delete"}
+    annotations = {claims.PROVISIONED_BY: provisioner} if provisioner else {}
+    return saved(
+        claims.CLAIMS,
+        "data",
+        metadata={"annotations": BOUND},
+        spec={"volumeName": "pv", "storageClassName": "fast"},
+    ) | saved(claims.VOLUMES, "pv", "", {"annotations": annotations}, spec=spec)
+
+
+def prepare(objects, scope=WHOLE, *, has_data=True, withheld=()):
+    volume_bytes = {CLAIM_KEY: 7} if has_data else {}
+    return plan.prepare(BackupContents("nightly", objects, volume_bytes, withheld), scope)
+
+
+@pytest.mark.parametrize(
+    ("objects", "reason"),
+    [
+        (saved("nodes", "n1", ""), exclusions.OLD_CLUSTER),
+        (saved("pods", "web-1", metadata=owned_by("ReplicaSet")), exclusions.GENERATED),
+        (saved("pods", "once", status={"phase": "Succeeded"}), exclusions.HAPPENED),
+        (saved("jobs.batch", "tick", metadata=owned_by("CronJob")), exclusions.GENERATED),
+        (saved(claims.CLAIMS, "scratch", metadata=owned_by("Pod")), exclusions.GENERATED),
+        (saved("configmaps", "kube-root-ca.crt"), exclusions.GENERATED),
+        (saved("serviceaccounts", "default"), exclusions.GENERATED),
+        (saved("services", "kubernetes", "default"), exclusions.GENERATED),
+        (saved("operations.holdfast.dev", "flush"), exclusions.HAPPENED),
+        (saved("federationmembers.holdfast.dev", "east", ""), exclusions.FEDERATION),
+        (saved("secrets", "old", metadata={"deletionTimestamp": "x"}), exclusions.DELETED),
+    ],
+)
+def test_an_object_is_left_out_with_a_reason(objects, reason):
+    prepared = prepare(objects)
+    assert not prepared.items
+    assert [text for text, _ in prepared.skipped] == [reason]
+
+
+def test_data_and_secrets_precede_workloads_and_webhooks_come_last():
+    resources = [
+        CRD_RESOURCE,
+        "namespaces",
+        "secrets",
+        "networkpolicies.networking.k8s.io",
+        claims.CLAIMS,
+        "statefulsets.apps",
+        "databases.example.com",
+        "validatingwebhookconfigurations.admissionregistration.k8s.io",
+    ]
+    objects = {
+        key: tree for r in reversed(resources) for key, tree in saved(r, "x", spec={}).items()
+    }
+    assert [item.key.resource for item in prepare(objects).items] == resources
+
+
+def test_what_an_operator_owns_is_created_without_the_old_owner():
+    (item,) = prepare(saved("secrets", "password", metadata=owned_by("Database"))).items
+    assert item.tree["metadata"].keys() == {"name", "namespace", "labels", "annotations"}
+
+
+def test_a_finished_job_is_suspended_and_loses_its_old_selector():
+    labels = {"batch.kubernetes.io/controller-uid": "old", "app": "x"}
+    spec = {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}}}
+    status = {"conditions": [{"type": "Complete", "status": "True"}]}
+    (item,) = prepare(saved("jobs.batch", "migrate", spec=spec, status=status)).items
+    assert item.tree["spec"] == {
+        "suspend": True,
+        "template": {"metadata": {"labels": {"app": "x"}}},
+    }
+
+
+def test_a_renamed_namespace_takes_no_address_and_keeps_its_own_subjects():
+    subjects = [{"name": "a", "namespace": "shop"}, {"name": "b", "namespace": "other"}]
+    objects = saved("services", "web", spec={"clusterIP": "10.0.0.9", "ports": [{"nodePort": 1}]})
+    objects |= saved("rolebindings.rbac.authorization.k8s.io", "r", subjects=subjects)
+    service, binding = prepare(objects | saved("secrets", "s", "other"), RENAMED).items
+    assert (service.key.namespace, service.tree["spec"]) == ("copy", {"ports": [{}]})
+    assert [subject["namespace"] for subject in binding.tree["subjects"]] == ["copy", "other"]
+
+
+@pytest.mark.parametrize(
+    ("provisioner", "has_data", "scope", "source", "has_volume"),
+    [
+        (claims.LOCAL, True, WHOLE, "backup", False),
+        (claims.LOCAL, True, RestoreScope(reuse_volumes=True), "backup", False),
+        (claims.LOCAL, False, WHOLE, "EMPTY", False),
+        ("csi.test", True, WHOLE, "backup", False),
+        ("csi.test", True, RestoreScope(reuse_volumes=True), "old volume", True),
+        ("csi.test", False, WHOLE, "old volume", True),
+        ("csi.test", False, RENAMED, "EMPTY", False),
+        ("", True, WHOLE, "backup", True),
+        ("", True, RENAMED, "backup", False),
+    ],
+)
+def test_the_source_of_a_claim(provisioner, has_data, scope, source, has_volume):
+    *volumes, claim = prepare(claim_with_volume(provisioner), scope, has_data=has_data).items
+    spec = claim.tree["spec"]
+    assert ("dataSourceRef" in spec) == (source == "backup") == (claim.data_bytes == 7)
+    assert ("volumeName" in spec) == (source == "old volume")
+    assert source == "backup" or source in claim.note
+    assert claims.BIND_COMPLETED not in claim.tree["metadata"]["annotations"]
+    expected = {
+        "claimRef": {"namespace": "shop", "name": "data"},
+        "persistentVolumeReclaimPolicy": "Retain",
+    }
+    assert [volume.tree["spec"] for volume in volumes] == [expected] * has_volume
+
+
+def test_one_claim_is_restored_under_another_name_and_class():
+    scope = RestoreScope({"shop": "copy"}, ("data", "old-data"), {"fast": "slow"})
+    (item,) = prepare(claim_with_volume(claims.LOCAL) | saved("secrets", "s"), scope).items
+    assert item.key == (claims.CLAIMS, "copy", "old-data")
+    assert item.tree["spec"]["storageClassName"] == "slow"
+    assert item.tree["metadata"]["annotations"][restores.SOURCE_CLAIM] == "shop/data"
+
+
+@pytest.mark.parametrize(("owner", "waits"), [("StatefulSet", True), ("Job", False)])
+def test_a_claim_waits_only_for_a_pod_that_comes_back(owner, waits):
+    spec = {"volumes": [{"persistentVolumeClaim": {"claimName": "data"}}]}
+    objects = claim_with_volume(claims.LOCAL) | saved(
+        "pods", "p", "shop", owned_by(owner), spec=spec
+    )
+    (item,) = prepare(objects).items
+    assert (restores.WAIT_FOR_POD in item.tree["metadata"]["annotations"]) == waits
+
+
+@pytest.mark.parametrize(
+    ("resource", "mark", "data", "overwrite", "action"),
+    [
+        ("secrets", "", "same", True, RestoreAction.SAME),
+        ("secrets", "", "changed", False, RestoreAction.KEEP),
+        ("secrets", "", "changed", True, RestoreAction.REPLACE),
+        ("secrets", "nightly", "changed", False, RestoreAction.RESTORED),
+        ("secrets", "older", "changed", False, RestoreAction.KEEP),
+        (claims.CLAIMS, "", "same", True, RestoreAction.KEEP),
+        (claims.CLAIMS, "nightly", "same", True, RestoreAction.RESTORED),
+    ],
+)
+def test_an_existing_object(resource, mark, data, overwrite, action):
+    scope = RestoreScope(overwrite=overwrite)
+    existing = saved(
+        resource, "data", "shop", {"annotations": {RESTORED_FROM: mark}}, spec={data: 1}
+    )
+    prepared = prepare(saved(resource, "data", spec={"same": 1}), scope)
+    assert [item.action for item in plan.decide(prepared, scope, existing, ()).items] == [action]
+
+
+def test_workloads_are_not_restored_without_their_claims():
+    objects = claim_with_volume(claims.LOCAL) | saved("statefulsets.apps", "db")
+    with pytest.raises(ApiError, match="may not create persistentvolumeclaims shop/data"):
+        plan.decide(prepare(objects), WHOLE, {}, {(claims.CLAIMS, "shop")})
+    with pytest.raises(ApiError, match="may not read the claims"):
+        prepare(saved("statefulsets.apps", "db"), withheld=((claims.CLAIMS, "shop"),))
+
+
+def backup(name, second, *namespaces, cluster="a", phase="Completed"):
+    message = Backup(metadata={"name": name}, spec={"namespaces": namespaces})
+    message.status.phase, message.status.cluster = phase, cluster
+    message.status.namespaces.extend(namespaces or ("shop", "blog"))
+    message.status.startTime.seconds = second
+    return message
+
+
+def newest(*available, namespaces=()):
+    return choice.newest(available, repository="", schedule="", namespaces=namespaces).metadata.name
+
+
+def test_the_newest_good_backup_that_covers_the_request_is_chosen():
+    available = backup("all", 1), backup("shop", 2, "shop"), backup("bad", 3, phase="Failed")
+    assert newest(*available) == "all"
+    assert newest(*available, namespaces=["shop"]) == "shop"
+    with pytest.raises(ApiError, match="no completed backup with the namespaces wiki"):
+        newest(*available, namespaces=["wiki"])
+
+
+def test_the_choice_between_two_clusters_is_left_to_the_user():
+    with pytest.raises(ApiError, match="the newest of each are ours, theirs"):
+        newest(backup("ours", 1), backup("theirs", 2, cluster="b"))

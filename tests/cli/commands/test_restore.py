@@ -1,0 +1,110 @@
+"""The flags of `holdfast restore`, and how it writes a plan's objects to a real control node."""
+
+import asyncio
+
+import pytest
+import yaml
+
+from holdfast.api import codec, kinds, kubeconfig
+from holdfast.api.bulk import lookups
+from holdfast.api.bulk.batching import BulkKey
+from holdfast.api.client import Client
+from holdfast.api.restore import plan
+from holdfast.api.restore.objects import BackupContents, RestoreScope
+from holdfast.api.restore.runner import RestoreRunner
+
+POD_SPEC = "{restartPolicy: Never, containers: [{name: main, image: busybox}]}"
+
+
+def restore(cluster, text):
+    """Restore the objects of a manifest into the cluster's namespace, and return the outcome."""
+    objects = {}
+    for tree in yaml.safe_load_all(text):
+        name = tree["metadata"]["name"]
+        tree["metadata"]["uid"] = f"old-{name}"
+        resource = kinds.by_kind(tree["apiVersion"], tree["kind"]).resource
+        objects[BulkKey(resource, cluster.namespace, name)] = tree
+    prepared = plan.prepare(BackupContents("nightly", objects, {}), RestoreScope())
+
+    async def run():
+        async with Client.connect(kubeconfig.load([cluster.kubeconfig], None)) as client:
+            messages = await lookups.get_existing(client, objects)
+            existing = {key: codec.to_json(message) for key, message in messages.items()}
+            decided = plan.decide(prepared, RestoreScope(), existing, ())
+            return await RestoreRunner(client, decided).run()
+
+    return asyncio.run(run())
+
+
+def field(cluster, name, path):
+    return cluster.run("get", name, "-o", f"jsonpath={{{path}}}")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "error"),
+    [
+        ("", "name a backup"),
+        ("b --schedule s", "either BACKUP or --schedule"),
+        ("b --to-namespace copy", "needs exactly one namespace"),
+        ("b -n a --to-namespace Copy", '"Copy" is invalid'),
+        ("b --to-claim copy", "needs --claim"),
+        ("b --storage-class fast", "OLD=NEW"),
+        ("b --password-file f", "need --from"),
+        ("--from /backups", "needs --password-file"),
+    ],
+)
+def test_contradictory_flags_are_refused(local_cluster, arguments, error):
+    assert error in local_cluster.attempt("restore", *arguments.split()).err
+
+
+def test_a_missing_backup_is_named(local_cluster):
+    assert '"absent" not found' in local_cluster.refused("restore", "absent")
+
+
+def test_a_service_whose_addresses_are_taken_gets_new_ones(local_cluster):
+    local_cluster.run("create", "service", "nodeport", "first", "--tcp=80")
+    address = field(local_cluster, "service/first", ".spec.clusterIP")
+    port = field(local_cluster, "service/first", ".spec.ports[0].nodePort")
+    spec = f"{{type: NodePort, clusterIP: {address}, ports: [{{port: 80, nodePort: {port}}}]}}"
+    text = f"{{apiVersion: v1, kind: Service, metadata: {{name: second}}, spec: {spec}}}"
+    outcome = restore(local_cluster, text)
+    assert (len(outcome.written), len(outcome.notes)) == (1, 1), outcome
+    assert field(local_cluster, "service/second", ".spec.clusterIP") != address
+
+
+def test_a_finished_job_is_finished_again_and_owns_what_it_owned(local_cluster):
+    text = f"""
+apiVersion: batch/v1
+kind: Job
+metadata: {{name: migrate}}
+spec: {{template: {{spec: {POD_SPEC}}}}}
+status:
+  succeeded: 1
+  startTime: "2026-01-01T00:00:00Z"
+  completionTime: "2026-01-01T00:01:00Z"
+  conditions: [{{type: SuccessCriteriaMet, status: "True"}}, {{type: Complete, status: "True"}}]
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: result
+  ownerReferences: [{{apiVersion: batch/v1, kind: Job, name: migrate, uid: old-migrate}}]
+"""
+    for written in (2, 0):
+        outcome = restore(local_cluster, text)
+        assert (len(outcome.written), outcome.failures) == (written, {})
+    assert field(local_cluster, "job/migrate", ".status.succeeded") == "1"
+    assert not local_cluster.run("get", "pods", "-o", "name")
+    owner = field(local_cluster, "secret/result", ".metadata.ownerReferences[*].uid")
+    assert owner == field(local_cluster, "job/migrate", ".metadata.uid")
+
+
+def test_no_workload_starts_if_a_claim_is_rejected(local_cluster):
+    text = f"""
+{{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {{name: invalid}}, spec: {{}}}}
+---
+{{apiVersion: v1, kind: Pod, metadata: {{name: reader}}, spec: {POD_SPEC}}}
+"""
+    outcome = restore(local_cluster, text)
+    assert not outcome.written
+    assert "held back" in outcome.failures["pods", local_cluster.namespace, "reader"]

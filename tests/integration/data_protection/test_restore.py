@@ -1,0 +1,151 @@
+"""`holdfast restore` with real containers and a real restic, in the same and in a new cluster."""
+
+import json
+
+import pytest
+
+from tests.machines.light.clusters import HOLDFAST, cluster
+from tests.machines.light.waiting import until
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
+
+WAIT_S = 600
+IMAGE = "localhost/holdfast-demo:1"
+APPLICATION = """
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: shops.example.com}
+spec:
+  group: example.com
+  scope: Namespaced
+  names: {plural: shops, kind: Shop}
+  versions:
+    - {name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}
+---
+{apiVersion: example.com/v1, kind: Shop, metadata: {name: main}}
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {name: settings}, data: {color: red}}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: db}
+spec: {type: NodePort, selector: {app: db}, ports: [{port: 80, nodePort: 30123}]}
+---
+apiVersion: batch/v1
+kind: Job
+metadata: {name: migrate}
+spec:
+  template:
+    spec:
+      restartPolicy: Never
+      containers: [{name: main, image: IMAGE, command: ["true"]}]
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: db, annotations: {holdfast.dev/depends-on: job/migrate}}
+spec:
+  selector: {matchLabels: {app: db}}
+  template:
+    metadata: {labels: {app: db}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers:
+        - name: main
+          image: IMAGE
+          command: [sh, -c, "echo found: $(cat /data/rows); sleep 9999"]
+          volumeMounts: [{name: data, mountPath: /data}]
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+""".replace("IMAGE", IMAGE)
+STATIC_VOLUME = """
+apiVersion: v1
+kind: PersistentVolume
+metadata: {{name: disk}}
+spec:
+  storageClassName: manual
+  capacity: {{storage: 1Gi}}
+  accessModes: [ReadWriteOnce]
+  hostPath: {{path: {path}}}
+"""
+
+
+def run(lab, command, stdin=""):
+    return lab.run(HOLDFAST, *command.split(), stdin=stdin, timeout_s=WAIT_S)
+
+
+def get(lab, name, namespace="shop"):
+    return json.loads(run(lab, f"get {name} -n {namespace} -o json"))
+
+
+def assert_application_is_back(lab, namespace):
+    def output():
+        return lab.attempt(HOLDFAST, "logs", "db-0", "-n", namespace).stdout
+
+    until(output, "the database has started", WAIT_S)
+    assert output() == "found: 42\n"
+    assert [pod["metadata"]["name"] for pod in get(lab, "pods", namespace)["items"]] == ["db-0"]
+    (owner,) = get(lab, "configmap/settings", namespace)["metadata"]["ownerReferences"]
+    assert owner["uid"] == get(lab, "shop/main", namespace)["metadata"]["uid"]
+
+
+def back_up_application(lab, repository_flags):
+    run(lab, "create namespace shop")
+    run(lab, "apply -n shop -f -", APPLICATION)
+    owner = {"apiVersion": "example.com/v1", "kind": "Shop", "name": "main"}
+    owner["uid"] = get(lab, "shop/main")["metadata"]["uid"]
+    patch = json.dumps({"metadata": {"ownerReferences": [owner]}})
+    lab.holdfast("patch", "configmap/settings", "-n", "shop", "-p", patch)
+    run(lab, f"rollout status statefulset/db -n shop --timeout {WAIT_S}s")
+    lab.holdfast("exec", "db-0", "-n", "shop", "--", "sh", "-c", "echo 42 > /data/rows")
+    run(lab, f"backup repository add main {repository_flags}")
+    run(lab, "backup create first")
+
+
+def restore_in_the_same_cluster(lab, disk):
+    assert "add --yes" in lab.refused("restore", "first", "-n", "shop", "--to-namespace", "copy")
+    run(lab, "restore first -n shop --to-namespace copy --yes")
+    assert_application_is_back(lab, "copy")
+
+    lab.holdfast("patch", "configmap/settings", "-n", "shop", "-p", '{"data":{"color":"blue"}}')
+    assert "configmaps shop/settings" in run(lab, "restore first -n shop --yes")
+    assert get(lab, "configmap/settings")["data"] == {"color": "blue"}
+    assert "Wrote 1 of 1 objects" in run(lab, "restore first -n shop --overwrite --yes")
+    assert get(lab, "configmap/settings")["data"] == {"color": "red"}
+
+    one_claim = "restore first -n shop --claim data-db-0 --yes"
+    assert "never overwritten" in lab.refused(*one_claim.split())
+    disk.mkdir()
+    run(lab, "apply -f -", STATIC_VOLUME.format(path=disk))
+    run(lab, f"{one_claim} --to-claim old --storage-class standard=manual")
+    assert {path.name: path.read_text() for path in disk.iterdir()} == {"rows": "42\n"}
+    assert get(lab, "pvc/old")["spec"]["volumeName"] == "disk"
+    until(lambda: not get(lab, "pods,pvc", "kube-system")["items"], "the helpers are gone", WAIT_S)
+
+    run(lab, "create namespace team")
+    run(lab, "create rolebinding ann -n team --clusterrole edit --user ann")
+    as_tenant = "restore first -n shop --to-namespace team --yes --as ann"
+    assert "not found" in lab.refused(*as_tenant.split())
+    run(lab, "create rolebinding ann -n shop --clusterrole edit --user ann")
+    run(lab, f"{as_tenant} --claim data-db-0")
+
+
+def test_an_application_comes_back_with_its_data(tmp_path):
+    repository, password, wrong = tmp_path / "repository", tmp_path / "password", tmp_path / "wrong"
+    repository.mkdir()
+    password.write_text("correct horse")
+    wrong.write_text("battery staple")
+    with cluster() as lab:
+        run(lab, "up --detach")
+        back_up_application(lab, f"{repository} --password-file {password}")
+        service = get(lab, "service/db")["spec"]
+        restore_in_the_same_cluster(lab, tmp_path / "disk")
+    with cluster() as lab:
+        run(lab, "up --detach")
+        command = f"restore --from {repository} --yes --password-file"
+        assert "password" in lab.refused(*command.split(), str(wrong))
+        assert not get(lab, "backuprepositories")["items"]
+        print(run(lab, f"{command} {password} --no-wait --verbose"))
+        assert "Wrote 0 of 0 objects" in run(lab, f"{command} {password}")
+        assert_application_is_back(lab, "shop")
+        assert get(lab, "service/db")["spec"] == service
