@@ -27,6 +27,7 @@ nav:
       - guides/etcd.md
       - guides/upgrade.md
       - guides/backup.md
+      - guides/restore.md
       - guides/node-failure.md
       - guides/troubleshooting.md
   - Running applications:

@@ -17,6 +17,7 @@ from typing import Any
 
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.evaluators import cluster, installation, machine, security, versions
+from holdfast.cli.checks.evaluators.restores import RestoresFact, check_restores
 from holdfast.cli.checks.results import HealthCheck
 
 CHECKS: tuple[HealthCheck[Any], ...] = (
@@ -99,4 +100,5 @@ CHECKS: tuple[HealthCheck[Any], ...] = (
     HealthCheck("tokens", "long-lived join tokens", facts.TokensFact, security.check_tokens),
     HealthCheck("backup", "age of the last backup", facts.BackupFact, cluster.check_backup),
     HealthCheck("pods", "pods with root access to their node", facts.PodsFact, security.check_pods),
+    HealthCheck("restores", "claims that are filled from backups", RestoresFact, check_restores),
 )

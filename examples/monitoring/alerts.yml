@@ -186,6 +186,16 @@ groups:
     annotations:
       summary: "The volume of {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} is over 90 % full."
 
+  - alert: HoldfastRestoreFailing
+    expr: |
+      max by (namespace, persistentvolumeclaim) (max_over_time(
+        kube_persistentvolumeclaim_status_condition{reason="RestoreFailed", status="false"}[5m]
+      )) == 1
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "The data of {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} cannot be restored from its backup."
+
   - alert: HoldfastPodsUnschedulable
     expr: max(scheduler_pending_pods{queue="unschedulable"}) > 0
     for: 15m

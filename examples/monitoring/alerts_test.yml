@@ -346,6 +346,20 @@ tests:
       exp_annotations:
         summary: "The volume of shop/data is over 90 % full."
 
+- name: HoldfastRestoreFailing
+  interval: 1m
+  input_series:
+  - series: kube_persistentvolumeclaim_status_condition{namespace="shop",persistentvolumeclaim="data",reason="RestoreFailed",status="false"}
+    values: _x30 1x30
+  alert_rule_test:
+  - {eval_time: 30m, alertname: HoldfastRestoreFailing}
+  - eval_time: 60m
+    alertname: HoldfastRestoreFailing
+    exp_alerts:
+    - exp_labels: {severity: warning, namespace: shop, persistentvolumeclaim: data}
+      exp_annotations:
+        summary: "The data of shop/data cannot be restored from its backup."
+
 - name: HoldfastPodsUnschedulable
   interval: 1m
   input_series:

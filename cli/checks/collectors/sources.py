@@ -9,8 +9,10 @@ from typing import Any
 
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors import cluster, files, local, machine, preflight
+from holdfast.cli.checks.collectors.restores import collect_restores
 from holdfast.cli.checks.collectors.runner import Collector, run_collectors
 from holdfast.cli.checks.collectors.scope import CheckScope
+from holdfast.cli.checks.evaluators.restores import RestoresFact
 from holdfast.cli.checks.results import UnknownFact
 
 MACHINE: dict[type, Collector] = {
@@ -36,6 +38,7 @@ CLUSTER: dict[type, Collector] = {
     facts.TokensFact: cluster.collect_tokens,
     facts.BackupFact: cluster.collect_backup,
     facts.PodsFact: cluster.collect_pods,
+    RestoresFact: collect_restores,
 }
 """Collectors that always run, even on a machine that is only a client of the cluster.
 

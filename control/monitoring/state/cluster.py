@@ -190,6 +190,7 @@ KINDS = (
                 volumemode="spec.volumeMode",
             ),
             one_of("status_phase", "phase", "status.phase", ("Lost", "Bound", "Pending")),
+            samples.conditions(with_reason=True),
             StateFamily(
                 "access_mode",
                 "Always 1, for each access mode of a claim.",

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.kinds.columns.storage import class_of
-from holdfast.api.objects.storage import claims, csi
+from holdfast.api.objects.storage import claims, csi, restores
 from holdfast.control.controllers.persistentvolume import local_provisioner
 from holdfast.control.controllers.reconcile import (
     NOTHING,
@@ -45,10 +45,12 @@ class SimulatedProvisioner:
         if entry is None or view.get(claims.VOLUMES, "", claims.volume_name_for(entry.message)):
             return NOTHING
         claim: core.PersistentVolumeClaim = entry.message
-        if not _could_be_running(view, claim.metadata.annotations.get(claims.PROVISIONER, "")):
+        if not _could_be_running(view, _provisioner_of(view, claim)):
             return NOTHING
         volume = core.PersistentVolume()
         volume.metadata.name = claims.volume_name_for(claim)
+        if restores.backup_of(claim):
+            volume.metadata.annotations[restores.RESTORED_FOR] = claim.metadata.uid
         spec = volume.spec
         spec.capacity.MergeFrom(claim.spec.resources.requests)
         spec.accessModes.extend(claim.spec.accessModes)
@@ -59,8 +61,19 @@ class SimulatedProvisioner:
         return Decision([WriteAction(intent)])
 
 
+def _provisioner_of(view: ClusterView, claim: core.PersistentVolumeClaim) -> str:
+    """Return the claim's provisioner. One from a backup is not annotated, but its helper is."""
+    if not restores.backup_of(claim):
+        return claim.metadata.annotations.get(claims.PROVISIONER, "")
+    storage_class = view.get(claims.CLASSES, "", class_of(claim))
+    name: str = storage_class.message.provisioner if storage_class else ""
+    return name if claims.is_driver(name) else ""
+
+
 def _on_provisioner_assigned(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    """Return the key of a claim that has just been assigned to a provisioner."""
+    """Return the key of a claim that is new and from a backup, or just got its provisioner."""
+    if update.old is None and update.new and restores.is_incomplete(update.new.message):
+        return (ReconcileKey(update.new.key.namespace, update.new.key.name),)
     if update.old is None or update.new is None:
         return ()
     before, after = (entry.message.metadata.annotations for entry in (update.old, update.new))

@@ -9,6 +9,7 @@ import pytest
 
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors import sources
+from holdfast.cli.checks.evaluators.restores import RestoresFact
 from holdfast.cli.checks.facts import CertificateSubject
 from holdfast.cli.checks.results import CheckResult, CheckStatus, UnknownFact, evaluate_checks
 from holdfast.cli.checks.table import CHECKS
@@ -55,6 +56,7 @@ HEALTHY: dict[type, Any] = {
         facts.EtcdFact(("db-1:2379", "db-2"), encrypted=True),
         facts.CertificatesFact(NOW, (ADMIN, AGENT, CA_CERTIFICATE)),
         CLUSTER,
+        RestoresFact(1, ()),
         facts.TokensFact((TOKEN,)),
         facts.BackupFact(DAY_S, 90 * DAY_S),
         facts.PodsFact(
@@ -347,6 +349,13 @@ PROBLEMS = [
         "backup save",
     ),
     Problem("backup", facts.BackupFact(8 * DAY_S, 9 * DAY_S), WARNING, "8d old", "backup save"),
+    Problem(
+        "restores",
+        RestoresFact(1, (("shop", "data", "no room"),)),
+        FAILURE,
+        "shop/data cannot be restored: no room",
+        "why pvc/data",
+    ),
     Problem(
         "pods",
         facts.PodsFact((facts.PodFact("a", "b", ("c",)),)),

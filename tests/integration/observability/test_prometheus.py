@@ -261,6 +261,7 @@ def test_the_alerts_use_metrics_that_exist(shipped: Prometheus) -> None:
     names = set(
         re.findall(r"\b(?:apiserver|etcd|holdfast|kube[a-z]*|scheduler|workqueue)_\w+", rules)
     )
+    names.remove("kube_persistentvolumeclaim_status_condition")  # No claim here has a condition.
     # This cluster has no gateway and no TLS Secret.
     shipped.wait_for_data([name for name in names if not re.search("gateway|tls_secret", name)])
     shipped.wait_for_data(['ALERTS{alertname="HoldfastPodsUnschedulable"}'])
