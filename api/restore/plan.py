@@ -12,7 +12,6 @@ from collections import Counter
 from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
-from typing import Any
 
 from holdfast.api import kinds
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
@@ -278,7 +277,7 @@ def _is_same(item: RestoreItem, current: JsonObject) -> bool:
     return _content(item.key, normalized) == _content(item.key, item.tree)
 
 
-def _content(key: BulkKey, tree: JsonObject) -> Any:
+def _content(key: BulkKey, tree: JsonObject) -> JsonObject:
     content = copy.deepcopy(tree)
     rewriting.discard(content, "apiVersion", "kind")
     rewriting.discard(content["metadata"]["annotations"], RESTORED_FROM, labels.LAST_APPLIED)

@@ -6,7 +6,7 @@ import hashlib
 import sys
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -31,25 +31,26 @@ MANAGER = "holdfast-restore"
 
 
 @dataclass(frozen=True, slots=True)
-class _Source:
-    """The flags that select the backup."""
+class _Flags:
+    """The command's own argument and flags."""
 
-    name: str
-    schedule: str
-    repository: str
-    url: str
-    secret_data: Mapping[str, bytes] | None
-
-
-@dataclass(frozen=True, slots=True)
-class _Conduct:
-    """The flags that say how the command behaves."""
-
+    backup: str | None
+    schedule: str | None
+    url: str | None
+    repository: str | None
+    credentials: repositories.CredentialFiles
+    namespaces: str | None
+    to_namespace: str | None
+    claim: str | None
+    to_claim: str | None
+    storage_classes: tuple[str, ...]
+    overwrite: bool
+    reuse_volumes: bool
     dry_run: bool
     yes: bool
     verbose: bool
     wait: bool
-    timeout_s: float
+    timeout: float
 
 
 @click.command("restore")
@@ -95,56 +96,35 @@ class _Conduct:
     help="How long to wait for the data. 0s means no limit.",
 )
 @session.flags
-def command(
-    target: ClusterTarget,
-    credentials: repositories.CredentialFiles,
-    backup: str | None,
-    schedule: str | None,
-    url: str | None,
-    repository: str | None,
-    namespaces: str | None,
-    to_namespace: str | None,
-    claim: str | None,
-    to_claim: str | None,
-    storage_classes: tuple[str, ...],
-    overwrite: bool,
-    reuse_volumes: bool,
-    dry_run: bool,
-    yes: bool,
-    verbose: bool,
-    wait: bool,
-    timeout: float,
-) -> None:
+def command(target: ClusterTarget, **given: Any) -> None:
     """Restore objects and volume data from a backup.
 
     Restores all that BACKUP holds, the namespace given with -n, or one claim. It prints a plan and
     asks first, and leaves existing objects alone. If it is interrupted, run it again. For a file
     from `backup save`, use `holdfast backup restore`.
     """
-    if backup and schedule:
+    flags = _Flags(**given)
+    if flags.backup and flags.schedule:
         raise click.UsageError("give either BACKUP or --schedule")
-    if not (backup or schedule or url or repository):
+    if not (flags.backup or flags.schedule or flags.url or flags.repository):
         raise click.UsageError("name a backup, or give --schedule, --repository or --from")
-    if url is None and credentials != repositories.CredentialFiles():
+    if flags.url is None and flags.credentials != repositories.CredentialFiles():
         raise click.UsageError("the flags for credentials need --from")
-    if to_claim is not None and claim is None:
+    if flags.to_claim is not None and flags.claim is None:
         raise click.UsageError("--to-claim needs --claim")
-    if claim is not None and reuse_volumes:
+    if flags.claim is not None and flags.reuse_volumes:
         raise click.UsageError("--reuse-volumes cannot be used with --claim")
-    claim_names = None
-    if claim is not None:
-        claim_names = (claim, _checked("--to-claim", to_claim or claim, names.subdomain))
-    scope = RestoreScope(
-        _namespaces(target, namespaces, to_namespace, is_one_claim=claim is not None),
-        claim_names,
-        dict(map(_class_pair, storage_classes)),
-        overwrite,
-        reuse_volumes,
-    )
-    secret_data = None if url is None else repositories.secret_data(url, credentials)
-    source = _Source(backup or "", schedule or "", repository or "", url or "", secret_data)
-    conduct = _Conduct(dry_run, yes, verbose, wait, timeout)
-    session.run(target, lambda client: _restore(client, source, scope, conduct), MANAGER)
+    claim = None
+    if flags.claim is not None:
+        new_name = flags.claim if flags.to_claim is None else flags.to_claim
+        claim = (flags.claim, _checked("the claim's name", new_name, names.subdomain))
+    classes = dict(map(_class_pair, flags.storage_classes))
+    namespaces = _namespaces(target, flags)
+    scope = RestoreScope(namespaces, claim, classes, flags.overwrite, flags.reuse_volumes)
+    secret_data = {}
+    if flags.url is not None:
+        secret_data = repositories.secret_data(flags.url, flags.credentials)
+    session.run(target, lambda client: _restore(client, flags, scope, secret_data), MANAGER)
 
 
 def _checked(flag: str, name: str, rule: Callable[[str], str]) -> str:
@@ -153,10 +133,9 @@ def _checked(flag: str, name: str, rule: Callable[[str], str]) -> str:
     return name
 
 
-def _namespaces(
-    target: ClusterTarget, listed: str | None, new_name: str | None, *, is_one_claim: bool
-) -> dict[str, str]:
+def _namespaces(target: ClusterTarget, flags: _Flags) -> dict[str, str]:
     """Return the selected namespaces, each with its new name."""
+    listed, new_name, is_one_claim = flags.namespaces, flags.to_namespace, flags.claim is not None
     if listed is not None and target.namespace_flag:
         raise click.UsageError("give either -n or --namespaces")
     if listed is not None:
@@ -178,51 +157,58 @@ def _class_pair(text: str) -> tuple[str, str]:
     return old, _checked("--storage-class", new, names.subdomain)
 
 
-async def _restore(client: Client, source: _Source, scope: RestoreScope, conduct: _Conduct) -> None:
+async def _restore(
+    client: Client, flags: _Flags, scope: RestoreScope, secret_data: dict[str, bytes]
+) -> None:
     from holdfast.api.restore import reading
 
-    repository, is_added = await _open_repository(client, source)
+    repository, is_added = await _open_repository(client, flags, secret_data)
     is_confirmed = False
     try:
-        backup = await _find_backup(client, source, repository, scope)
+        backup = await _find_backup(client, flags, repository, scope)
         async with StatusLine(f"reading backup {backup.metadata.name}"):
             plan = await reading.make_plan(client, backup, scope)
-        is_confirmed = _confirm(backup, plan, conduct)
+        is_confirmed = _confirm(backup, plan, flags)
     finally:
         if is_added and not is_confirmed:
             await repositories.remove(client, repository)
     if is_confirmed:
-        await _run(client, plan, conduct)
+        await _run(client, plan, flags)
 
 
-async def _open_repository(client: Client, source: _Source) -> tuple[str, bool]:
+async def _open_repository(
+    client: Client, flags: _Flags, secret_data: dict[str, bytes]
+) -> tuple[str, bool]:
     """Return the name of the repository to search, if any, and whether it was added just now."""
-    if source.secret_data is None:
-        return source.repository, False
-    existing = await repositories.find(client, source.url)
+    if flags.url is None:
+        return flags.repository or "", False
+    existing = await repositories.find(client, flags.url)
     name = existing.metadata.name if existing else ""
-    digest = hashlib.sha256(source.url.encode()).hexdigest()[:8]
-    name = source.repository or name or f"restore-{digest}"
+    digest = hashlib.sha256(flags.url.encode()).hexdigest()[:8]
+    name = flags.repository or name or f"restore-{digest}"
     read_only = existing is None or existing.spec.readOnly
-    await repositories.add(client, name, source.url, dict(source.secret_data), read_only=read_only)
+    await repositories.add(client, name, flags.url, secret_data, read_only=read_only)
     return name, existing is None
 
 
 async def _find_backup(
-    client: Client, source: _Source, repository: str, scope: RestoreScope
+    client: Client, flags: _Flags, repository: str, scope: RestoreScope
 ) -> Backup:
     from holdfast.api.client.backups import list_backups
     from holdfast.api.restore import choice
 
-    available = await list_backups(client, source.name)
-    if not source.name:
+    available = await list_backups(client, flags.backup or "")
+    if not flags.backup:
         return choice.newest(
-            available, repository=repository, schedule=source.schedule, namespaces=scope.namespaces
+            available,
+            repository=repository,
+            schedule=flags.schedule or "",
+            namespaces=scope.namespaces,
         )
     backup = next((item for item in available if repository in ("", item.spec.repository)), None)
     if backup is None:
         message = (
-            f'backup "{source.name}" not found: `holdfast backup list` shows those you may read'
+            f'backup "{flags.backup}" not found: `holdfast backup list` shows those you may read'
         )
         raise ApiError(Reason.NOT_FOUND, message)
     if reason := backups.unreadable_reason(backup):
@@ -230,24 +216,24 @@ async def _find_backup(
     return backup
 
 
-def _confirm(backup: Backup, plan: RestorePlan, conduct: _Conduct) -> bool:
+def _confirm(backup: Backup, plan: RestorePlan, flags: _Flags) -> bool:
     """Print the plan, and return whether to carry it out."""
     from holdfast.api.restore.plan import WRITES
     from holdfast.cli.output import restore as output
 
-    click.echo("\n".join(output.plan_lines(backup, plan, verbose=conduct.verbose)))
+    click.echo("\n".join(output.plan_lines(backup, plan, verbose=flags.verbose)))
     for warning in filter(None, (backups.damage(backup), *backups.warnings(backup))):
         session.warn(warning)
-    if conduct.dry_run:
+    if flags.dry_run:
         return False
-    if plan.with_action(*WRITES) and not conduct.yes:
+    if plan.with_action(*WRITES) and not flags.yes:
         if not sys.stdin.isatty():
             raise click.UsageError("nothing was restored: add --yes to carry out this plan")
         click.confirm("Restore?", abort=True, err=True)
     return True
 
 
-async def _run(client: Client, plan: RestorePlan, conduct: _Conduct) -> None:
+async def _run(client: Client, plan: RestorePlan, flags: _Flags) -> None:
     from holdfast.api.restore.plan import WRITES, RestoreAction
     from holdfast.api.restore.runner import RestoreRunner
     from holdfast.cli.output import restore as output
@@ -269,8 +255,8 @@ async def _run(client: Client, plan: RestorePlan, conduct: _Conduct) -> None:
         raise ApiError(Reason.NOT_READY, message)
     restored = plan.with_action(RestoreAction.CREATE, RestoreAction.RESTORED)
     keys = [item.key for item in restored if item.data_bytes is not None]
-    if keys and conduct.wait:
-        await _wait_for_data(client, keys, conduct.timeout_s)
+    if keys and flags.wait:
+        await _wait_for_data(client, keys, flags.timeout)
     elif keys:
         click.echo("The cluster fills the claims. Their pods start when the data is complete.")
 
