@@ -96,7 +96,7 @@ def _claims(backup: Backup, _now: float) -> str:
 def _size(backup: Backup, _now: float) -> str:
     from holdfast.api.objects import backups
 
-    return backups.size_text(sum(volume.bytes for volume in backup.status.volumes))
+    return backups.size_text(backups.size_bytes(backup))
 
 
 def _data_age(backup: Backup, now: float) -> str:

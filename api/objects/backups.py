@@ -6,14 +6,20 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from holdfast.api.identity import Identity
 from holdfast.api.objects import conditions
 
 if TYPE_CHECKING:
     from holdfast.api.authentication.v1.authentication_pb2 import UserInfo
-    from holdfast.api.backups.v1.backups_pb2 import Backup, BackupHook, BackupSpec
+    from holdfast.api.backups.v1.backups_pb2 import (
+        Backup,
+        BackupHook,
+        BackupSchedule,
+        BackupSkippedClaim,
+        BackupSpec,
+    )
 
 REPOSITORIES = "backuprepositories.holdfast.dev"
 SCHEDULES = "backupschedules.holdfast.dev"
@@ -55,13 +61,7 @@ class BackupSkipReason(StrEnum):
     LOST = "Lost"
 
 
-UNPROTECTED = (
-    BackupSkipReason.NOT_MOUNTED,
-    BackupSkipReason.BLOCK_DEVICE,
-    BackupSkipReason.POPULATING,
-    BackupSkipReason.LOST,
-)
-"""The reasons which mean that a claim may hold data that its owner expects in the backup."""
+_HARMLESS = (BackupSkipReason.EXCLUDED, BackupSkipReason.NO_DATA, BackupSkipReason.DELETED)
 
 
 def is_finished(backup: Backup) -> bool:
@@ -113,6 +113,32 @@ def age_order(backup: Backup) -> tuple[int, str]:
     return taken_at(backup), backup.metadata.name
 
 
+def failed_condition(message: Any) -> Any:
+    """Return the condition that says why a repository or a schedule does not work, or None."""
+    watched = (item for item in message.status.conditions if item.type in (READY, HEALTHY))
+    return next((item for item in watched if item.status == "False"), None)
+
+
+def cluster_uid(view: Any) -> str:
+    """Return what `status.cluster` is in this cluster's backups. `view` is a view of the cache.
+
+    Unlike the cluster ID, it survives `recover`, `store migrate` and `backup restore`.
+    """
+    entry = view.get("namespaces", "", "kube-system")
+    return str(entry.message.metadata.uid) if entry else ""
+
+
+def schedule_history(view: Any, schedule: BackupSchedule, cluster: str) -> list[Backup]:
+    """Return the backups that a cluster made for a schedule in its repository, oldest first."""
+    history = [
+        entry.message
+        for entry in view.by_index(BACKUPS, BY_SCHEDULE, schedule.metadata.name)
+        if entry.message.spec.repository == schedule.spec.template.repository
+        and entry.message.status.cluster in ("", cluster)
+    ]
+    return sorted(history, key=age_order)
+
+
 def hook_namespace(spec: BackupSpec, hook: BackupHook) -> str:
     """Return the namespace of a hook's pods, or "" if the spec does not determine it."""
     return hook.namespace or (spec.namespaces[0] if len(spec.namespaces) == 1 else "")
@@ -129,6 +155,16 @@ def scope_text(spec: BackupSpec) -> str:
     return ",".join(spec.namespaces) or "<cluster>"
 
 
+def size_bytes(backup: Backup) -> int:
+    """Return the size of the files in a backup."""
+    return sum(volume.bytes for volume in backup.status.volumes)
+
+
+def unprotected(backup: Backup) -> list[BackupSkippedClaim]:
+    """Return the skipped claims that may hold data which their owners expect in the backup."""
+    return [skipped for skipped in backup.status.skipped if skipped.reason not in _HARMLESS]
+
+
 def warnings(backup: Backup) -> list[str]:
     """Return what a user should know about a backup although it did not fail."""
     status = backup.status
@@ -141,8 +177,7 @@ def warnings(backup: Backup) -> list[str]:
         ),
         *(
             f"claim {skipped.namespace}/{skipped.claim} was skipped: {skipped.message}"
-            for skipped in status.skipped
-            if skipped.reason in UNPROTECTED
+            for skipped in unprotected(backup)
         ),
     ]
 
@@ -156,10 +191,10 @@ def summary(backup: Backup) -> str:
     return texts[0] + more if texts else ""
 
 
-def size_text(size_bytes: float) -> str:
-    """Format a size such as "512B" or "1.5Gi"."""
+def size_text(size: float) -> str:
+    """Format a number of bytes, such as "512B" or "1.5Gi"."""
     for unit in ("B", "Ki", "Mi", "Gi"):
-        if size_bytes < 1024:
-            return f"{size_bytes:.{unit != 'B':d}f}{unit}"
-        size_bytes /= 1024
-    return f"{size_bytes:.1f}Ti"
+        if size < 1024:
+            return f"{size:.{unit != 'B':d}f}{unit}"
+        size /= 1024
+    return f"{size:.1f}Ti"

@@ -5,6 +5,7 @@ Credentials come from files and the environment, never from arguments, which oth
 
 from __future__ import annotations
 
+import asyncio
 import functools
 import os
 from collections.abc import Callable
@@ -18,11 +19,11 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import backups, conditions
 
 if TYPE_CHECKING:
-    from holdfast.api.backups.v1.backups_pb2 import BackupRepository
+    from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRepository
     from holdfast.api.client import Client
 
-SECRET_NAMESPACE = "kube-system"
-SECRET_LABEL = "holdfast.dev/backup-repository"
+NAMESPACE = "kube-system"
+LABEL = "holdfast.dev/backup-repository"
 """Marks a Secret that `add` has created."""
 FILE_BYTES_MAX = 256 << 10
 POLL_S = 0.25
@@ -127,11 +128,11 @@ async def add(
     if read_only:
         repository.spec.readOnly = True
     reference = repository.spec.secretRef
-    reference.namespace, reference.name = SECRET_NAMESPACE, f"backup-repository-{name}"
+    reference.namespace, reference.name = NAMESPACE, f"backup-repository-{name}"
     await client.create(backups.REPOSITORIES, repository, dry_run=True)  # for the clearest error
     secret = Secret(data=data)
-    secret.metadata.name, secret.metadata.namespace = reference.name, SECRET_NAMESPACE
-    secret.metadata.labels[SECRET_LABEL] = "true"
+    secret.metadata.name, secret.metadata.namespace = reference.name, NAMESPACE
+    secret.metadata.labels[LABEL] = "true"
     writes = [
         Write(WriteVerb.CREATE, "secrets", secret),
         Write(WriteVerb.CREATE, backups.REPOSITORIES, repository),
@@ -164,8 +165,6 @@ async def _require_same(
 
 async def wait_until_ready(client: Client, name: str) -> None:
     """Wait until the leader has listed a repository. Raises ApiError, NOT_READY if it cannot."""
-    import asyncio
-
     from holdfast.cli.progress import StatusLine
 
     async with StatusLine(f"opening repository {name}"):
@@ -186,6 +185,18 @@ async def remove(client: Client, name: str) -> None:
     others = (await client.list(backups.REPOSITORIES)).objects
     if all(other.spec.secretRef != reference for other in others):
         fields = f"metadata.name={reference.name}"
-        await client.delete_collection(
-            "secrets", reference.namespace, labels=SECRET_LABEL, fields=fields
-        )
+        await client.delete_collection("secrets", reference.namespace, labels=LABEL, fields=fields)
+
+
+async def require_writable(client: Client, backup: Backup) -> None:
+    """Raise ApiError if a backup is in a read-only repository, where it would be found again."""
+    name = backup.spec.repository
+    try:
+        is_read_only = (await client.get(backups.REPOSITORIES, name)).spec.readOnly
+    except ApiError as error:
+        if error.reason not in (Reason.NOT_FOUND, Reason.FORBIDDEN):
+            raise
+        return
+    if is_read_only and backup.status.id:
+        message = f'backup "{backup.metadata.name}" is in the read-only repository "{name}"'
+        raise ApiError(Reason.BAD_REQUEST, message)

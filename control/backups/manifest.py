@@ -70,6 +70,7 @@ def decode(data: bytes) -> Backup | None:
     snapshots += [status.clusterSnapshot] if status.clusterSnapshot else []
     is_valid = (
         status.phase == BackupPhase.COMPLETED
+        and status.cluster
         and _BACKUP_ID.fullmatch(status.id)
         and all(map(is_snapshot_id, snapshots))
         and not names.subdomain(backup.metadata.name)

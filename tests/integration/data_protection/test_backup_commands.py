@@ -1,0 +1,169 @@
+"""Test the `backup` commands with real restic repositories, on a cluster with hollow nodes."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from holdfast.api import kubeconfig
+from holdfast.api.client import Client
+from holdfast.api.client import backups as service
+from tests.cli import objects
+from tests.cli.commands.test_namespace_users import BINDING
+from tests.cli.harness import Cluster, cluster
+from tests.machines.light.waiting import until
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
+
+WAIT_S = 600
+CLAIM = """apiVersion: v1
+kind: PersistentVolume
+metadata:
+  name: {name}
+  annotations:
+    pv.kubernetes.io/provisioned-by: holdfast.dev/local
+    holdfast.dev/directory: Created
+spec:
+  accessModes: [ReadWriteOnce]
+  capacity: {{storage: 1Gi}}
+  local: {{path: {name}}}
+  nodeAffinity:
+    required:
+      nodeSelectorTerms: [{{matchFields: [{{key: metadata.name, operator: In, values: [{node}]}}]}}]
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {{name: {name}}}
+spec:
+  accessModes: [ReadWriteOnce]
+  resources: {{requests: {{storage: 1Gi}}}}
+  storageClassName: ""
+  volumeName: {name}
+"""
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    with cluster(tmp_path_factory.mktemp("backups")) as instance:
+        instance.run("apply", "-f", "-", stdin=objects.SECRET)
+        viewer = BINDING.format(user="viewer", kind="ClusterRole", role="view")
+        instance.run("apply", "-f", "-", stdin=viewer)
+        yield instance
+
+
+@pytest.fixture
+def lab(shared: Cluster, tmp_path: Path) -> Iterator[Cluster]:
+    """Yield the cluster with the new repository "main"."""
+    (tmp_path / "password").write_text("right")
+    shared.run(*addition(tmp_path))
+    yield shared
+    shared.run("backup", "repository", "remove", "main")
+    shared.run("delete", "backups,backupschedules", "--all")
+
+
+def addition(directory: Path, name: str = "main") -> tuple[str, ...]:
+    password = f"--password-file={directory / 'password'}"
+    return "backup", "repository", "add", name, str(directory / "repository"), password
+
+
+def items(lab: Cluster, resource: str) -> list[Any]:
+    return list(json.loads(lab.run("get", resource, "-o", "json"))["items"])
+
+
+def test_backups_are_found_again_but_only_with_the_password(lab: Cluster, tmp_path: Path) -> None:
+    lab.run("backup", "create", "first")
+    lab.run("backup", "repository", "remove", "main")
+    until(lambda: not items(lab, "backups"), "the Backup object is removed", WAIT_S)
+    (tmp_path / "password").write_text("wrong")
+    assert "the password does not open" in lab.refused(*addition(tmp_path))
+    assert not items(lab, "backuprepositories")
+    assert "backup-repository" not in lab.run("get", "secrets", "-A")
+    (tmp_path / "password").write_text("right")
+    assert "with 1 backup" in lab.run(*addition(tmp_path), "--read-only")
+    assert "Completed" in lab.run("backup", "list")
+    assert "read-only" in lab.refused("backup", "delete", "first")
+    assert "no writable repository" in lab.refused("backup", "create")
+
+
+def test_a_tenant_reads_only_what_they_may_list(lab: Cluster) -> None:
+    lab.run("backup", "create", "whole")
+    assert "<cluster>" not in lab.run("--as=viewer", "backup", "list")
+    assert "whole" not in lab.run("--as=nobody", "backup", "list")
+    assert "forbidden" in lab.refused("--as=viewer", "backup", "verify", "whole")
+
+    async def read() -> list[Any]:
+        endpoint = kubeconfig.load((lab.kubeconfig,))
+        async with Client.connect(endpoint, others=(("impersonate-user", "viewer"),)) as client:
+            return [reply async for reply in service.read_objects(client, "whole")]
+
+    replies = asyncio.run(read())
+    received = {(item.resource, item.namespace) for reply in replies for item in reply.objects}
+    assert {("namespaces", ""), ("serviceaccounts", "default")} <= received
+    assert {namespace for _, namespace in received} == {"", "default"}
+    assert ("secrets", "default") not in received
+    assert "secrets" in {item.resource for item in replies[-1].withheld}
+
+
+def test_a_schedule_takes_and_expires_backups(lab: Cluster, tmp_path: Path) -> None:
+    lab.run("backup", "schedule", "often", "--cron=@every 1s", "--keep=1", "-n", "default")
+    until(lambda: bool(items(lab, "backups")), "a backup is created", WAIT_S)
+    first = items(lab, "backups")[0]["metadata"]["name"]
+    until(lambda: first not in lab.run("get", "backups"), "it has expired", WAIT_S)
+    lab.run("backup", "schedule", "often", "--cron=@yearly", "--keep=1", "--replace")
+    until(lambda: len(items(lab, "backups")) == 1, "only the newest is left", WAIT_S)
+    assert len(list(tmp_path.glob("repository/objects/snapshots/*"))) >= 2
+    assert "its newest good backup is often-" in lab.run("why", "backupschedule/often")
+
+
+def test_damage_is_found_and_reported(lab: Cluster, tmp_path: Path) -> None:
+    lab.run("backup", "schedule", "rare", "--cron=@yearly")
+    lab.run("backup", "create", "victim", "--from-schedule=rare")
+    assert "is intact" in lab.run("backup", "verify", "victim")
+    packs = sorted(tmp_path.glob("repository/objects/data/*/*"), key=lambda p: p.stat().st_size)
+    packs[-1].write_bytes(bytes(packs[-1].stat().st_size))
+    assert "is damaged" in lab.refused("backup", "verify", "victim")
+    assert "Damaged" in lab.run("backup", "list")
+    lab.eventually("BackupDamaged", "get", "backupschedules")
+    assert "is damaged" in lab.attempt("why", "backup/victim").out
+    assert "BackupDamaged" in lab.attempt("why", "-A").out
+    assert "backupschedule/rare" in lab.attempt("check").out
+    assert 'holdfast_backup_schedule_healthy{schedule="rare"} 0' in lab.run("get", "--raw=/metrics")
+
+
+def test_a_vanished_repository_is_not_replaced_by_an_empty_one(
+    lab: Cluster, tmp_path: Path
+) -> None:
+    lab.run("backup", "create", "kept", "-n", "default")
+    shutil.move(tmp_path / "repository", tmp_path / "unmounted")
+    assert "has vanished" in lab.refused("backup", "create", "-n", "default")
+    lab.run(
+        "patch", "backuprepository/main", "--type=merge", "-p", '{"spec":{"syncPeriodSeconds":1}}'
+    )
+    until(lambda: "has vanished" in lab.run("backup", "repository", "list"), "a report", WAIT_S)
+    assert not (tmp_path / "repository").exists()
+    shutil.move(tmp_path / "unmounted", tmp_path / "repository")
+    assert "is intact" in lab.run("backup", "verify", "kept")
+
+
+def test_a_claim_that_cannot_be_read_fails_the_backup_unless_excluded(lab: Cluster) -> None:
+    tenant, node = lab.inside("claims"), items(lab, "nodes")[0]["metadata"]["name"]
+    for name, place in (("hollow", node), ("lost", "gone")):
+        tenant.run("apply", "-f", "-", stdin=CLAIM.format(name=name, node=place))
+        tenant.eventually("Bound", "get", "pvc", name)
+    create = ("backup", "create", "-n", "claims", "--exclude-claim=claims/lost")
+    assert "is hollow, or its agent needs an upgrade" in tenant.refused(*create)
+    spec = {"repository": "main", "namespaces": ["claims"], "retrySeconds": 1}
+    backup = {"apiVersion": "holdfast.dev/v1", "kind": "Backup", "metadata": {"name": "lost"}}
+    tenant.run("annotate", "pvc/hollow", "holdfast.dev/backup=false")
+    lab.run("apply", "-f", "-", stdin=json.dumps(backup | {"spec": spec}))
+    lab.run("wait", "backup/lost", "--for=condition=Failed", f"--timeout={WAIT_S}s")
+    assert "cannot save claim claims/lost" in lab.run("describe", "backup/lost")
+    assert "0 claims" in tenant.run(*create)
+    lab.run("backup", "delete", "lost")
+    tenant.run("delete", "pvc", "--all")
