@@ -19,6 +19,8 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.control.access.client_signer import issue_certificate
 from holdfast.control.aggregation.autoregister import REGISTRATION as AUTOREGISTER
 from holdfast.control.aggregation.reconciler import ApiServiceReconciler
+from holdfast.control.backups.cluster_file import ClusterFile
+from holdfast.control.backups.component import BackupComponent
 from holdfast.control.certificates.loop import CertificateLoop
 from holdfast.control.cluster.format_upgrade import FormatUpgrader
 from holdfast.control.controllers import create_controllers, tainteviction
@@ -125,6 +127,16 @@ class LeaderComponents:
         self._hpa: HpaController | None = None
         self.scheduler: SchedulerLoop | None = None
         """The scheduler of the latest term that this control node led, for /metrics."""
+        deps = dependencies
+        cluster_file = ClusterFile(deps.encryption.stored, deps.cache, deps.ca, deps.clock)
+        self.backups = BackupComponent(
+            deps.cache,
+            deps.registry,
+            deps.volume_agents,
+            cluster_file,
+            config.restic_dir,
+            deps.clock,
+        )
 
     def components(self) -> list[Component]:
         """Return the components in the order in which they start.
@@ -152,6 +164,7 @@ class LeaderComponents:
             component("traffic", run=self._run_traffic),
             component("scheduler", run=self._run_scheduler),
             component("operations", run=self._run_operations),
+            component("backups", run=lambda term: self.backups.run(term, self._recorder)),
             component("api-service-status", run=self._run_api_service_status),
         ]
         if self._config.moves_per_minute:
