@@ -33,6 +33,9 @@
   spec: {maxReplicas: 2, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: sample}}
 - {kind: PodDisruptionBudget, spec: {minAvailable: 1, selector: {matchLabels: {app: web}}}}
 - {kind: Operation, spec: {podNames: [missing], signal: SIGHUP}}
+- {kind: BackupRepository, spec: {url: /missing, readOnly: true, secretRef: {namespace: default, name: missing}}}
+- {kind: BackupSchedule, spec: {schedule: "@yearly", template: {repository: missing}}}
+- {kind: Backup, spec: {repository: missing, retrySeconds: 0}}
 - {kind: PriorityClass, value: 5}
 - {kind: PodGroup, spec: {schedulingPolicy: {gang: {minCount: 2}}}}
 - {kind: EndpointSlice, addressType: IPv4, endpoints: [{addresses: [192.0.2.1]}]}

@@ -87,6 +87,13 @@ BASES: dict[str, Tree] = {
         }
     },
     "poddisruptionbudgets.policy": {"spec": {"minAvailable": "50%", "selector": {}}},
+    "backuprepositories.holdfast.dev": {
+        "spec": {"url": "/backups", "secretRef": {"namespace": "default", "name": "restic"}}
+    },
+    "backups.holdfast.dev": {"spec": {"repository": "main"}},
+    "backupschedules.holdfast.dev": {
+        "spec": {"schedule": "@daily", "template": {"repository": "main"}}
+    },
     "operations.holdfast.dev": {"spec": {"podNames": ["web"], "command": ["true"]}},
     "cronjobs.batch": {
         "spec": {
