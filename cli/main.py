@@ -41,7 +41,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "attach": ("holdfast.cli.commands.attach", "Attach to the main process of a container."),
     "auth": ("holdfast.cli.commands.auth", "Inspect authorization."),
     "autoscale": ("holdfast.cli.commands.autoscale", "Create an autoscaler for a workload."),
-    "backup": ("holdfast.cli.commands.backup", "Save, inspect and restore backups of the cluster."),
+    "backup": ("holdfast.cli.commands.backup", "Take, schedule and verify backups."),
     "certificate": (
         "holdfast.cli.commands.certificate",
         "Approve, deny or revoke certificates.",

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api.describe import (
     autoscalers,
+    backups,
     configs,
     generic,
     ingresses,
@@ -36,6 +37,7 @@ Page = Callable[[Any, RelatedObjects, float], Fields]
 
 PAGES: Mapping[str, Page] = MappingProxyType(
     {
+        "backups.holdfast.dev": backups.describe_backup,
         "configmaps": configs.describe_config_map,
         "daemonsets.apps": workloads.daemon_set,
         "deployments.apps": workloads.deployment,

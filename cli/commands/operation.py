@@ -19,6 +19,7 @@ from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+    from holdfast.api.meta.v1.meta_pb2 import LabelSelector
     from holdfast.api.operations.v1.operations_pb2 import Operation, OperationSpec
 
 _PODS = "(POD | TYPE/NAME | -l SELECTOR)"
@@ -166,7 +167,7 @@ def _start(
         if words:
             await _select_by_name(client, operation.spec, words[0], target.namespace)
         else:
-            _select_by_labels(operation.spec, opts["selector"])
+            select_by_labels(operation.spec.selector, opts["selector"])
         created = await client.create(operations.RESOURCE, operation, target.namespace)
         click.echo(f"operation.holdfast.dev/{created.metadata.name} created")
         if opts["wait"]:
@@ -175,7 +176,8 @@ def _start(
     session.run(target, work)
 
 
-def _select_by_labels(spec: OperationSpec, text: str) -> None:
+def select_by_labels(selector: LabelSelector, text: str) -> None:
+    """Add the requirements of a -l flag to the selector of an Operation's pods."""
     operator_names = {
         selectors.Operator.IN: "In",
         selectors.Operator.NOT_IN: "NotIn",
@@ -185,7 +187,7 @@ def _select_by_labels(spec: OperationSpec, text: str) -> None:
     for term in selectors.parse_labels(text).requirements:
         if term.operator not in operator_names:
             raise click.UsageError("the selector of an Operation cannot compare with < or >")
-        spec.selector.matchExpressions.add(
+        selector.matchExpressions.add(
             key=term.key, operator=operator_names[term.operator], values=sorted(term.values)
         )
 
