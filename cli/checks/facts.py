@@ -322,6 +322,8 @@ class BackupFact:
     age_s: float | None
     """None if the cluster has no record of a backup."""
     cluster_age_s: float
+    problems: tuple[tuple[str, str], ...] = ()
+    """Each failing repository or schedule, as TYPE/NAME, and what is wrong with it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from prometheus_client.process_collector import ProcessCollector
 
 from holdfast.control.metrics import ControlCollector, MetricDefinition
-from holdfast.control.monitoring import apiserver, leader_metrics, raft_metrics
+from holdfast.control.monitoring import apiserver, backup_metrics, leader_metrics, raft_metrics
 from holdfast.control.monitoring.families import gauge
 
 if TYPE_CHECKING:
@@ -86,6 +86,7 @@ def _families(sources: MetricSources) -> Iterator[Metric]:
         text = "Whether a node's gateway is connected to the leader."
         yield gauge("holdfast_gateway_connected", text, ("node",), connected)
     if status.leader:
+        yield from backup_metrics.families(leader.backups.inventory)
         yield from leader_metrics.workqueue_families(leader.workqueues, sources.clock())
         if leader.scheduler is not None:
             yield from leader_metrics.scheduler_families(leader.scheduler)

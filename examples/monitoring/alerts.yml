@@ -186,6 +186,27 @@ groups:
     annotations:
       summary: "The volume of {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} is over 90 % full."
 
+  - alert: HoldfastBackupFailing
+    expr: min by (schedule) (holdfast_backup_schedule_healthy) == 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A backup failed or is overdue. See `holdfast why backupschedule/{{ $labels.schedule }}`."
+
+  - alert: HoldfastBackupIncomplete
+    expr: max by (schedule) (holdfast_backup_last_success_skipped_claims) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "The newest backup of schedule {{ $labels.schedule }} lacks the data of {{ $value }} claims."
+
+  - alert: HoldfastBackupRepositoryDown
+    expr: min by (repository) (holdfast_backup_repository_ready) == 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "The backup repository {{ $labels.repository }} cannot be opened."
+
   - alert: HoldfastPodsUnschedulable
     expr: max(scheduler_pending_pods{queue="unschedulable"}) > 0
     for: 15m

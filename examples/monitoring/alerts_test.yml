@@ -346,6 +346,48 @@ tests:
       exp_annotations:
         summary: "The volume of shop/data is over 90 % full."
 
+- name: HoldfastBackupFailing
+  interval: 1m
+  input_series:
+  - series: holdfast_backup_schedule_healthy{schedule="nightly"}
+    values: 1x30 0x30
+  alert_rule_test:
+  - {eval_time: 30m, alertname: HoldfastBackupFailing}
+  - eval_time: 60m
+    alertname: HoldfastBackupFailing
+    exp_alerts:
+    - exp_labels: {severity: warning, schedule: nightly}
+      exp_annotations:
+        summary: "A backup failed or is overdue. See `holdfast why backupschedule/nightly`."
+
+- name: HoldfastBackupIncomplete
+  interval: 1m
+  input_series:
+  - series: holdfast_backup_last_success_skipped_claims{schedule="nightly"}
+    values: 0x30 2x30
+  alert_rule_test:
+  - {eval_time: 30m, alertname: HoldfastBackupIncomplete}
+  - eval_time: 60m
+    alertname: HoldfastBackupIncomplete
+    exp_alerts:
+    - exp_labels: {severity: warning, schedule: nightly}
+      exp_annotations:
+        summary: "The newest backup of schedule nightly lacks the data of 2 claims."
+
+- name: HoldfastBackupRepositoryDown
+  interval: 1m
+  input_series:
+  - series: holdfast_backup_repository_ready{repository="main"}
+    values: 1x30 0x30
+  alert_rule_test:
+  - {eval_time: 30m, alertname: HoldfastBackupRepositoryDown}
+  - eval_time: 60m
+    alertname: HoldfastBackupRepositoryDown
+    exp_alerts:
+    - exp_labels: {severity: warning, repository: main}
+      exp_annotations:
+        summary: "The backup repository main cannot be opened."
+
 - name: HoldfastPodsUnschedulable
   interval: 1m
   input_series:

@@ -181,15 +181,17 @@ async def collect_tokens(scope: CheckScope) -> facts.TokensFact | None:
 
 
 async def collect_backup(scope: CheckScope) -> facts.BackupFact | None:
-    """Collect the age of the last backup, as `holdfast backup save` recorded it."""
+    """Collect the age of the last backup, of either kind, and the problems of scheduled backups."""
     if scope.endpoint is None:
         return None
     async with Client.connect(scope.endpoint, others=scope.impersonation) as client:
         # This is the kube-system namespace, which has the backup's time in an annotation.
         namespace = await client.get("namespaces", load_balancer_pool.NAMESPACE, stale=True)
-    now, backup_time = time.time(), last_backup.recorded_time(namespace)
+        backup_time, problems = await last_backup.survey(client, namespace)
+    now = time.time()
     created_at = namespace.metadata.creationTimestamp.seconds
-    return facts.BackupFact(None if backup_time is None else now - backup_time, now - created_at)
+    age_s = None if backup_time is None else now - backup_time
+    return facts.BackupFact(age_s, now - created_at, problems)
 
 
 async def collect_pods(scope: CheckScope) -> facts.PodsFact | None:

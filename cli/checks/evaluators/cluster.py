@@ -172,8 +172,13 @@ def _skew_result(name: str, offset_s: float, reference: str) -> CheckResult:
 
 
 def check_backup(fact: facts.BackupFact) -> list[CheckResult]:
-    """Check that a recent backup exists."""
-    fix = "`holdfast backup save FILE`, daily, and copy it to another machine"
+    """Check that a recent backup exists, and that the scheduled ones work."""
+    if fact.problems:
+        failing = (
+            warning(f"{name}: {text}", f"`holdfast why {name}`") for name, text in fact.problems
+        )
+        return problems_or("", failing)
+    fix = "`holdfast backup schedule`, or `holdfast backup save FILE` daily to another machine"
     if fact.age_s is None:
         if fact.cluster_age_s < DAY_S:
             return [ok("no backup yet, but the cluster is new")]

@@ -15,6 +15,7 @@ from holdfast.control.controllers.gateway.gateway_api.objects import ROUTES
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import (
     autoscalers,
+    backups,
     generic,
     network_policies,
     nodes,
@@ -78,6 +79,13 @@ _BY_RESOURCE: Mapping[str, Examination] = {
     "nodes": Examination(nodes.node, nodes.stranded_pods),
     eviction.RESOURCE: Examination(policies.disruption_budget, policies.covered_pods),
     "operations.holdfast.dev": Examination(operations.diagnose),
+    "backuprepositories.holdfast.dev": Examination(backups.diagnose_repository),
+    "backupschedules.holdfast.dev": Examination(
+        backups.diagnose_schedule, configuration=backups.diagnose_configuration
+    ),
+    "backups.holdfast.dev": Examination(
+        backups.diagnose_backup, configuration=backups.diagnose_configuration
+    ),
     "resourcequotas": Examination(policies.diagnose_quota),
     "certificatesigningrequests.certificates.k8s.io": Examination(policies.certificate_request),
 }

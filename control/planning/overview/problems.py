@@ -22,7 +22,7 @@ from holdfast.control.planning.diagnosis import nodes as node_diagnosis
 from holdfast.control.planning.diagnosis import objectives, signals
 from holdfast.control.planning.diagnosis import pods as pod_diagnosis
 from holdfast.control.planning.diagnosis.context import Diagnosis
-from holdfast.control.planning.overview import applications, faults, nodes, traffic
+from holdfast.control.planning.overview import applications, backups, faults, nodes, traffic
 from holdfast.control.planning.overview.applications import ApplicationState, SuspectPods
 from holdfast.control.planning.overview.scope import (
     TEXT_MAX,
@@ -152,6 +152,9 @@ async def _find_problems(scope: OverviewScope, reply: wire.ProblemsReply) -> lis
             )
     await _count_pods(scope, unready, reply)
     problems += await _traffic_problems(scope, unready)
+    async for entry, condition in backups.failures(scope):
+        since, summary = condition.lastTransitionTime.seconds, condition.reason
+        problems.append(_ListedProblem(_Severity.PARTIAL, entry, summary, since, condition.message))
     return problems + await _objective_problems(scope, {state.entry.key for state in degraded})
 
 
