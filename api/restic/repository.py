@@ -84,7 +84,8 @@ class Restic:
 
     async def add_key(self, password: str) -> None:
         """Let another password open the repository."""
-        await self._change("key", "add", "--new-password-file", "/dev/stdin", stdin=password)
+        # restic reads a line. It could not open /dev/stdin, which is a socket with uvloop.
+        await self._change("key", "add", stdin=password + "\n")
 
     async def learn_key_hint(self) -> None:
         """Open the repository, and set `key_hint`."""
