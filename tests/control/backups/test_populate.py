@@ -16,6 +16,8 @@ from holdfast.control.backups.populate_steps import FillReport
 from holdfast.control.controllers import create_controllers
 from holdfast.control.controllers.reconcile import ReconcileKey
 from holdfast.control.registry import Intent, IntentVerb
+from tests.control.controllers.csi.fake_driver import NAME, FakeCsiDriver, register
+from tests.control.controllers.persistentvolume.storage import storage_class
 from tests.control.controllers.world import World
 
 SIZE = {"storage": "1Gi"}
@@ -210,3 +212,16 @@ async def test_the_source_of_a_claim_cannot_change():
 
     with pytest.raises(ApiError, match="the source of a claim is immutable"):
         await world.change(claims.CLAIMS, "data", redirect)
+
+
+@pytest.mark.parametrize("mode", ["Immediate", claims.WAIT])
+async def test_a_driver_creates_one_volume_which_is_filled_and_handed_over(population, mode):
+    world = population.world
+    world.drivers = driver = FakeCsiDriver(1)
+    await register(world, "n1")
+    await world.create(claims.CLASSES, storage_class("disks", NAME, volumeBindingMode=mode))
+    await population.create(storageClassName="disks", annotations={claims.SELECTED_NODE: "n1"})
+    assert population.order.location.pod_uid
+    await population.settle(RestoreReason.RESTORED)
+    assert (population.condition.status, population.helpers) == ("True", [])
+    assert len(driver.volumes) == len(world.all(claims.VOLUMES, "")) == 1

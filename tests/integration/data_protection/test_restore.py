@@ -1,6 +1,8 @@
 """`holdfast restore` with real containers and a real restic, in the same and in a new cluster."""
 
 import json
+import os
+import signal
 
 import pytest
 
@@ -58,6 +60,13 @@ spec:
     - metadata: {name: data}
       spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 """.replace("IMAGE", IMAGE)
+ANN_MAY_EDIT = """
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: ann}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: edit}
+subjects: [{kind: User, name: ann}]
+"""
 STATIC_VOLUME = """
 apiVersion: v1
 kind: PersistentVolume
@@ -123,11 +132,12 @@ def restore_in_the_same_cluster(lab, disk):
     until(lambda: not get(lab, "pods,pvc", "kube-system")["items"], "the helpers are gone", WAIT_S)
 
     run(lab, "create namespace team")
-    run(lab, "create rolebinding ann -n team --clusterrole edit --user ann")
+    run(lab, "apply -n team -f -", ANN_MAY_EDIT)
     as_tenant = "restore first -n shop --to-namespace team --yes --as ann"
     assert "not found" in lab.refused(*as_tenant.split())
-    run(lab, "create rolebinding ann -n shop --clusterrole edit --user ann")
-    run(lab, f"{as_tenant} --claim data-db-0")
+    run(lab, "apply -n shop -f -", ANN_MAY_EDIT)
+    print(run(lab, as_tenant))
+    assert get(lab, "pvc/data-db-0", "team")["status"]["phase"] == "Bound"
 
 
 def test_an_application_comes_back_with_its_data(tmp_path):
@@ -146,6 +156,9 @@ def test_an_application_comes_back_with_its_data(tmp_path):
         assert "password" in lab.refused(*command.split(), str(wrong))
         assert not get(lab, "backuprepositories")["items"]
         print(run(lab, f"{command} {password} --no-wait --verbose"))
+        (control,) = lab.pids("holdfast.control")
+        os.kill(control, signal.SIGKILL)
+        until(lambda: not lab.attempt(HOLDFAST, "get", "nodes").returncode, "a restart", WAIT_S)
         assert "Wrote 0 of 0 objects" in run(lab, f"{command} {password}")
         assert_application_is_back(lab, "shop")
         assert get(lab, "service/db")["spec"] == service
