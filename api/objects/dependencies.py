@@ -21,6 +21,8 @@ from holdfast.api.kinds.columns import waiting
 from holdfast.api.objects import conditions, configuration, owners, records, rollouts, templates
 
 DEPENDS_ON = "holdfast.dev/depends-on"
+COMPLETED_EARLIER = "holdfast.dev/completed-before-restore"
+"""Marks a suspended Job as complete, because not everyone who restores it may write its status."""
 STATUS = waiting.STATUS
 GATE = waiting.GATE
 DEPENDENCIES_MAX = 32

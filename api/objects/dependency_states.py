@@ -89,6 +89,9 @@ def is_complete(target: Any) -> bool:
     """Return whether a Job or a pod has succeeded."""
     if target.DESCRIPTOR.name == "Pod":
         return bool(target.status.phase == "Succeeded")
+    is_restored = dependencies.COMPLETED_EARLIER in target.metadata.annotations
+    if is_restored and target.DESCRIPTOR.name == "Job" and target.spec.suspend:
+        return True
     return readiness.is_true(target.status.conditions, "Complete")
 
 

@@ -76,10 +76,10 @@ def owners(tree: JsonObject) -> list[JsonObject]:
     return value_at(tree, "metadata", "ownerReferences") or []
 
 
-def is_finished_job(tree: JsonObject) -> bool:
-    """Return whether a Job has completed or failed."""
+def is_finished_job(tree: JsonObject, outcomes: tuple[str, ...] = ("Complete", "Failed")) -> bool:
+    """Return whether a Job has ended with one of these conditions."""
     return any(
-        condition.get("type") in ("Complete", "Failed") and condition.get("status") == "True"
+        condition.get("type") in outcomes and condition.get("status") == "True"
         for condition in value_at(tree, "status", "conditions") or ()
     )
 

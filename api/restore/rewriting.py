@@ -122,6 +122,8 @@ def _job(tree: JsonObject, _scope: RestoreScope) -> str:
         discard(value_at(spec, "template", "metadata", "labels"), *_JOB_LABELS)
     if is_finished_job(tree):
         spec["suspend"] = True
+    if is_finished_job(tree, ("Complete",)):
+        tree["metadata"]["annotations"][dependencies.COMPLETED_EARLIER] = "true"
     return "" if spec.get("suspend") else "it had not finished, and runs again"
 
 

@@ -179,7 +179,7 @@ class RestoreRunner:
             await self._update(item.key, with_owners)
 
     async def _finish_job(self, item: RestoreItem) -> None:
-        """Give a finished Job its status back, so that what depends on it can start.
+        """Give a finished Job its status back, if the caller may write that.
 
         The Job stays suspended, so it never runs, whether or not this succeeds.
         """

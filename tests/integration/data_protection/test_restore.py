@@ -136,7 +136,7 @@ def restore_in_the_same_cluster(lab, disk):
     as_tenant = "restore first -n shop --to-namespace team --yes --as ann"
     assert "not found" in lab.refused(*as_tenant.split())
     run(lab, "apply -n shop -f -", ANN_MAY_EDIT)
-    print(run(lab, as_tenant))
+    assert "you may not write its status" in run(lab, as_tenant)
     assert get(lab, "pvc/data-db-0", "team")["status"]["phase"] == "Bound"
 
 
@@ -155,7 +155,8 @@ def test_an_application_comes_back_with_its_data(tmp_path):
         command = f"restore --from {repository} --yes --password-file"
         assert "password" in lab.refused(*command.split(), str(wrong))
         assert not get(lab, "backuprepositories")["items"]
-        print(run(lab, f"{command} {password} --no-wait --verbose"))
+        plan = run(lab, f"{command} {password} --no-wait")
+        assert "Fill with data:\n  shop/data-db-0 (3B)" in plan, plan
         (control,) = lab.pids("holdfast.control")
         os.kill(control, signal.SIGKILL)
         until(lambda: not lab.attempt(HOLDFAST, "get", "nodes").returncode, "a restart", WAIT_S)
