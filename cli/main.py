@@ -41,7 +41,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "attach": ("holdfast.cli.commands.attach", "Attach to the main process of a container."),
     "auth": ("holdfast.cli.commands.auth", "Inspect authorization."),
     "autoscale": ("holdfast.cli.commands.autoscale", "Create an autoscaler for a workload."),
-    "backup": ("holdfast.cli.commands.backup", "Save, inspect and restore backups of the cluster."),
+    "backup": ("holdfast.cli.commands.backup", "Take, schedule and verify backups."),
     "certificate": (
         "holdfast.cli.commands.certificate",
         "Approve, deny or revoke certificates.",
@@ -113,6 +113,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
         "Recover a cluster that lost most of its control nodes.",
     ),
     "replace": ("holdfast.cli.commands.replace", "Replace resources from files."),
+    "restore": ("holdfast.cli.commands.restore", "Restore objects and volume data from a backup."),
     "rollout": ("holdfast.cli.commands.rollout", "Manage the rollout of a workload."),
     "run": ("holdfast.cli.commands.run", "Run an image in a new pod."),
     "scale": ("holdfast.cli.commands.scale", "Set the number of replicas."),

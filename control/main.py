@@ -472,6 +472,7 @@ class ControlNode:
             planner=core.planner,
             group=self._group,
             federation=FederationService(core.federation, self.engine, lambda: self._group.view),
+            restic_dir=config.restic_dir,
             require=core.leadership.require,
             encryption=self._encryption,
             peers=self._store.replicates,

@@ -19,6 +19,7 @@ from holdfast.cli.checks import facts
 from holdfast.cli.checks.evaluators import cluster, installation, machine, security, versions
 from holdfast.cli.checks.evaluators.federation import check_federation
 from holdfast.cli.checks.evaluators.volume_moves import check_volume_moves
+from holdfast.cli.checks.evaluators.restores import RestoresFact, check_restores
 from holdfast.cli.checks.results import HealthCheck
 
 CHECKS: tuple[HealthCheck[Any], ...] = (
@@ -105,4 +106,5 @@ CHECKS: tuple[HealthCheck[Any], ...] = (
     HealthCheck(
         "volume moves", "moves that cannot advance", facts.VolumeMovesFact, check_volume_moves
     ),
+    HealthCheck("restores", "claims that are filled from backups", RestoresFact, check_restores),
 )

@@ -19,6 +19,9 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.control.access.client_signer import issue_certificate
 from holdfast.control.aggregation.autoregister import REGISTRATION as AUTOREGISTER
 from holdfast.control.aggregation.reconciler import ApiServiceReconciler
+from holdfast.control.backups.cluster_file import ClusterFile
+from holdfast.control.backups.component import BackupComponent
+from holdfast.control.backups.populate_start import run_populator
 from holdfast.control.certificates.loop import CertificateLoop
 from holdfast.control.cluster.format_upgrade import FormatUpgrader
 from holdfast.control.controllers import create_controllers, tainteviction
@@ -133,6 +136,16 @@ class LeaderComponents:
         self._hpa: HpaController | None = None
         self.scheduler: SchedulerLoop | None = None
         """The scheduler of the latest term that this control node led, for /metrics."""
+        deps = dependencies
+        cluster_file = ClusterFile(deps.encryption.stored, deps.cache, deps.ca, deps.clock)
+        self.backups = BackupComponent(
+            deps.cache,
+            deps.registry,
+            deps.volume_agents,
+            cluster_file,
+            config.restic_dir,
+            deps.clock,
+        )
 
     def components(self) -> list[Component]:
         """Return the components in the order in which they start.
@@ -153,6 +166,7 @@ class LeaderComponents:
             component("node-sessions", run=deps.sessions.run),
             component("quotas", run=lambda _: deps.registry.quotas.run()),
             component("event-recorder", run=self._run_recorder),
+            component("backup-populator", run=self._run_populator),
             component("network-policy", run=self._run_network_policy),
             component("routing", run=lambda term: deps.routing.lead(term, self._recorder)),
             component("controllers", run=self._run_controllers),
@@ -163,6 +177,7 @@ class LeaderComponents:
             component("federation", run=lambda term: deps.federation.lead(term, self._recorder)),
             component("volume-moves", run=self._run_volume_moves),
             component("snapshot-class", run=partial(snapshot_class.run, deps.registry, deps.cache)),
+            component("backups", run=lambda term: self.backups.run(term, self._recorder)),
             component("api-service-status", run=self._run_api_service_status),
         ]
         if self._config.moves_per_minute:
@@ -195,6 +210,12 @@ class LeaderComponents:
     def _run_recorder(self, term: int) -> Coroutine[Any, Any, None]:
         self._recorder = self._deps.new_recorder()
         return self._recorder.run(term)
+
+    def _run_populator(self, term: int) -> Coroutine[Any, Any, None]:
+        deps = self._deps
+        return run_populator(
+            deps.cache, deps.registry, deps.volume_agents, deps.clock, self._recorder, term
+        )
 
     def _run_network_policy(self, term: int) -> Coroutine[Any, Any, None]:
         return self._deps.policies.run(term, self._recorder.record)

@@ -200,6 +200,37 @@ groups:
     annotations:
       summary: "The move {{ $labels.namespace }}/{{ $labels.volumemove }} is stuck. See `holdfast why volumemove/NAME`."
 
+  - alert: HoldfastRestoreFailing
+    expr: |
+      max by (namespace, persistentvolumeclaim) (max_over_time(
+        kube_persistentvolumeclaim_status_condition{reason="RestoreFailed", status="false"}[5m]
+      )) == 1
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "The data of {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} cannot be restored from its backup."
+
+  - alert: HoldfastBackupFailing
+    expr: min by (schedule) (holdfast_backup_schedule_healthy) == 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A backup failed or is overdue. See `holdfast why backupschedule/{{ $labels.schedule }}`."
+
+  - alert: HoldfastBackupIncomplete
+    expr: max by (schedule) (holdfast_backup_last_success_skipped_claims) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "The newest backup of schedule {{ $labels.schedule }} lacks the data of {{ $value }} claims."
+
+  - alert: HoldfastBackupRepositoryDown
+    expr: min by (repository) (holdfast_backup_repository_ready) == 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "The backup repository {{ $labels.repository }} cannot be opened."
+
   - alert: HoldfastPodsUnschedulable
     expr: max(scheduler_pending_pods{queue="unschedulable"}) > 0
     for: 15m

@@ -374,6 +374,62 @@ tests:
       exp_annotations:
         summary: "The move shop/data is stuck. See `holdfast why volumemove/NAME`."
 
+- name: HoldfastRestoreFailing
+  interval: 1m
+  input_series:
+  - series: kube_persistentvolumeclaim_status_condition{namespace="shop",persistentvolumeclaim="data",reason="RestoreFailed",status="false"}
+    values: _x30 1x30
+  alert_rule_test:
+  - {eval_time: 30m, alertname: HoldfastRestoreFailing}
+  - eval_time: 60m
+    alertname: HoldfastRestoreFailing
+    exp_alerts:
+    - exp_labels: {severity: warning, namespace: shop, persistentvolumeclaim: data}
+      exp_annotations:
+        summary: "The data of shop/data cannot be restored from its backup."
+
+- name: HoldfastBackupFailing
+  interval: 1m
+  input_series:
+  - series: holdfast_backup_schedule_healthy{schedule="nightly"}
+    values: 1x30 0x30
+  alert_rule_test:
+  - {eval_time: 30m, alertname: HoldfastBackupFailing}
+  - eval_time: 60m
+    alertname: HoldfastBackupFailing
+    exp_alerts:
+    - exp_labels: {severity: warning, schedule: nightly}
+      exp_annotations:
+        summary: "A backup failed or is overdue. See `holdfast why backupschedule/nightly`."
+
+- name: HoldfastBackupIncomplete
+  interval: 1m
+  input_series:
+  - series: holdfast_backup_last_success_skipped_claims{schedule="nightly"}
+    values: 0x30 2x30
+  alert_rule_test:
+  - {eval_time: 30m, alertname: HoldfastBackupIncomplete}
+  - eval_time: 60m
+    alertname: HoldfastBackupIncomplete
+    exp_alerts:
+    - exp_labels: {severity: warning, schedule: nightly}
+      exp_annotations:
+        summary: "The newest backup of schedule nightly lacks the data of 2 claims."
+
+- name: HoldfastBackupRepositoryDown
+  interval: 1m
+  input_series:
+  - series: holdfast_backup_repository_ready{repository="main"}
+    values: 1x30 0x30
+  alert_rule_test:
+  - {eval_time: 30m, alertname: HoldfastBackupRepositoryDown}
+  - eval_time: 60m
+    alertname: HoldfastBackupRepositoryDown
+    exp_alerts:
+    - exp_labels: {severity: warning, repository: main}
+      exp_annotations:
+        summary: "The backup repository main cannot be opened."
+
 - name: HoldfastPodsUnschedulable
   interval: 1m
   input_series:

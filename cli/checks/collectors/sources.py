@@ -10,8 +10,10 @@ from typing import Any
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors import cluster, files, local, machine, preflight, volume_moves
 from holdfast.cli.checks.collectors.federation import collect_federation
+from holdfast.cli.checks.collectors.restores import collect_restores
 from holdfast.cli.checks.collectors.runner import Collector, run_collectors
 from holdfast.cli.checks.collectors.scope import CheckScope
+from holdfast.cli.checks.evaluators.restores import RestoresFact
 from holdfast.cli.checks.results import UnknownFact
 
 MACHINE: dict[type, Collector] = {
@@ -39,6 +41,7 @@ CLUSTER: dict[type, Collector] = {
     facts.PodsFact: cluster.collect_pods,
     facts.FederationFact: collect_federation,
     facts.VolumeMovesFact: volume_moves.collect_volume_moves,
+    RestoresFact: collect_restores,
 }
 """Collectors that always run, even on a machine that is only a client of the cluster.
 

@@ -17,6 +17,7 @@ from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import (
     autoscalers,
     federation,
+    backups,
     generic,
     network_policies,
     nodes,
@@ -85,6 +86,13 @@ _BY_RESOURCE: Mapping[str, Examination] = {
     eviction.RESOURCE: Examination(policies.disruption_budget, policies.covered_pods),
     "operations.holdfast.dev": Examination(operations.diagnose),
     "federationmembers.holdfast.dev": Examination(federation.diagnose),
+    "backuprepositories.holdfast.dev": Examination(backups.diagnose_repository),
+    "backupschedules.holdfast.dev": Examination(
+        backups.diagnose_schedule, configuration=backups.diagnose_configuration
+    ),
+    "backups.holdfast.dev": Examination(
+        backups.diagnose_backup, configuration=backups.diagnose_configuration
+    ),
     "resourcequotas": Examination(policies.diagnose_quota),
     "certificatesigningrequests.certificates.k8s.io": Examination(policies.certificate_request),
 }

@@ -15,14 +15,14 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds.columns import pods as pod_columns
 from holdfast.api.objects import configuration, readiness, slo
-from holdfast.api.objects.storage import claims, moves, snapshots
+from holdfast.api.objects.storage import claims, moves, restores, snapshots
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.cache.indexes import NODE
 from holdfast.control.planning.diagnosis import nodes as node_diagnosis
 from holdfast.control.planning.diagnosis import objectives, signals, volume_moves
 from holdfast.control.planning.diagnosis import pods as pod_diagnosis
 from holdfast.control.planning.diagnosis.context import Diagnosis
-from holdfast.control.planning.overview import applications, faults, nodes, traffic
+from holdfast.control.planning.overview import applications, backups, faults, nodes, traffic
 from holdfast.control.planning.overview.applications import ApplicationState, SuspectPods
 from holdfast.control.planning.overview.federation import member_faults
 from holdfast.control.planning.overview.scope import (
@@ -155,6 +155,9 @@ async def _find_problems(scope: OverviewScope, reply: wire.ProblemsReply) -> lis
             )
     await _count_pods(scope, unready, reply)
     problems += await _traffic_problems(scope, unready)
+    async for entry, condition in backups.failures(scope):
+        since, summary = condition.lastTransitionTime.seconds, condition.reason
+        problems.append(_ListedProblem(_Severity.PARTIAL, entry, summary, since, condition.message))
     return problems + await _objective_problems(scope, {state.entry.key for state in degraded})
 
 
@@ -196,7 +199,8 @@ async def _node_problems(scope: OverviewScope, reply: wire.ProblemsReply) -> lis
 def claim_fault(scope: OverviewScope, entry: CacheEntry) -> str:
     """Return why a claim has no volume although it should have one by now, or ""."""
     claim, context = entry.message, scope.readiness
-    if claim.status.phase == "Bound" or claim.metadata.HasField("deletionTimestamp"):
+    is_usable = claim.status.phase == "Bound" and not restores.is_incomplete(claim)
+    if is_usable or claim.metadata.HasField("deletionTimestamp"):
         return ""
     created_at = claim.metadata.creationTimestamp.seconds
     result = pod_readiness.evaluate_claim(context, entry)

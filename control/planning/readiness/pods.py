@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects import readiness
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, restores
 from holdfast.api.objects.storage.snapshots import read_snapshot
 from holdfast.control.controllers.persistentvolume import data_sources
 from holdfast.control.planning import pod_problems
@@ -133,7 +133,8 @@ def _is_unschedulable(context: ReadinessContext, entry: CacheEntry) -> bool:
 
 
 def _is_being_provisioned(claim: core.PersistentVolumeClaim) -> bool:
-    return not claims.is_bound(claim) and claims.PROVISIONER in claim.metadata.annotations
+    is_awaited = claims.PROVISIONER in claim.metadata.annotations or restores.is_incomplete(claim)
+    return is_awaited and not claims.is_bound(claim)
 
 
 def evaluate_snapshot(context: ReadinessContext, entry: CacheEntry) -> ObjectReadiness:
@@ -147,10 +148,10 @@ def evaluate_claim(context: ReadinessContext, entry: CacheEntry) -> ObjectReadin
     """Evaluate a PersistentVolumeClaim. One that waits for its first consumer is ready."""
     claim: core.PersistentVolumeClaim = entry.message
     is_filling = claims.is_copy(claim) and data_sources.awaits_data(context.caller.cluster, claim)
-    if claim.status.phase == "Bound" and not is_filling:
+    if claim.status.phase == "Bound" and not (is_filling or restores.is_incomplete(claim)):
         return READY
     problems = "; ".join(storage.diagnose_blockers(context.caller, entry).problems)
-    if claim.status.phase == "Lost":
+    if claim.status.phase == "Lost" or restores.state(claim) == restores.RestoreReason.FAILED:
         return failed(problems)
     class_name = class_of(claim)
     if class_name and context.caller.cluster.get(claims.CLASSES, "", class_name) is None:

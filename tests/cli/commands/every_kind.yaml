@@ -34,6 +34,9 @@
 - {kind: PodDisruptionBudget, spec: {minAvailable: 1, selector: {matchLabels: {app: web}}}}
 - {kind: VolumeMove, spec: {claimName: missing}}
 - {kind: Operation, spec: {podNames: [missing], signal: SIGHUP}}
+- {kind: BackupRepository, spec: {url: /missing, readOnly: true, secretRef: {namespace: default, name: missing}}}
+- {kind: BackupSchedule, spec: {schedule: "@yearly", template: {repository: missing}}}
+- {kind: Backup, spec: {repository: missing, retrySeconds: 0}}
 - {kind: PriorityClass, value: 5}
 - {kind: PodGroup, spec: {schedulingPolicy: {gang: {minCount: 2}}}}
 - {kind: EndpointSlice, addressType: IPv4, endpoints: [{addresses: [192.0.2.1]}]}

@@ -1,0 +1,200 @@
+"""What BackupRepositories, BackupSchedules and Backups mean, and how to show them.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import TYPE_CHECKING, Any
+
+from holdfast.api.identity import Identity
+from holdfast.api.objects import conditions
+
+if TYPE_CHECKING:
+    from holdfast.api.authentication.v1.authentication_pb2 import UserInfo
+    from holdfast.api.backups.v1.backups_pb2 import (
+        Backup,
+        BackupHook,
+        BackupSchedule,
+        BackupSkippedClaim,
+        BackupSpec,
+    )
+
+REPOSITORIES = "backuprepositories.holdfast.dev"
+SCHEDULES = "backupschedules.holdfast.dev"
+BACKUPS = "backups.holdfast.dev"
+
+BY_REPOSITORY, BY_SCHEDULE = "repository", "schedule"
+"""Cache indexes of Backups."""
+BY_WORK, UNFINISHED, DELETED = "work", "unfinished", "deleted"
+"""The cache index of the Backups that the leader must work on, and its two values."""
+FINALIZER = "holdfast.dev/backup-data"
+"""Keeps a deleted Backup until its data has been deleted from the repository."""
+CLAIM_ANNOTATION = "holdfast.dev/backup"
+"""With the value "false", backups leave out the claim's data."""
+
+READY, HEALTHY, VERIFIED = "Ready", "Healthy", "Verified"
+"""The condition types of a repository, a schedule and a backup."""
+RECONCILING, COMPLETE, FAILED, STALLED = "Reconciling", "Complete", "Failed", "Stalled"
+"""The condition types for a backup's progress, which are those of an Operation."""
+
+
+class BackupPhase(StrEnum):
+    """The phase of a Backup."""
+
+    PENDING = "Pending"
+    RUNNING = "Running"
+    COMPLETED = "Completed"
+    FAILED = "Failed"
+
+
+class BackupSkipReason(StrEnum):
+    """Why a backup does not hold a claim's data."""
+
+    EXCLUDED = "Excluded"
+    NO_DATA = "NoData"
+    DELETED = "Deleted"
+    NOT_MOUNTED = "NotMounted"
+    BLOCK_DEVICE = "BlockDevice"
+    POPULATING = "Populating"
+    LOST = "Lost"
+
+
+_HARMLESS = (BackupSkipReason.EXCLUDED, BackupSkipReason.NO_DATA, BackupSkipReason.DELETED)
+
+
+def is_finished(backup: Backup) -> bool:
+    """Return whether the backup has completed or failed."""
+    return backup.status.phase in (BackupPhase.COMPLETED, BackupPhase.FAILED)
+
+
+def is_deleted(backup: Backup) -> bool:
+    """Return whether the backup is being deleted."""
+    return backup.metadata.HasField("deletionTimestamp")
+
+
+def work(backup: Backup) -> str:
+    """Return the backup's value in the `BY_WORK` index."""
+    if not is_finished(backup):
+        return UNFINISHED
+    return DELETED if is_deleted(backup) else ""
+
+
+def damage(backup: Backup) -> str:
+    """Return the error of the last verification, or "" if there was none."""
+    verified = conditions.condition(backup.status.conditions, VERIFIED)
+    return verified.message if verified is not None and verified.status == "False" else ""
+
+
+def is_good(backup: Backup) -> bool:
+    """Return whether the backup is completed, not being deleted, and not known to be damaged."""
+    is_completed = backup.status.phase == BackupPhase.COMPLETED
+    return is_completed and not is_deleted(backup) and not damage(backup)
+
+
+def unreadable_reason(backup: Backup) -> str:
+    """Return why nothing can be restored from the backup, or ""."""
+    name, status = backup.metadata.name, backup.status
+    if is_deleted(backup):
+        return f'backup "{name}" is being deleted'
+    if status.phase == BackupPhase.FAILED:
+        return f'backup "{name}" failed: {status.message}'
+    return "" if is_finished(backup) else f'backup "{name}" has not finished'
+
+
+def taken_at(backup: Backup) -> int:
+    """Return the Unix time of the backup's data, or of its creation if it has not started."""
+    return backup.status.startTime.seconds or backup.metadata.creationTimestamp.seconds
+
+
+def age_order(backup: Backup) -> tuple[int, str]:
+    """Return the key that sorts backups with the oldest first."""
+    return taken_at(backup), backup.metadata.name
+
+
+def failed_condition(message: Any) -> Any:
+    """Return the condition that says why a repository or a schedule does not work, or None."""
+    watched = (item for item in message.status.conditions if item.type in (READY, HEALTHY))
+    return next((item for item in watched if item.status == "False"), None)
+
+
+def cluster_uid(view: Any) -> str:
+    """Return what `status.cluster` is in this cluster's backups. `view` is a view of the cache.
+
+    Unlike the cluster ID, it survives `recover`, `store migrate` and `backup restore`.
+    """
+    entry = view.get("namespaces", "", "kube-system")
+    return str(entry.message.metadata.uid) if entry else ""
+
+
+def schedule_history(view: Any, schedule: BackupSchedule, cluster: str) -> list[Backup]:
+    """Return the backups that a cluster made for a schedule in its repository, oldest first."""
+    history = [
+        entry.message
+        for entry in view.by_index(BACKUPS, BY_SCHEDULE, schedule.metadata.name)
+        if entry.message.spec.repository == schedule.spec.template.repository
+        and entry.message.status.cluster in ("", cluster)
+    ]
+    return sorted(history, key=age_order)
+
+
+def hook_namespace(spec: BackupSpec, hook: BackupHook) -> str:
+    """Return the namespace of a hook's pods, or "" if the spec does not determine it."""
+    return hook.namespace or (spec.namespaces[0] if len(spec.namespaces) == 1 else "")
+
+
+def creator(user: UserInfo) -> Identity:
+    """Return the identity that `status.creator` records."""
+    extra = tuple((key, tuple(values.items)) for key, values in sorted(user.extra.items()))
+    return Identity(user.username, tuple(user.groups), user.uid, extra)
+
+
+def scope_text(spec: BackupSpec) -> str:
+    """Return what a backup covers, for a table."""
+    return ",".join(spec.namespaces) or "<cluster>"
+
+
+def size_bytes(backup: Backup) -> int:
+    """Return the size of the files in a backup."""
+    return sum(volume.bytes for volume in backup.status.volumes)
+
+
+def unprotected(backup: Backup) -> list[BackupSkippedClaim]:
+    """Return the skipped claims that may hold data which their owners expect in the backup."""
+    return [skipped for skipped in backup.status.skipped if skipped.reason not in _HARMLESS]
+
+
+def warnings(backup: Backup) -> list[str]:
+    """Return what a user should know about a backup although it did not fail."""
+    status = backup.status
+    return [
+        *status.warnings,
+        *(
+            f"claim {volume.namespace}/{volume.claim}: {volume.warning}"
+            for volume in status.volumes
+            if volume.warning
+        ),
+        *(
+            f"claim {skipped.namespace}/{skipped.claim} was skipped: {skipped.message}"
+            for skipped in unprotected(backup)
+        ),
+    ]
+
+
+def summary(backup: Backup) -> str:
+    """Return in one line what is wrong with a backup or what it is doing, or ""."""
+    if text := damage(backup) or backup.status.message:
+        return text
+    texts = warnings(backup)
+    more = f" (and {len(texts) - 1} more warnings)" if len(texts) > 1 else ""
+    return texts[0] + more if texts else ""
+
+
+def size_text(size: float) -> str:
+    """Format a number of bytes, such as "512B" or "1.5Gi"."""
+    for unit in ("B", "Ki", "Mi", "Gi"):
+        if size < 1024:
+            return f"{size:.{unit != 'B':d}f}{unit}"
+        size /= 1024
+    return f"{size:.1f}Ti"
