@@ -256,7 +256,7 @@ class BackupRun:
             async with asyncio.TaskGroup() as tasks:
                 for node_groups in by_node.values():
                     tasks.create_task(save_on_node(node_groups))
-        except* ApiError as errors:
+        except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
         finally:
             reporting.cancel()

@@ -44,19 +44,23 @@ class RepositoryWorker:
         self._sync_at = self._delete_at = 0.0
         self._sync_retry_s = self._delete_retry_s = RETRY_S_MIN
         self._is_open = False
+        self._has_new_secret = False
+        """Whether the volumes' passwords, which derive from the Secret's, may have changed."""
         self._invalid_manifests: set[str] = set()
         """The snapshots that were read and commit nothing, such as truncated ones."""
 
     async def run(self) -> None:
         """Run until cancelled."""
-        term, settings = self._term, None
+        term = self._term
+        settings: tuple[int, int | None] | None = None
         try:
             while entry := term.current(backups.REPOSITORIES, self._repository):
                 change, self._repository = term.next_change, entry.message
                 reference = entry.message.spec.secretRef
                 secret = term.cache.get("secrets", reference.namespace, reference.name)
-                latest = entry.message.metadata.generation, secret and secret.revision
+                latest = entry.message.metadata.generation, secret.revision if secret else None
                 if latest != settings:
+                    self._has_new_secret |= settings is not None and settings[1] != latest[1]
                     settings, self._is_open = latest, False
                     self._sync_at = self._delete_at = 0.0
                 if term.clock() >= self._sync_at:
@@ -71,6 +75,7 @@ class RepositoryWorker:
         period_s = self._repository.spec.syncPeriodSeconds
         try:
             ready = "True", "Synced", await self._list()
+            await self._follow_password()
         except ResticError as error:
             ready = "False", error.cause, error.message
         except ApiError as error:
@@ -126,6 +131,14 @@ class RepositoryWorker:
             batch = manifests[start : start + MANIFESTS_AT_ONCE_MAX]
             problems += await self._import(repository, batch, ids)
         return f"cannot list {len(problems)} of its backups: {problems[0]}" if problems else ""
+
+    async def _follow_password(self) -> None:
+        """After a change of the Secret, let the nodes open the existing volumes again."""
+        if self._has_new_secret and not self._repository.spec.readOnly:
+            good = filter(backups.is_good, catalog.listed(self._term.cache, self._name))
+            for namespace in sorted({item.namespace for b in good for item in b.status.volumes}):
+                await self._term.repository(self._name).prepare_volumes(namespace)
+        self._has_new_secret = False
 
     async def _import(
         self,

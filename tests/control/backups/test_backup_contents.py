@@ -90,6 +90,7 @@ def test_a_truncated_or_foreign_archive_is_rejected(data: bytes) -> None:
 
 def test_no_truncated_manifest_commits_a_backup() -> None:
     original = backup("a", volumes=[{"namespace": "shop", "claim": "data", "snapshot": SNAPSHOT}])
+    original.spec.repository = "main"
     data = manifest.encode(original)
     assert manifest.decode(data) == original
     assert not any(manifest.decode(data[:length]) for length in range(len(data)))

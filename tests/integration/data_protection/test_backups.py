@@ -177,3 +177,15 @@ def test_a_killed_process_leaves_no_bad_backup(lab: Cluster, victim: str, step: 
     status = final_status(lab, name)
     assert (status["phase"], len(status["volumes"])) == ("Completed", 2), status
     backup(lab, "verify", name)
+
+
+def test_the_password_can_be_changed(lab: Cluster, directory: Path) -> None:
+    backup(lab, "create", "rekeyed", "-n", "shop")
+    (new := directory / "new-password").write_text("another password")
+    for part in ("objects", "volumes/shop"):
+        restic(directory, part, "key", "add", f"--new-password-file={new}")
+    patch = json.dumps({"stringData": {"password": new.read_text()}})
+    lab.holdfast("patch", "secret/backup-repository-main", "-n", "kube-system", "-p", patch)
+    keys = directory / "repository/volumes/shop/keys"
+    until(lambda: len(list(keys.glob("?" * 64))) == 4, "the nodes' key is added", WAIT_S)
+    backup(lab, "verify", "rekeyed")
