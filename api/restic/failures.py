@@ -102,6 +102,7 @@ _CAUSES = tuple(
             ResticCause.DAMAGED,
             r"ciphertext verification failed|invalid data|hash (does not match|mismatch)|wrong hash"
             r"|not found in (repository|index)|repository contains errors|unknown blob|is damaged"
+            r"|nonce is invalid|decrypting blob"
             r"|(<(data|index)/\w+>|streampack).*(no such file|not exist|eof|too short)",
             "the repository {url} is damaged: {detail}",
         ),
