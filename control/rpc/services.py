@@ -161,7 +161,6 @@ def build_handlers(
     authenticate, require, verbs = parts.authenticate, parts.require, parts.verbs
     flow_control = verbs.flow_control
     engine, cache = parts.engine, parts.cache
-    backup_engine = parts.encryption.stored if parts.encryption else engine
     streams = PodStreams(cache, parts.streams, require, flow_control, parts.registry.admission)
     ask_node = partial(ask_by_ticket, parts.streams)
     past_usage = UsageHistoryHandler(cache, parts.usage_ledger, ask_node, clock, require)
@@ -172,10 +171,7 @@ def build_handlers(
         cluster.ClusterService(
             engine, cache, authenticate, parts.group, clock, require, flow_control
         ).handler(),
-        backups.BackupService(backup_engine, cache, parts.ca, authenticate, clock).handler(),
-        RepositoryBackupsService(cache, parts.registry, parts.restic_dir, clock).handler(
-            authenticate, require
-        ),
+        *_backup_handlers(parts, clock),
         access.AccessService(deps, clock, rng).handler(),
         DashboardService(parts.dashboard, authenticate, require, flow_control).handler(),
         SessionsService(
@@ -203,4 +199,15 @@ def build_handlers(
             authenticate
         ),
         PlanningService(parts.planner, cache, authenticate, require, flow_control).handler(),
+    ]
+
+
+def _backup_handlers(
+    parts: ServiceDependencies, clock: Callable[[], float]
+) -> list[grpc.GenericRpcHandler]:
+    stored = parts.encryption.stored if parts.encryption else parts.engine
+    repositories = RepositoryBackupsService(parts.cache, parts.registry, parts.restic_dir, clock)
+    return [
+        backups.BackupService(stored, parts.cache, parts.ca, parts.authenticate, clock).handler(),
+        repositories.handler(parts.authenticate, parts.require),
     ]
