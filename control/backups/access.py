@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+import holdfast.api.restic.layout as layout
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import backups
-from holdfast.api.restic import layout
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup

@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import orjson
 
+import holdfast.control.cache.served_kinds as served_kinds
 from holdfast.api import kinds
 from holdfast.api.codec.encode import to_json
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.objects import backups
 from holdfast.api.objects.storage import claims
-from holdfast.control.cache import served_kinds
 
 if TYPE_CHECKING:
     from holdfast.api.kinds import Kind
@@ -136,7 +136,7 @@ def _to_object(path: str, content: bytes) -> ArchivedObject:
     raise ValueError(f"it has the unexpected file {path[:200]!r}")
 
 
-class ObjectSelection:
+class ArchiveSelection:
     """Chooses from an archive, in its order, what `select` would have chosen from the cluster."""
 
     def __init__(self, namespaces: Sequence[str]) -> None:

@@ -38,7 +38,7 @@ class BackupDispatcher:
     async def run(self) -> None:
         """Run until cancelled."""
         term = self._term
-        controllers = [BackupScheduleController(), BackupObjectController()]
+        controllers = (BackupScheduleController(), BackupObjectController())
         runner = ControllerRunner(term.cache, term.registry, controllers, term.clock, term.recorder)
         with contextlib.ExitStack() as subscriptions:
             for resource in (backups.REPOSITORIES, backups.BACKUPS, operations.RESOURCE):

@@ -24,7 +24,7 @@ from holdfast.api.rpc.v1 import backups_pb2 as wire
 from holdfast.control.access import authorize, decide
 from holdfast.control.audit import recording
 from holdfast.control.backups import access, visibility
-from holdfast.control.backups.archive import ArchivedObject, ObjectSelection
+from holdfast.control.backups.archive import ArchivedObject, ArchiveSelection
 from holdfast.control.backups.repository import OpenedRepository
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.timeslice import Slices
@@ -43,7 +43,7 @@ _DAMAGE = (ResticCause.DAMAGED, ResticCause.NO_SNAPSHOT, ResticCause.NO_REPOSITO
 _WRITE_ATTEMPTS = 5
 
 
-class BackupReader:
+class RepositoryReader:
     """The methods raise ApiError. `work_dir` is restic's, and `clock` returns Unix seconds."""
 
     def __init__(
@@ -80,7 +80,7 @@ class BackupReader:
                 )
                 raise ApiError(Reason.NOT_FOUND, message)
         is_reduced = visible is not backup
-        selection = ObjectSelection(
+        selection = ArchiveSelection(
             request.namespaces or (visible.status.namespaces if is_reduced else ())
         )
         may_read, slices = self._object_permission(caller), Slices()
@@ -128,7 +128,7 @@ class BackupReader:
     def _readable(self, name: str, caller: Identity) -> tuple[Backup, Backup]:
         """Return a completed backup, and what the caller may see of it."""
         entry = self._cache.get(backups.BACKUPS, "", name)
-        visible = entry and self._visibility(caller)(entry.message)
+        visible = self._visibility(caller)(entry.message) if entry else None
         if entry is None or visible is None:
             raise not_found(backups.BACKUPS, name)
         if reason := backups.unreadable_reason(visible):
@@ -193,7 +193,8 @@ class BackupReader:
             (result,) = await self._registry.commit([intent], identity.for_controller("backup"))
             if not isinstance(result, ApiError):
                 return
-        raise ApiError(result.reason, f"{message}, but that was not recorded: {result.message}")
+            error = result
+        raise ApiError(error.reason, f"{message}, but that was not recorded: {error.message}")
 
 
 def _parts(repository: OpenedRepository, backup: Backup) -> Iterator[tuple[str, Restic, str]]:

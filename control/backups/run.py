@@ -277,7 +277,7 @@ class BackupRun:
         task.backup.max_pause_s = backup.spec.maxPauseSeconds
         for location in group.locations:
             task.backup.volumes.add(location=location, parent=parents.get(location.claim, ""))
-        done_bytes = None
+        done_bytes: int | None = None
 
         def on_progress(update: VolumeTaskUpdate) -> None:
             nonlocal done_bytes

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from google.protobuf.message import Message
 
     from holdfast.api.identity import Identity
-    from holdfast.control.backups.reader import BackupReader
+    from holdfast.control.backups.reader import RepositoryReader
     from holdfast.control.cache import Cache
     from holdfast.control.registry import Registry
     from holdfast.control.verbs.verbs import RequireLeader
@@ -34,10 +34,10 @@ class RepositoryBackupsService:
         self._arguments = cache, registry, work_dir, clock
 
     @cached_property
-    def _reader(self) -> BackupReader:
-        from holdfast.control.backups.reader import BackupReader  # Many clusters never need it.
+    def _reader(self) -> RepositoryReader:
+        from holdfast.control.backups.reader import RepositoryReader  # Many clusters never need it.
 
-        return BackupReader(*self._arguments)
+        return RepositoryReader(*self._arguments)
 
     def handler(self, authenticate: Authenticate, require: RequireLeader) -> grpc.GenericRpcHandler:
         """Return the handler to register with the gRPC server."""

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+import holdfast.api.restic.layout as layout
 from holdfast.api import cron, names
 from holdfast.api.objects import backups, labels
 from holdfast.api.objects.field_errors import IMMUTABLE
-from holdfast.api.restic import layout
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import (

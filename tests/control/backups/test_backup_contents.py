@@ -78,7 +78,7 @@ async def test_an_archive_is_a_tar_file_of_a_namespace_and_what_belongs_to_it() 
     }
     items = decoded(data)
     assert [json.loads(item.json)["metadata"]["name"] for item in items] == [i.name for i in items]
-    selection = archive.ObjectSelection(["default"])
+    selection = archive.ArchiveSelection(["default"])
     assert set(filter(selection.includes, decoded(encoded(world, [])))) == set(items)
 
 
