@@ -131,7 +131,7 @@ def test_damage_is_found_and_reported(lab: Cluster, tmp_path: Path) -> None:
     assert "Damaged" in lab.run("backup", "list")
     lab.eventually("BackupDamaged", "get", "backupschedules")
     assert "is damaged" in lab.attempt("why", "backup/victim").out
-    assert "BackupDamaged" in lab.attempt("why", "-A").out
+    assert "backupschedule/rare" in lab.attempt("why", "-A").out
     assert "backupschedule/rare" in lab.attempt("check").out
     assert 'holdfast_backup_schedule_healthy{schedule="rare"} 0' in lab.run("get", "--raw=/metrics")
 
