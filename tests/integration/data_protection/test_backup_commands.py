@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import shutil
 from collections.abc import Iterator
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +19,7 @@ from holdfast.api.client import backups as service
 from tests.cli import objects
 from tests.cli.commands.test_namespace_users import BINDING
 from tests.cli.harness import Cluster, cluster
+from tests.integration.store.etcd_servers import free_ports
 from tests.machines.light.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
@@ -49,8 +52,14 @@ spec:
 
 
 @pytest.fixture(scope="module")
-def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with cluster(tmp_path_factory.mktemp("backups")) as instance:
+def metrics_port() -> int:
+    return free_ports(1)[0]
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory: pytest.TempPathFactory, metrics_port: int) -> Iterator[Cluster]:
+    directory = tmp_path_factory.mktemp("backups")
+    with cluster(directory, "--metrics-port", str(metrics_port)) as instance:
         instance.run("apply", "-f", "-", stdin=objects.SECRET)
         viewer = BINDING.format(user="viewer", kind="ClusterRole", role="view")
         instance.run("apply", "-f", "-", stdin=viewer)
@@ -121,7 +130,7 @@ def test_a_schedule_takes_and_expires_backups(lab: Cluster, tmp_path: Path) -> N
     assert "its newest good backup is often-" in lab.run("why", "backupschedule/often")
 
 
-def test_damage_is_found_and_reported(lab: Cluster, tmp_path: Path) -> None:
+def test_damage_is_found_and_reported(lab: Cluster, tmp_path: Path, metrics_port: int) -> None:
     lab.run("backup", "schedule", "rare", "--cron=@yearly")
     lab.run("backup", "create", "victim", "--from-schedule=rare")
     assert "is intact" in lab.run("backup", "verify", "victim")
@@ -133,7 +142,10 @@ def test_damage_is_found_and_reported(lab: Cluster, tmp_path: Path) -> None:
     assert "is damaged" in lab.attempt("why", "backup/victim").out
     assert "backupschedule/rare" in lab.attempt("why", "-A").out
     assert "backupschedule/rare" in lab.attempt("check").out
-    assert 'holdfast_backup_schedule_healthy{schedule="rare"} 0' in lab.run("get", "--raw=/metrics")
+    with contextlib.closing(HTTPConnection("127.0.0.1", metrics_port)) as connection:
+        connection.request("GET", "/metrics")
+        metrics = connection.getresponse().read().decode()
+    assert 'holdfast_backup_schedule_healthy{schedule="rare"} 0' in metrics
 
 
 def test_a_vanished_repository_is_not_replaced_by_an_empty_one(
