@@ -256,7 +256,7 @@ class BackupRun:
             async with asyncio.TaskGroup() as tasks:
                 for node_groups in by_node.values():
                     tasks.create_task(save_on_node(node_groups))
-        except* ApiError as errors:
+        except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
         finally:
             reporting.cancel()
@@ -277,7 +277,7 @@ class BackupRun:
         task.backup.max_pause_s = backup.spec.maxPauseSeconds
         for location in group.locations:
             task.backup.volumes.add(location=location, parent=parents.get(location.claim, ""))
-        done_bytes = None
+        done_bytes: int | None = None
 
         def on_progress(update: VolumeTaskUpdate) -> None:
             nonlocal done_bytes

@@ -174,10 +174,7 @@ def build_handlers(
         cluster.ClusterService(
             engine, cache, authenticate, parts.group, clock, require, flow_control
         ).handler(),
-        backups.BackupService(backup_engine, cache, parts.ca, authenticate, clock).handler(),
-        RepositoryBackupsService(cache, parts.registry, parts.restic_dir, clock).handler(
-            authenticate, require
-        ),
+        *_backup_handlers(parts, clock),
         access.AccessService(deps, clock, rng).handler(),
         DashboardService(parts.dashboard, authenticate, require, flow_control).handler(),
         SessionsService(
@@ -206,4 +203,15 @@ def build_handlers(
             authenticate
         ),
         PlanningService(parts.planner, cache, authenticate, require, flow_control).handler(),
+    ]
+
+
+def _backup_handlers(
+    parts: ServiceDependencies, clock: Callable[[], float]
+) -> list[grpc.GenericRpcHandler]:
+    stored = parts.encryption.stored if parts.encryption else parts.engine
+    repositories = RepositoryBackupsService(parts.cache, parts.registry, parts.restic_dir, clock)
+    return [
+        backups.BackupService(stored, parts.cache, parts.ca, parts.authenticate, clock).handler(),
+        repositories.handler(parts.authenticate, parts.require),
     ]

@@ -78,7 +78,7 @@ async def test_an_archive_is_a_tar_file_of_a_namespace_and_what_belongs_to_it() 
     }
     items = decoded(data)
     assert [json.loads(item.json)["metadata"]["name"] for item in items] == [i.name for i in items]
-    selection = archive.ObjectSelection(["default"])
+    selection = archive.ArchiveSelection(["default"])
     assert set(filter(selection.includes, decoded(encoded(world, [])))) == set(items)
 
 
@@ -90,6 +90,7 @@ def test_a_truncated_or_foreign_archive_is_rejected(data: bytes) -> None:
 
 def test_no_truncated_manifest_commits_a_backup() -> None:
     original = backup("a", volumes=[{"namespace": "shop", "claim": "data", "snapshot": SNAPSHOT}])
+    original.spec.repository = "main"
     data = manifest.encode(original)
     assert manifest.decode(data) == original
     assert not any(manifest.decode(data[:length]) for length in range(len(data)))

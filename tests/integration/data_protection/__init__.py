@@ -1,1 +1,0 @@
-"""Backups, snapshots and volume moves with real containers."""
