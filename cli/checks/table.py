@@ -18,8 +18,8 @@ from typing import Any
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.evaluators import cluster, installation, machine, security, versions
 from holdfast.cli.checks.evaluators.federation import check_federation
-from holdfast.cli.checks.evaluators.volume_moves import check_volume_moves
 from holdfast.cli.checks.evaluators.restores import RestoresFact, check_restores
+from holdfast.cli.checks.evaluators.volume_moves import check_volume_moves
 from holdfast.cli.checks.results import HealthCheck
 
 CHECKS: tuple[HealthCheck[Any], ...] = (

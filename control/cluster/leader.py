@@ -37,9 +37,9 @@ from holdfast.control.registry import bootstrap
 from holdfast.control.registry.shipped_crds import GATEWAY_API, VOLUME_SNAPSHOTS, install_crds
 from holdfast.control.scheduler.loop import SchedulerLoop
 from holdfast.control.store.engine import StoreError
-from holdfast.control.volumes.moves.component import MoveDependencies, run_moves
 from holdfast.control.volumes import snapshot_class
 from holdfast.control.volumes.local_driver import LocalCsiDriver
+from holdfast.control.volumes.moves.component import MoveDependencies, run_moves
 
 if TYPE_CHECKING:
     import numpy as np

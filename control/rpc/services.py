@@ -163,7 +163,6 @@ def build_handlers(
     parts.revocations.listen(parts.sessions.revoked)
     authenticate, require, verbs = parts.authenticate, parts.require, parts.verbs
     engine, cache, flow_control = parts.engine, parts.cache, verbs.flow_control
-    backup_engine = parts.encryption.stored if parts.encryption else engine
     streams = PodStreams(cache, parts.streams, require, flow_control, parts.registry.admission)
     ask_node = partial(ask_by_ticket, parts.streams)
     past_usage = UsageHistoryHandler(cache, parts.usage_ledger, ask_node, clock, require)

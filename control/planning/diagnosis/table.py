@@ -16,8 +16,8 @@ from holdfast.control.controllers.gateway.gateway_api.objects import ROUTES
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import (
     autoscalers,
-    federation,
     backups,
+    federation,
     generic,
     network_policies,
     nodes,
