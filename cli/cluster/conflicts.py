@@ -24,7 +24,7 @@ from holdfast.cli.cluster.settings import LocalClusterSettings
 OUR_ROUTES = "72"
 """The protocol number of netproxy's routes.
 
-These routes never count as a conflict, because the next netproxy corrects or removes them.
+These routes are no conflict for a cluster whose netproxy runs on the host, and corrects them.
 """
 _LAN_BRIDGE = re.compile(r"hf-[0-9a-f]{4}")
 """Matches the bridge that connects the node namespaces of `holdfast up --nodes N`."""
@@ -98,11 +98,16 @@ def other_clusters(settings: LocalClusterSettings, host_state: HostState) -> lis
 
 
 def stale_bridges(settings: LocalClusterSettings, host_state: HostState) -> list[str]:
-    """Return the bridges left by stopped clusters. Only valid if no other cluster is running."""
+    """Return the bridges left by stopped clusters. Only valid if no other cluster is running.
+
+    A cluster with --node-cidr runs beside others, and leaves their bridges alone.
+    """
+    if settings.node_cidr:
+        return []
     alive = any(program.directory == settings.data_dir for program in host_state.programs)
     in_use = {
         network.bridge_name(settings),
-        *([BRIDGE] if alive and not settings.multi_node else []),
+        *([BRIDGE] if alive and not settings.has_namespaces else []),
     }
     names = [link.name for link in host_state.links]
     return [name for name in names if _is_ours(name) and name not in in_use]
@@ -122,7 +127,7 @@ def find_conflicts(settings: LocalClusterSettings, host_state: HostState) -> lis
     cannot conflict over the network's addresses and routes.
     """
     clashes = _split_cluster(settings, host_state.cluster_ids)
-    if not settings.hollow:
+    if not (settings.hollow or settings.node_cidr):
         clashes += [
             _other_cluster_conflict(program) for program in other_clusters(settings, host_state)
         ]
@@ -140,11 +145,12 @@ def find_conflicts(settings: LocalClusterSettings, host_state: HostState) -> lis
             for wanted in ip_families.parse_ranges(flag, text)
             if (interface := _interface_using(wanted, settings, host_state))
         ]
-    lans = [f"{network.LAN}.0/24", *([f"{network.IPV6_LAN}/64"] if settings.has_ipv6 else [])]
-    for lan in lans if settings.has_lan else ():
-        if interface := _interface_using(ip_network(lan), settings, host_state):
-            message = f"{lan}, where --nodes puts the nodes, is in use by {interface}"
-            clashes.append(HostConflict(message, "free it first"))
+    for lan in network.node_networks(settings) if settings.has_lan else ():
+        if interface := _interface_using(ip_network(lan.cidr), settings, host_state):
+            flag = "--node-cidr" if settings.node_cidr else "--nodes"
+            message = f"{lan.cidr}, where {flag} puts the nodes, is in use by {interface}"
+            fix = "choose another range" if settings.node_cidr else "free it first"
+            clashes.append(HostConflict(message, fix))
     return clashes
 
 
@@ -183,7 +189,7 @@ def _split_cluster(
 def _other_cluster_conflict(program: NodeProcess) -> HostConflict:
     directory = program.directory
     if program.by_up:
-        fix = f"stop it with `holdfast down --data-dir {directory}` first"
+        fix = f"stop it with `holdfast down --data-dir {directory}` first, or use --node-cidr"
         return HostConflict(f"the cluster in {directory} uses this machine's network", fix)
     fix = f"stop its `holdfast {program.name}` first"
     return HostConflict("this machine is a node of another cluster", fix)
@@ -194,6 +200,8 @@ def _interface_using(
 ) -> str:
     """Return the interface that has an address or a route in a range, or "" if there is none."""
     own_links = {link.name for link in host.links if _is_ours(link.name)}
+    if settings.node_cidr:  # What other clusters have set up stays, so it counts.
+        own_links = {network.bridge_name(settings)}
     foreign = [link for link in host.links if link.name not in own_links]
     dns = ip_address(settings.dns)
     used: Iterable[str] = (
@@ -207,7 +215,7 @@ def _interface_using(
             route.link
             for route in host.routes
             if route.link not in own_links
-            and route.protocol != OUR_ROUTES
+            and (route.protocol != OUR_ROUTES or settings.node_cidr)
             and route.destination.network_address in ip_range
             and route.destination.prefixlen >= ip_range.prefixlen
         ),

@@ -72,14 +72,15 @@ def processes(settings: LocalClusterSettings) -> list[ProcessSpec]:
             for program in PROGRAMS.values()
             if program.role is MachineRole.NODE and program is not NODE
         ]
-    if settings.multi_node:
+    if settings.multi_node and not settings.node_cidr:
         specs.append(_host_netproxy(settings))
     return specs
 
 
 def control_address(settings: LocalClusterSettings) -> str:
     """Return the address at which nodes reach the control nodes."""
-    return network.GATEWAY if settings.multi_node else "127.0.0.1"
+    gateway = network.node_network(settings.node_cidr).gateway
+    return gateway if settings.has_namespaces else "127.0.0.1"
 
 
 def restart_delay_s(failures: int, ran_s: float) -> float:
@@ -98,9 +99,10 @@ def _control(settings: LocalClusterSettings, number: int) -> ProcessSpec:
     The first control node creates the cluster, and the others join it.
     """
     # The order matters: nodes and the kubeconfig try the addresses in this order.
-    listen = [*([network.GATEWAY] if settings.multi_node else []), "127.0.0.1"]
+    listen = [*([control_address(settings)] if settings.has_namespaces else []), "127.0.0.1"]
     if settings.families[0] == ip_families.IPV6:  # for the `kubernetes` Service
-        listen.append("::1" if settings.hollow else network.IPV6_GATEWAY)
+        gateway = network.node_network(settings.node_cidr, ip_families.IPV6).gateway
+        listen.append("::1" if settings.hollow else gateway)
     flags = [flag for address in listen for flag in ("--listen", address)]
     directory, port = settings.control_dir(number), settings.control_port(number)
     if settings.on_etcd:
@@ -139,7 +141,7 @@ def _containerd(settings: LocalClusterSettings, node: str) -> ProcessSpec:
     return ProcessSpec(
         f"containerd-{node}",
         RUNTIME,
-        (*arguments, "--hostname", node) if settings.multi_node else arguments,
+        (*arguments, "--hostname", node) if settings.has_namespaces else arguments,
         _namespace(settings, node),
         signals_ready=False,
     )
@@ -251,4 +253,4 @@ def _hollow(settings: LocalClusterSettings) -> ProcessSpec:
 
 
 def _namespace(settings: LocalClusterSettings, node: str) -> str:
-    return network.namespace_name(settings, node) if settings.multi_node else ""
+    return network.namespace_name(settings, node) if settings.has_namespaces else ""

@@ -70,6 +70,11 @@ class LocalClusterSettings:
     """The packet filter for Services. With "auto", each netproxy keeps the one it used before."""
     kubelet_port: int = kubelet.PORT
     """The port on which each node can be scraped, or 0."""
+    node_cidr: str = ""
+    """The /24 of a cluster that shares this machine with others, or "".
+
+    With it, even a single node has a network namespace, and the host runs no netproxy.
+    """
 
     @property
     def pods(self) -> str:
@@ -95,10 +100,10 @@ class LocalClusterSettings:
     def has_lan(self) -> bool:
         """Return whether the nodes' addresses are on a bridge that this cluster creates.
 
-        Several nodes always need the bridge. A single node needs it for IPv6, because the machine
-        may have no IPv6 address, and pods' traffic cannot be forwarded to ::1.
+        Nodes in namespaces always need the bridge. A node on the host needs it for IPv6, because
+        the machine may have no IPv6 address, and pods' traffic cannot be forwarded to ::1.
         """
-        return self.multi_node or (self.has_ipv6 and not self.hollow)
+        return self.has_namespaces or (self.has_ipv6 and not self.hollow)
 
     @property
     def tag(self) -> str:
@@ -114,6 +119,11 @@ class LocalClusterSettings:
     def multi_node(self) -> bool:
         """Return whether there are several real nodes, which each need a network namespace."""
         return self.nodes > 1 and not self.hollow
+
+    @property
+    def has_namespaces(self) -> bool:
+        """Return whether the nodes run in network namespaces instead of the host's network."""
+        return self.multi_node or bool(self.node_cidr)
 
     @property
     def node_names(self) -> list[str]:
@@ -244,7 +254,12 @@ def merge_flags(
             f"{data_dir} holds a cluster with --runtime {stored.runtime}: "
             f"remove it first (holdfast down --purge) or choose another --data-dir"
         )
-    if stored and not stored.hollow and nodes and (nodes > 1) != (stored.nodes > 1):
+    if (
+        stored
+        and not (stored.hollow or stored.node_cidr)
+        and nodes
+        and (nodes > 1) != (stored.nodes > 1)
+    ):
         raise _invalid(
             f"{data_dir} holds a cluster of {stored.nodes} node(s): one node uses this machine's "
             f"network, several have namespaces; remove it first or choose another --data-dir"
@@ -302,6 +317,36 @@ def with_ranges(
         if pod_range.overlaps(service_range):
             raise _invalid(f"--pod-cidr {pod_range} and --service-cidr {service_range} overlap")
     return replace(settings, pod_cidr=pods or settings.pod_cidr, service_cidr=services)
+
+
+def with_node_cidr(
+    settings: LocalClusterSettings, stored: LocalClusterSettings | None, text: str | None
+) -> LocalClusterSettings:
+    """Return the settings with --node-cidr (`text`) applied, if it was given.
+
+    Raises ApiError for an invalid range, and for a change to an existing cluster.
+    """
+    if not text:
+        return settings
+    if settings.hollow:
+        raise _invalid("--node-cidr needs --runtime containerd")
+    try:
+        network, *others = ip_families.parse_ranges("--node-cidr", text)
+    except ValueError as error:
+        raise _invalid(str(error)) from None
+    if others or network.version != 4 or network.prefixlen != 24:
+        raise _invalid(f"--node-cidr must be one IPv4 /24, such as 10.89.1.0/24, not {text}")
+    if stored and stored.node_cidr != str(network):
+        current = f"with --node-cidr {stored.node_cidr}" if stored.node_cidr else "without it"
+        raise _invalid(
+            f"--node-cidr cannot change, and {settings.data_dir} holds a cluster {current}: "
+            "remove it first (holdfast down --purge) or choose another --data-dir"
+        )
+    for flag, ranges in (("--pod-cidr", settings.pods), ("--service-cidr", settings.service_cidr)):
+        for other in ip_families.parse_ranges(flag, ranges):
+            if other.version == 4 and other.overlaps(network):
+                raise _invalid(f"--node-cidr {network} and {flag} {other} overlap")
+    return replace(settings, node_cidr=str(network))
 
 
 def _ranges(

@@ -15,7 +15,7 @@ import time
 from collections.abc import Iterable
 from pathlib import Path
 
-from holdfast.api import gateway_files, podstop
+from holdfast.api import gateway_files, host_ipv6, podstop
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli.cluster import conflicts, host_state, network, plan, stop_order
 from holdfast.cli.cluster.console import StopReporter, print_line
@@ -157,9 +157,13 @@ async def remove_network(settings: LocalClusterSettings) -> None:
         return
     if settings.has_lan:  # The cluster has its own bridge for the nodes' addresses.
         await run(["ip", "-force", "-batch", "-"], network.removal_script(settings))
+    if settings.node_cidr:
+        for rule in network.host_rules(settings):
+            await run(rule.argv("--delete"))
+        return
     if conflicts.other_clusters(settings, await host_state.inspect_host(settings)):
         return
-    node, folder = ("", "host") if settings.multi_node else ("node-1", "nodes/node-1")
+    node, folder = ("", "host") if settings.has_namespaces else ("node-1", "nodes/node-1")
     flags = (
         "--name",
         node,
@@ -169,7 +173,7 @@ async def remove_network(settings: LocalClusterSettings) -> None:
     )
     failure = "packet rules were not removed"
     await _run_program("holdfast.netproxy", "--cleanup", *flags, failure=failure)
-    if not settings.multi_node:
+    if not settings.has_namespaces:
         await _run_program("holdfast.runtime", "remove-host-ports", failure=failure)
         await run(["ip", "link", "delete", BRIDGE])
 
@@ -179,17 +183,40 @@ async def build_network(settings: LocalClusterSettings) -> None:
     if not settings.has_lan:
         return
     await run(["ip", "-force", "-batch", "-"], network.host_script(settings))
-    if not settings.multi_node:
+    if not settings.has_namespaces:
         return
     for node in settings.node_names:
         name = network.namespace_name(settings, node)
-        script = network.node_script(node, has_ipv6=settings.has_ipv6)
+        script = network.node_script(node, has_ipv6=settings.has_ipv6, node_cidr=settings.node_cidr)
         await run(["ip", "-n", name, "-force", "-batch", "-"], script)
-        code, output = await run(["ip", "-n", name, "route", "get", network.GATEWAY])
+        code, output = await run(["ip", "-n", name, "route", "get", plan.control_address(settings)])
         if code:
             raise ApiError(
                 Reason.INTERNAL, f"the network of {node} was not created: {output.strip()}"
             )
+    if settings.node_cidr:
+        await _forward_for_nodes(settings)
+
+
+async def _forward_for_nodes(settings: LocalClusterSettings) -> None:
+    """Make the host the router of a cluster with --node-cidr. Raises ApiError."""
+    failure = "this machine cannot forward the nodes' traffic"
+    try:
+        await asyncio.to_thread(_enable_forwarding, has_ipv6=settings.has_ipv6)
+        for rule in network.host_rules(settings):
+            is_missing, _ = await run(rule.argv("--check"))
+            code, output = await run(rule.argv("--insert")) if is_missing else (0, "")
+            if code:
+                raise ApiError(Reason.INTERNAL, f"{failure}: {output.strip()}")
+    except OSError as error:
+        raise ApiError(Reason.INTERNAL, f"{failure}: {error}") from None
+
+
+def _enable_forwarding(*, has_ipv6: bool) -> None:
+    Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
+    if has_ipv6:
+        host_ipv6.keep_router_advertisements()
+        (host_ipv6.SETTINGS / "all" / "forwarding").write_text("1")
 
 
 async def purge(settings: LocalClusterSettings) -> None:
@@ -248,6 +275,6 @@ def _rmdir(path: Path) -> None:
 def containerd_argv(settings: LocalClusterSettings, node: str) -> list[str]:
     """Return the command that restarts a node's containerd, in order to remove orphaned pods."""
     directory = settings.node_dir(node) / "containerd"
-    namespace = network.namespace_name(settings, node) if settings.multi_node else ""
+    namespace = network.namespace_name(settings, node) if settings.has_namespaces else ""
     arguments = ("containerd", "--dir", str(directory))
     return command(ProcessSpec(f"containerd-{node}", RUNTIME, arguments, namespace))

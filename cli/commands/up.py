@@ -46,6 +46,11 @@ from holdfast.cli.cluster.settings import LocalClusterSettings
     help=f"CIDR range of Services, or one of each IP family.  [default: {SERVICE_CIDR}]",
 )
 @click.option(
+    "--node-cidr",
+    help="An IPv4 /24 for the nodes, which then all get a network namespace. Clusters with"
+    " different ranges and ports can run side by side, and reach each other.",
+)
+@click.option(
     "--proxy-mode",
     type=click.Choice(settings_module.PROXY_MODES),
     help='Packet filter for Services. "auto" keeps the mode of an existing cluster, and prefers'
@@ -76,9 +81,11 @@ def command(
     """
     data_dir, registries = data_dir.absolute(), given.pop("registries", None)
     proxy_mode, kubelet_port = given.pop("proxy_mode", None), given.pop("kubelet_port", None)
+    node_cidr = given.pop("node_cidr", None)
     saved = settings_module.load(data_dir)
     wanted = settings_module.merge_flags(saved, data_dir, **given)
     wanted = settings_module.with_ranges(wanted, saved, pod_cidr, service_cidr)
+    wanted = settings_module.with_node_cidr(wanted, saved, node_cidr)
     wanted = replace(wanted, proxy_mode=proxy_mode or wanted.proxy_mode)
     if kubelet_port is not None:
         wanted = replace(wanted, kubelet_port=kubelet_port)
