@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 import time
-from functools import partial
 
 import structlog
 
@@ -117,9 +116,7 @@ class ProxyAgent:
                 group.create_task(self._policies.run())
                 group.create_task(self._sync_forever())
                 group.create_task(self._resync_forever())
-                group.create_task(
-                    self._router.probe_forever(self._replan, partial(self._report, "peers"))
-                )
+                group.create_task(self._router.probe_forever(self._replan, self._report_probes))
                 group.create_task(self._save_snapshots())
                 if self._config.name:  # The proxy of a host that is not a node has no agent.
                     socket = self._config.credentials / unix_socket.NAME
@@ -198,8 +195,9 @@ class ProxyAgent:
         versions = state.nodes_version, self._replans, state.load_balancers_version
         nodes_changed, site_changed = versions[:2] != self._versions[:2], versions != self._versions
         if nodes_changed:
-            self._policies.set_site(site_of(self._config, state.nodes, tunnel_port=TUNNEL_PORT))
-            await self._router.plan(state.nodes, *self._node_ips())
+            await self._router.plan(state.nodes, *self._node_ips(), peers=state.peers)
+            peer_ranges = self._router.federation.ranges
+            self._policies.set_site(site_of(self._config, state.nodes, TUNNEL_PORT, peer_ranges))
             self._dead_networks = state.dead_networks
         services, drain_revision = state.unapplied(), self._informer.drain_revision
         slices_revision = self._informer.slices_revision
@@ -226,7 +224,10 @@ class ProxyAgent:
         if site_changed or site is None:
             state, peers = self.state, self._router.tunnel_peers
             health_check_ports = [check.port for check in state.checks]
-            site = build_site(self._config, state.nodes, state.pooled, peers, health_check_ports)
+            peer_ranges = self._router.federation.ranges
+            site = build_site(
+                self._config, state.nodes, state.pooled, peers, health_check_ports, peer_ranges
+            )
         if previous is None:
             applied = await self._filter.apply(Forwarding(site, self.state.ports))
         else:
@@ -262,6 +263,10 @@ class ProxyAgent:
             if await neighbours.hold(held, node_ip):
                 log.info("load balancer addresses held", addresses=sorted(held))
             self._held = held
+
+    def _report_probes(self, problems: list[str]) -> None:
+        self._report("peers", problems)
+        self._report("federation", self._router.federation_problems())
 
     def _report(self, component: str, problems: list[str]) -> None:
         """Record the problems of one component, such as "routes", and log the new ones."""

@@ -18,7 +18,8 @@ from google.protobuf.message import Message
 from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.objects import load_balancer_pool, topology, unreachable
+from holdfast.api.objects import load_balancer_pool, peer_nodes, topology, unreachable
+from holdfast.api.peernodes.v1 import peernodes_pb2
 from holdfast.netproxy.address_holder import holder_rank
 from holdfast.netproxy.dns.zone import DnsZone
 from holdfast.netproxy.filters import PortChanges
@@ -34,15 +35,18 @@ from holdfast.netproxy.forwarding import (
 )
 from holdfast.netproxy.health import HealthCheckPort
 from holdfast.netproxy.routes.desired import host_route, internal_ip, pod_cidrs, routed_node
+from holdfast.netproxy.routes.federation import PeerRoutes, peer_routes
 
 SERVICES = "services"
 ENDPOINT_SLICES = "endpointslices.discovery.k8s.io"
 NODES = "nodes"
+PEER_NODES = peer_nodes.RESOURCE
 
 RESOURCES: dict[str, type[Message]] = {
     SERVICES: core.Service,
     ENDPOINT_SLICES: discovery.EndpointSlice,
     NODES: core.Node,
+    PEER_NODES: peernodes_pb2.PeerNode,
 }
 """The resources that the proxy watches."""
 
@@ -60,7 +64,7 @@ class ProxyState:
     It keeps `zone` up to date. `node` is this host's node, or "". Ports and networks are
     derived only for the IP `families`.
 
-    `nodes_version` grows when a Node changes in a way that the proxy depends on, and
+    `nodes_version` grows when a Node or PeerNode changes in a way that the proxy depends on, and
     `load_balancers_version` when `pooled` or `checks` change. They let the caller skip the work
     that depends on all nodes or all load balancers.
     """
@@ -76,6 +80,7 @@ class ProxyState:
         self._topology_zone = ""
         self._objects: dict[str, dict[Key, bytes]] = {resource: {} for resource in RESOURCES}
         self._nodes: dict[str, core.Node] = {}
+        self._peers: dict[str, PeerRoutes] = {}
         # The EndpointSlices of each Service.
         self._slices: dict[Key, dict[Key, bytes]] = {}
         # Each Service's desired ports, those in the kernel, and the Services where the two differ.
@@ -156,6 +161,11 @@ class ProxyState:
         """All nodes, in no particular order."""
         return list(self._nodes.values())
 
+    @property
+    def peers(self) -> Collection[PeerRoutes]:
+        """The nodes of other federated clusters."""
+        return list(self._peers.values())
+
     def node(self, name: str) -> core.Node | None:
         """Return the node with this name, or None."""
         return self._nodes.get(name)
@@ -188,6 +198,14 @@ class ProxyState:
             changed = _node_facts(before) != _node_facts(after)
             self.nodes_version += changed
             return self._update_topology_zone() | changed
+        if resource == PEER_NODES:
+            if after is None:
+                del self._peers[before.metadata.name]
+            else:
+                self._peers[after.metadata.name] = peer_routes(after)
+            changed = before is None or after is None or before.spec != after.spec
+            self.nodes_version += changed
+            return changed
         if resource == SERVICES:
             return self._refresh(_key(after if before is None else before))
         return True in [self._refresh(service) for service in self._index_slice(before, after)]

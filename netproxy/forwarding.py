@@ -154,6 +154,8 @@ class ProxySite:
     """The settings for the second family of a dual-stack cluster."""
     health_check_ports: tuple[int, ...] = ()
     """The health check node ports on which this host listens, in ascending order."""
+    peer_ranges: tuple[str, ...] = ()
+    """The disjoint pod ranges of other federated clusters. Pods keep their address there too."""
 
     @property
     def family(self) -> str:

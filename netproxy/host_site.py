@@ -33,6 +33,7 @@ def build_site(
     pooled: Collection[str],
     tunnel_peers: tuple[str, ...],
     health_check_ports: Collection[int] = (),
+    peer_ranges: Collection[str] = (),
 ) -> ProxySite:
     """Return this host's network settings, from which the packet rules are built."""
     node = next((node for node in nodes if node.metadata.name == config.name), None)
@@ -46,6 +47,9 @@ def build_site(
             pooled=tuple(sorted(pooled)) if site.family == ip_families.IPV4 else (),
             tunnel_peers=tunnel_peers,
             health_check_ports=tuple(sorted(set(health_check_ports))),
+            peer_ranges=tuple(
+                cidr for cidr in peer_ranges if ip_families.family_of(cidr) == site.family
+            ),
         )
         for site in config.site.by_family()
     )

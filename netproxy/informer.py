@@ -1,4 +1,4 @@
-"""The proxy's informer, which watches Services, EndpointSlices and Nodes as the node.
+"""The proxy's informer, which watches Services, EndpointSlices, Nodes and PeerNodes as the node.
 
 The node agent on this host writes and renews the credentials, and the informer reconnects when they
 change. Without credentials or a control plane, the last known state stays in use.
@@ -15,7 +15,7 @@ from typing import NamedTuple
 from holdfast.api.client import Client, Event, EventType, Reflector
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.tls.connection import keep_connected
-from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, RESOURCES, ProxyState
+from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, PEER_NODES, RESOURCES, ProxyState
 
 CREDENTIALS_WAIT_S = 0.25
 """The polling interval for credentials before the node has joined."""
@@ -56,7 +56,8 @@ class _EncodingReflector(Reflector):
 class ProxyInformer:
     """Keeps a `ProxyState` up to date, and calls `changed` when a sync is needed.
 
-    `directory` holds the node's credentials. `synced` is set once every resource has been listed.
+    `directory` holds the node's credentials. `synced` is set once every resource has been listed,
+    except for PeerNodes, which an older control node does not serve.
 
     `drain_revision` is the latest store revision (resourceVersion) at which the EndpointSlices were
     listed, or one was deleted or written with a terminating endpoint. The proxy reports it once its
@@ -86,7 +87,9 @@ class ProxyInformer:
                 )
                 reflectors[resource] = reflector
                 group.create_task(reflector.run())
-                sync_tasks.append(group.create_task(self._prune_after_sync(resource, reflector)))
+                pruning = group.create_task(self._prune_after_sync(resource, reflector))
+                if resource != PEER_NODES:
+                    sync_tasks.append(pruning)
             for task in sync_tasks:
                 await task
             self.drain_revision = max(self.drain_revision, reflectors[ENDPOINT_SLICES].revision)

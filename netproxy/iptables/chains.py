@@ -377,6 +377,7 @@ def _postrouting(site: ProxySite) -> list[IptablesRule]:
 def _egress(site: ProxySite) -> list[IptablesRule]:
     """Masquerade traffic that leaves the cluster. Inside it, pods keep their source address."""
     inside = [site.cluster_cidr, _MULTICAST[site.family], *map(host_route, site.gateway_for)]
+    inside += site.peer_ranges
     return [
         *(IptablesRule(RuleAction.RETURN, destination=network) for network in inside),
         IptablesRule(RuleAction.MASQUERADE),
@@ -475,7 +476,10 @@ def _forward(site: ProxySite) -> list[IptablesRule]:
     return [
         # A late packet that conntrack cannot match would reach the client from the endpoint's own
         # address, and the client would respond with a reset.
-        IptablesRule(RuleAction.DROP, source=site.cluster_cidr, states=("INVALID",)),
+        *(
+            IptablesRule(RuleAction.DROP, source=pods, states=("INVALID",))
+            for pods in (site.cluster_cidr, *site.peer_ranges)
+        ),
         IptablesRule(RuleAction.ACCEPT, marked=True),
         *(IptablesRule(RuleAction.ACCEPT, source=network) for network in networks),
         *(IptablesRule(RuleAction.ACCEPT, destination=network) for network in networks),

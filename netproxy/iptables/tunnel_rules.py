@@ -48,7 +48,10 @@ def forward_rules(site: ProxySite) -> list[IptablesRule]:
     return [
         IptablesRule(RuleAction.DROP, destination=outside, protocol="udp", port=TUNNEL_PORT),
         # TCP then fits the tunnel from its first segment, even if a client's firewall drops ICMP.
-        IptablesRule(RuleAction.CLAMP_MSS, destination=site.cluster_cidr, protocol="tcp"),
+        *(
+            IptablesRule(RuleAction.CLAMP_MSS, destination=pods, protocol="tcp")
+            for pods in (site.cluster_cidr, *site.peer_ranges)
+        ),
     ]
 
 

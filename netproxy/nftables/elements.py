@@ -18,6 +18,7 @@ from holdfast.netproxy.nftables.layout import (
     EXTRA_CLUSTER_IPS,
     GATEWAY_FOR,
     HAIRPIN,
+    PEER_RANGES,
     POOLED,
     RESTRICTED,
     TUNNEL_PEERS,
@@ -117,8 +118,10 @@ def site_entries(site: ProxySite) -> TableEntries:
         for address in addresses
         if family_of(address) is family
     ]
+    elements += [(PEER_RANGES, cidr) for cidr in site.peer_ranges]
     if site.tunnel_peers:
-        elements += [(TUNNEL_PORTS, str(TUNNEL_PORT)), (TUNNEL_RANGES, site.cluster_cidr)]
+        elements.append((TUNNEL_PORTS, str(TUNNEL_PORT)))
+        elements += [(TUNNEL_RANGES, cidr) for cidr in (site.cluster_cidr, *site.peer_ranges)]
     return TableEntries(dict.fromkeys(elements, ""))
 
 

@@ -60,7 +60,9 @@ TUNNEL_PEERS = "tunnel-peers"
 TUNNEL_PORTS = "tunnel-ports"
 """The tunnel's UDP port. It is empty on a host without a tunnel, which disables the rules."""
 TUNNEL_RANGES = "tunnel-ranges"
-"""The range of all pods. It is empty on a host without a tunnel, too."""
+"""The pod ranges of all clusters. It is empty on a host without a tunnel, too."""
+PEER_RANGES = "peer-ranges"
+"""The pod ranges of other federated clusters."""
 REVISION = "revision"
 """A number that changes with every transaction, which shows that the table is the expected one."""
 
@@ -191,6 +193,7 @@ class TableLayout:
             ("set", TUNNEL_PEERS, f"type {address}"),
             ("set", TUNNEL_PORTS, "type inet_service"),
             ("set", TUNNEL_RANGES, f"type {address}; flags interval"),
+            ("set", PEER_RANGES, f"type {address}; flags interval"),
             ("set", HAIRPIN, f"type {address} . {address}"),
             ("set", RESTRICTED, f"type {keys[FrontendKind.ADDRESS]}"),
         ]
@@ -264,7 +267,10 @@ class TableLayout:
         )
         # A late packet that conntrack cannot match would reach the client from the endpoint's own
         # address, and the client would respond with a reset.
-        invalid = f"{ip} saddr {self.cluster_cidr} ct state invalid drop"
+        invalid = (
+            f"{ip} saddr {self.cluster_cidr} ct state invalid drop",
+            f"ct state invalid {ip} saddr @{PEER_RANGES} drop",
+        )
         return [
             _base_chain("nat", "prerouting", -110, ("jump address", not_loopback)),
             _base_chain("nat", "output", -110, ("jump address", from_host)),
@@ -272,7 +278,7 @@ class TableLayout:
             _base_chain("nat", "postrouting", 90, postrouting),
             _base_chain("filter", "input", -10, filter_input),
             _base_chain("filter", "output", -10, (closed, unserved)),
-            _base_chain("filter", "forward", -10, (closed, unserved, invalid, *self._tunnel())),
+            _base_chain("filter", "forward", -10, (closed, unserved, *invalid, *self._tunnel())),
         ]
 
     def _tunnel(self) -> tuple[str, ...]:
@@ -375,7 +381,7 @@ class TableLayout:
 
     def _egress(self) -> NftChain:
         """Masquerade traffic that leaves the cluster. Inside it, pods keep their source address."""
-        inside = (self.cluster_cidr, self.family.multicast, f"@{GATEWAY_FOR}")
+        inside = (self.cluster_cidr, self.family.multicast, f"@{GATEWAY_FOR}", f"@{PEER_RANGES}")
         rules = [f"{self.family.name} daddr {network} return" for network in inside]
         return NftChain("egress", (*rules, "masquerade fully-random"))
 

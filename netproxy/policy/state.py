@@ -51,8 +51,16 @@ class PolicySite:
     """
 
 
-def site_of(config: NetproxyConfig, nodes: Collection[core.Node], tunnel_port: int) -> PolicySite:
-    """Return the site of the proxy with this configuration, given all nodes of its cluster."""
+def site_of(
+    config: NetproxyConfig,
+    nodes: Collection[core.Node],
+    tunnel_port: int,
+    peer_ranges: Collection[str] = (),
+) -> PolicySite:
+    """Return the site of the proxy with this configuration, given all nodes of its cluster.
+
+    `peer_ranges` are the pod ranges of other federated clusters, which no pod may send from.
+    """
     own_nodes = [node for node in nodes if node.metadata.name == config.name]
     return PolicySite(
         pod_cidrs=tuple(
@@ -61,7 +69,7 @@ def site_of(config: NetproxyConfig, nodes: Collection[core.Node], tunnel_port: i
             for family in config.families
             for cidr in pod_cidrs(node, family)
         ),
-        cluster_cidrs=config.ranges,
+        cluster_cidrs=(*config.ranges, *peer_ranges),
         dns_addresses=(config.dns_address,) if config.dns_address else (),
         node_addresses=frozenset(
             address.address

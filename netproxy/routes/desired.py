@@ -18,11 +18,9 @@ from typing import NamedTuple
 from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import readiness
+from holdfast.api.objects.peer_nodes import TUNNEL_LABEL as TUNNEL_LABEL
 from holdfast.netproxy.config import of_family
 from holdfast.netproxy.forwarding import canonical_cidr
-
-TUNNEL_LABEL = "holdfast.dev/tunnel"
-"""With the value "always", this label sends all of a Node's pod traffic through the tunnel."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -51,6 +49,8 @@ class RoutedNode(NamedTuple):
     """Whether it is Ready and runs netproxy, which a hollow (simulated) node does not."""
     release: str = ""
     """The version of its agent."""
+    member: str = ""
+    """The federated cluster that it belongs to, or "" for this cluster. `name` begins with it."""
 
     def address_like(self, other: str) -> str:
         """Return the node's first address in the family of an address or range, or ""."""

@@ -29,6 +29,7 @@ RTN_UNICAST = 1
 RTNH_F_ONLINK = 4
 IFA_F_NODAD = 0x2
 _FOREVER = 0xFFFFFFFF
+_NO_ROUTE = "no route to "
 FAMILIES = (socket.AF_INET, socket.AF_INET6)
 
 
@@ -43,6 +44,13 @@ async def apply(wanted: frozenset[KernelRoute]) -> list[str]:
 async def update(before: frozenset[KernelRoute], desired: frozenset[KernelRoute]) -> list[str]:
     """Do the same as `apply` without reading the routes, given that the kernel has `before`."""
     return await asyncio.to_thread(_update, before, desired)
+
+
+def destination_in(problem: str) -> str:
+    """Return the range that a message from `apply` or `update` is about, or ""."""
+    if not problem.startswith(_NO_ROUTE):
+        return ""
+    return problem.removeprefix(_NO_ROUTE).split()[0].removesuffix(":")
 
 
 async def add_address(address: str) -> None:
@@ -169,7 +177,7 @@ def _add(netlink: Any, route: KernelRoute, links: dict[str, int], replace: bool)
     fields = _identity(route)
     if route.device:
         if not links[route.device]:
-            return f"no route to {route.destination}: the device {route.device} is missing"
+            return f"{_NO_ROUTE}{route.destination}: the device {route.device} is missing"
         fields |= {"oif": links[route.device], "flags": RTNH_F_ONLINK}
     elif not route.gateway:
         if route.source not in links:
@@ -179,7 +187,7 @@ def _add(netlink: Any, route: KernelRoute, links: dict[str, int], replace: bool)
         netlink.route("replace" if replace else "add", **fields)
     except NetlinkError as error:
         via = f" via {route.gateway}" if route.gateway else ""
-        return f"no route to {route.destination}{via}: {_explain_error(error)}"
+        return f"{_NO_ROUTE}{route.destination}{via}: {_explain_error(error)}"
     return ""
 
 

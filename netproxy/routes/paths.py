@@ -9,6 +9,9 @@ other as off-link, it asks the other to use the tunnel too, with a path notice (
 Everything about a peer's end of the tunnel is derived from its Node: the MAC address from its name,
 and the next hop from its pod range.
 
+The nodes of other federated clusters are peers like any other, but use a second vxlan device. Names
+repeat between clusters, so its MAC addresses are derived from the pod ranges, which do not.
+
 Pure module: no I/O, clock or randomness.
 """
 
@@ -26,6 +29,8 @@ from holdfast.netproxy.routes.desired import KernelRoute, RoutedNode, is_ipv6, r
 
 DEVICE = "holdfast-vxlan"
 VNI = 72
+FEDERATION_DEVICE = "holdfast-peers"
+FEDERATION_VNI = 73
 TUNNEL_PORT = 8472
 """The UDP port of the tunnel, which is Linux's default for vxlan."""
 PROBE_PORT = 8473
@@ -70,6 +75,8 @@ class TunnelPeer(NamedTuple):
     mac: str
     next_hops: tuple[str, ...]
     """Its router addresses (see `router_address`), which resolve to `mac`."""
+    device: str = DEVICE
+    """The name of the device that leads to it."""
 
 
 class PeerPath(NamedTuple):
@@ -83,6 +90,8 @@ class PeerPath(NamedTuple):
     """None for a direct path."""
     probes: tuple[tuple[str, str], ...]
     """The source and destination of a probe for each family. Empty if no answer can be expected."""
+    federated: bool = False
+    """Whether the peer belongs to another cluster."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,9 +103,11 @@ class PathPlan:
     router_addresses: frozenset[str] = frozenset()
     """This node's own addresses in its pod ranges."""
     device: TunnelDevice | None = None
-    """None if no peer needs the tunnel."""
+    """None if no peer in this cluster needs the tunnel."""
     tunnels: frozenset[TunnelPeer] = frozenset()
     routes: frozenset[KernelRoute] = frozenset()
+    federation_device: TunnelDevice | None = None
+    """None if no peer in another cluster needs the tunnel."""
 
 
 def plan_paths(
@@ -121,14 +132,29 @@ def plan_paths(
             peers[node.name] = path
     tunnels = frozenset(path.tunnel for path in peers.values() if path.tunnel)
     overhead = _OVERHEAD_IPV6_BYTES if is_ipv6(node_ip) else _OVERHEAD_IPV4_BYTES
-    device = uplink and TunnelDevice(node_ip, tunnel_mac(local_node.name), uplink.mtu - overhead)
+    devices = {
+        name: TunnelDevice(node_ip, device_mac(local_node, name), uplink.mtu - overhead)
+        for name in {tunnel.device for tunnel in tunnels}
+        if uplink
+    }
     return PathPlan(
         peers,
         frozenset(map(router_address, local_node.pod_ranges if peers else ())),
-        device if tunnels else None,
+        devices.get(DEVICE),
         tunnels,
         frozenset(route for path in peers.values() for route in path.routes),
+        devices.get(FEDERATION_DEVICE),
     )
+
+
+def device_to(peer: RoutedNode) -> str:
+    """Return the name of the device that tunnels to a peer."""
+    return FEDERATION_DEVICE if peer.member else DEVICE
+
+
+def device_mac(node: RoutedNode, device: str) -> str:
+    """Return the MAC address of one of a node's two tunnel devices."""
+    return tunnel_mac(node.name if device == DEVICE else min(node.pod_ranges, default=""))
 
 
 def tunnel_mac(node_name: str) -> str:
@@ -151,6 +177,8 @@ def _path(
     # Two nodes with one address are the same host, which needs no route to itself.
     if not ranges or not peer.addresses or node_ip in peer.addresses:
         return None
+    if peer.member and (uplink is None or not sources):
+        return None
     gateways = [peer.address_like(cidr) for cidr in ranges]
     address, hops = peer.address_like(node_ip), tuple(map(router_address, ranges))
     kind = _kind(local_node.forces_tunnel or peer.forces_tunnel, gateways, uplink, requested)
@@ -158,14 +186,16 @@ def _path(
         tunnel = None
         routes = [KernelRoute(*pair) for pair in zip(ranges, gateways, strict=True) if pair[1]]
     elif address and sources:
-        tunnel = TunnelPeer(address, tunnel_mac(peer.name), hops)
-        routes = [KernelRoute(cidr, router_address(cidr), device=DEVICE) for cidr in ranges]
+        device = device_to(peer)
+        tunnel = TunnelPeer(address, device_mac(peer, device), hops, device)
+        routes = [KernelRoute(cidr, router_address(cidr), device=device) for cidr in ranges]
     else:
         return None
     # A peer of an earlier release has no router address, although a direct route to it works.
-    expects_answer = sources and peer.serving and (tunnel or peer.release == local_node.release)
+    has_router = tunnel or peer.member or peer.release == local_node.release
+    expects_answer = sources and peer.serving and has_router
     probes = tuple((sources[is_ipv6(hop)], hop) for hop in hops) if expects_answer else ()
-    return PeerPath(kind, address, tuple(routes), tunnel, probes)
+    return PeerPath(kind, address, tuple(routes), tunnel, probes, bool(peer.member))
 
 
 def _kind(forced: bool, gateways: list[str], uplink: HostUplink | None, requested: bool) -> PodPath:

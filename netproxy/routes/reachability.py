@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Mapping
-from itertools import islice
 
 from holdfast.netproxy.routes.desired import TUNNEL_LABEL
 from holdfast.netproxy.routes.paths import TUNNEL_PORT, PeerPath, PodPath
@@ -74,7 +73,9 @@ class PodReachability:
         ]
         if names:
             self._last_probed = names[-1]
-        names += islice(self._misses, SUSPECTS_PER_ROUND)
+        # The nodes of a cluster that is cut off must not crowd out the suspects in this one.
+        suspects = sorted(self._misses, key=lambda name: self._peers[name].federated)
+        names += suspects[:SUSPECTS_PER_ROUND]
         return {name: self._peers[name] for name in names}
 
     def record(self, name: str, path: PeerPath, answered: bool) -> None:
@@ -98,9 +99,16 @@ class PodReachability:
         elif self._peers[name].kind is PodPath.DIRECT:
             self.requested |= {name}
 
-    def problems(self) -> list[str]:
-        """Return a message for the unreachable direct peers, and one for the tunnelled ones."""
-        unreachable = sorted(name for name, count in self._misses.items() if count >= MISSES_MAX)
+    def problems(self, *, federated: bool = False) -> list[str]:
+        """Return a message for the unreachable direct peers, and one for the tunnelled ones.
+
+        They cover the peers in this cluster, or with `federated` those in other clusters.
+        """
+        unreachable = sorted(
+            name
+            for name, count in self._misses.items()
+            if count >= MISSES_MAX and self._peers[name].federated == federated
+        )
         direct = [name for name in unreachable if not self._peers[name].tunnel]
         tunnelled = [name for name in unreachable if self._peers[name].tunnel]
         return [

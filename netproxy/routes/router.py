@@ -3,13 +3,16 @@
 In each sync the proxy calls `plan`, then applies its packet rules, and then calls `apply`, so the
 rules that guard the tunnel's port exist before the device does. Only changed Nodes are parsed, and
 only differences are written. The kernel is read at the start, after `forget`, and after a failure.
+
+Problems with the paths to other federated clusters are kept apart, because they do not make this
+node unfit for pods.
 """
 
 from __future__ import annotations
 
 import asyncio
 import ipaddress
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import ExitStack
 
 from holdfast.api import ip_families
@@ -24,7 +27,15 @@ from holdfast.netproxy.routes.desired import (
     routed_node,
     with_routable_source,
 )
-from holdfast.netproxy.routes.paths import HostUplink, PathPlan, PodPath, plan_paths, tunnel_mac
+from holdfast.netproxy.routes.federation import FederationNetwork, PeerRoutes, federation_network
+from holdfast.netproxy.routes.paths import (
+    HostUplink,
+    PathPlan,
+    PodPath,
+    device_mac,
+    device_to,
+    plan_paths,
+)
 from holdfast.netproxy.routes.reachability import PodReachability
 
 PROBE_INTERVAL_S = 5.0
@@ -37,6 +48,8 @@ class PodRouter:
     def __init__(self, config: NetproxyConfig) -> None:
         self.tunnel_peers: tuple[str, ...] = ()
         """The sorted addresses of the nodes that the last `plan` reaches through the tunnel."""
+        self.federation = FederationNetwork()
+        """The other clusters in the last `plan`."""
         self._config = config
         self._reachability = PodReachability(config.name)
         self._nodes: dict[str, tuple[core.Node, RoutedNode]] = {}
@@ -48,6 +61,12 @@ class PodRouter:
         # What the last `apply` wrote, and its problems. None forces a reread of the kernel.
         self._applied: tuple[PathPlan, frozenset[KernelRoute]] | None = None
         self._problems: list[str] = []
+        self._federation_problems: list[str] = []
+
+    def federation_problems(self) -> list[str]:
+        """Return why pods of other clusters cannot be reached from this host."""
+        unreachable = self._reachability.problems(federated=True)
+        return [*self.federation.problems, *self._federation_problems, *unreachable]
 
     def forget(self) -> None:
         """Make the next sync reread the kernel, to repair whatever other programs have changed."""
@@ -55,16 +74,27 @@ class PodRouter:
         self._uplink_is_current = False
 
     async def plan(
-        self, nodes: Iterable[core.Node], node_ip: str = "", secondary_ip: str = ""
+        self,
+        nodes: Iterable[core.Node],
+        node_ip: str = "",
+        secondary_ip: str = "",
+        *,
+        peers: Collection[PeerRoutes] = (),
     ) -> None:
         """Choose the paths to all nodes. Raises OSError.
 
         `node_ip` is "" until it is known, and decides the family of the tunnel's outer packets.
-        `secondary_ip` is this host's address in the other family of a dual-stack cluster.
+        `secondary_ip` is this host's address in the other family of a dual-stack cluster. `peers`
+        are the nodes of other clusters, which only a node routes to.
         """
         self._secondary_ip = secondary_ip
         name, reachability = self._config.name, self._reachability
         routed = self._parse(nodes)
+        self.federation = FederationNetwork()
+        if name and peers:
+            own_addresses = {address for node in routed for address in node.addresses}
+            self.federation = federation_network(peers, self._config.ranges, own_addresses)
+            routed += self.federation.nodes
         if node_ip != self._node_ip:
             self._node_ip, self._uplink, self._uplink_is_current = node_ip, None, False
         if name and len(routed) > 1:
@@ -73,7 +103,7 @@ class PodRouter:
                 # Peers that asked an earlier process for the tunnel keep it.
                 macs = await tunnel.read_peer_macs()
                 reachability.requested = frozenset(
-                    node.name for node in routed if tunnel_mac(node.name) in macs
+                    node.name for node in routed if device_mac(node, device_to(node)) in macs
                 )
         if (routed, node_ip, self._uplink, reachability.requested) == self._planned_from:
             return
@@ -116,16 +146,23 @@ class PodRouter:
         if applied and applied[0] is plan and applied[1] == service_routes:
             return self._problems
         self._applied = None
-        if self._problems or (applied and not _has_same_device(applied[0], plan)):
+        has_failed = self._problems or self._federation_problems
+        if has_failed or (applied and not _has_same_devices(applied[0], plan)):
             applied = None
         if self._config.dns_address:
             await kernel.add_address(self._config.dns_address)  # A route may use it as its source.
-        problems = await tunnel.apply(plan, applied[0] if applied else None)
+        before = applied[0] if applied else None
+        problems = await tunnel.apply(plan, before)
+        self._federation_problems = await tunnel.apply_federation(plan, before)
         routes = plan.routes | service_routes
         if applied:
-            problems += await kernel.update(applied[0].routes | applied[1], routes)
+            failures = await kernel.update(applied[0].routes | applied[1], routes)
         else:
-            problems += await kernel.apply(routes)
+            failures = await kernel.apply(routes)
+        federated = _federated_ranges(plan) if failures else set()
+        for failure in failures:
+            is_federated = kernel.destination_in(failure) in federated
+            (self._federation_problems if is_federated else problems).append(failure)
         self._applied, self._problems = (plan, service_routes), problems
         return problems
 
@@ -181,6 +218,15 @@ class PodRouter:
                     notices.send(path.address, path.kind is PodPath.OFF_LINK)
 
 
-def _has_same_device(before: PathPlan, after: PathPlan) -> bool:
-    """Return whether the device stays as it is. Otherwise the kernel may drop its routes."""
-    return (before.device, before.router_addresses) == (after.device, after.router_addresses)
+def _federated_ranges(plan: PathPlan) -> set[str]:
+    paths = [path for path in plan.peers.values() if path.federated]
+    return {route.destination for path in paths for route in path.routes}
+
+
+def _has_same_devices(before: PathPlan, after: PathPlan) -> bool:
+    """Return whether the devices stay as they are. Otherwise the kernel may drop their routes."""
+    return (
+        before.device == after.device
+        and before.federation_device == after.federation_device
+        and before.router_addresses == after.router_addresses
+    )

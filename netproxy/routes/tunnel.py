@@ -1,4 +1,4 @@
-"""Apply the vxlan device, its peers and this node's router addresses to the kernel over netlink.
+"""Apply the vxlan devices, their peers and this node's router addresses to the kernel over netlink.
 
 The device neither learns nor floods. Each peer has a permanent neighbour entry from its next hop to
 its MAC address, and a forwarding entry from that MAC to its node's address. Whatever already
@@ -25,6 +25,8 @@ from holdfast.netproxy.routes import kernel
 from holdfast.netproxy.routes.desired import is_ipv6
 from holdfast.netproxy.routes.paths import (
     DEVICE,
+    FEDERATION_DEVICE,
+    FEDERATION_VNI,
     TUNNEL_PORT,
     VNI,
     HostUplink,
@@ -33,6 +35,7 @@ from holdfast.netproxy.routes.paths import (
     TunnelPeer,
 )
 
+_VNIS = {DEVICE: VNI, FEDERATION_DEVICE: FEDERATION_VNI}
 _ETHERNET_MTU = 1500
 _IFF_UP, _IFF_LOOPBACK = 0x1, 0x8
 _NUD_PERMANENT = 0x80
@@ -54,27 +57,41 @@ async def read_peer_macs() -> frozenset[str]:
     """Return the MAC addresses of the peers that the kernel tunnels to. Raises OSError."""
     return await _with_netlink(
         lambda netlink: frozenset(
-            mac for mac, _ in _read_forwarding(netlink, kernel.link_index(netlink, DEVICE))
+            mac
+            for name in _VNIS
+            for mac, _ in _read_forwarding(netlink, kernel.link_index(netlink, name))
         )
     )
 
 
 async def apply(plan: PathPlan, before: PathPlan | None = None) -> list[str]:
-    """Sync the device, its peers and the router addresses, and return a message if that failed.
+    """Sync this cluster's device, its peers and the router addresses. Return why that failed.
 
-    `before` is a plan with the same device that the kernel is known to have. Without it, the peers
+    `before` is a plan with the same devices that the kernel is known to have. Without it, the peers
     are read from the kernel.
     """
+    return await _try(partial(_apply, plan, before))
+
+
+async def apply_federation(plan: PathPlan, before: PathPlan | None = None) -> list[str]:
+    """Do the same as `apply` for the device that leads to other clusters."""
+    if before and not (plan.federation_device or before.federation_device):
+        return []
+    return await _try(partial(_sync_tunnel, FEDERATION_DEVICE, plan, before))
+
+
+async def _try(work: Callable[[Any], None]) -> list[str]:
     try:
-        await _with_netlink(partial(_apply, plan, before))
+        await _with_netlink(work)
     except OSError as error:
         return [f"the vxlan tunnel cannot be set up: {_ADVICE.get(error.errno or 0, error)}"]
     return []
 
 
 async def remove() -> None:
-    """Remove the device and the router addresses, if they exist. Raises OSError."""
+    """Remove the devices and the router addresses, if they exist. Raises OSError."""
     await _with_netlink(partial(_apply, PathPlan(), None))
+    await _with_netlink(partial(_sync_tunnel, FEDERATION_DEVICE, PathPlan(), None))
 
 
 async def _with_netlink(work: Callable[[Any], T]) -> T:
@@ -111,16 +128,20 @@ def _read_uplink(node_ip: str, netlink: Any) -> HostUplink | None:
 def _apply(plan: PathPlan, before: PathPlan | None, netlink: Any) -> None:
     loopback = kernel.link_index(netlink, "lo")
     _sync_addresses(netlink, loopback, plan.router_addresses, kernel.SCOPE_HOST)
-    index = _sync_device(netlink, plan.device)
+    _sync_tunnel(DEVICE, plan, before, netlink)
+
+
+def _sync_tunnel(name: str, plan: PathPlan, before: PathPlan | None, netlink: Any) -> None:
+    index = _sync_device(netlink, name, plan.device if name == DEVICE else plan.federation_device)
     if not index:
         return
     _sync_addresses(netlink, index, plan.router_addresses, scope=0)
     if before is None:
-        wanted = _entries(plan.tunnels)
+        wanted = _entries(name, plan.tunnels)
         existing = _read_forwarding(netlink, index), _read_neighbours(netlink, index)
     else:
-        wanted = _entries(plan.tunnels - before.tunnels)
-        existing = _entries(before.tunnels - plan.tunnels)
+        wanted = _entries(name, plan.tunnels - before.tunnels)
+        existing = _entries(name, before.tunnels - plan.tunnels)
     for mac, address in existing[0] - wanted[0]:
         netlink.fdb("del", ifindex=index, lladdr=mac, dst=address)
     for mac, address in wanted[0] - existing[0]:
@@ -133,8 +154,11 @@ def _apply(plan: PathPlan, before: PathPlan | None, netlink: Any) -> None:
         netlink.neigh("replace", ifindex=index, state=_NUD_PERMANENT, **fields)
 
 
-def _entries(peers: Collection[TunnelPeer]) -> tuple[set[tuple[str, str]], set[tuple[str, str]]]:
-    """Return the forwarding entries (MAC, address) and the neighbour entries (next hop, MAC)."""
+def _entries(
+    device: str, tunnels: Collection[TunnelPeer]
+) -> tuple[set[tuple[str, str]], set[tuple[str, str]]]:
+    """Return a device's forwarding entries (MAC, address) and neighbour entries (next hop, MAC)."""
+    peers = [peer for peer in tunnels if peer.device == device]
     return (
         {(peer.mac, peer.address) for peer in peers},
         {(hop, peer.mac) for peer in peers for hop in peer.next_hops},
@@ -157,14 +181,14 @@ def _read_neighbours(netlink: Any, index: int) -> set[tuple[str, str]]:
     }
 
 
-def _sync_device(netlink: Any, device: TunnelDevice | None) -> int:
+def _sync_device(netlink: Any, name: str, device: TunnelDevice | None) -> int:
     """Create, repair or delete the device, and return its index, or 0 if there is none."""
-    index = kernel.link_index(netlink, DEVICE)
+    index = kernel.link_index(netlink, name)
     link = netlink.link("get", index=index)[0] if index else None
-    settings = _vxlan_settings(device.local) if device else {}
+    settings = _vxlan_settings(_VNIS[name], device.local) if device else {}
     if link and not (
         device
-        and all(link.get(("linkinfo", "data", name)) == value for name, value in settings.items())
+        and all(link.get(("linkinfo", "data", key)) == value for key, value in settings.items())
     ):
         netlink.link("del", index=index)
         link = None
@@ -172,17 +196,17 @@ def _sync_device(netlink: Any, device: TunnelDevice | None) -> int:
         return 0
     if link is None:
         # With its MAC address set from the start, udev does not assign another one.
-        netlink.link("add", ifname=DEVICE, kind="vxlan", address=device.mac, **settings)
-        index = kernel.link_index(netlink, DEVICE)
+        netlink.link("add", ifname=name, kind="vxlan", address=device.mac, **settings)
+        index = kernel.link_index(netlink, name)
     elif link.get("address") != device.mac:  # Setting it flushes the neighbours, even if equal.
         netlink.link("set", index=index, address=device.mac)
     netlink.link("set", index=index, mtu=device.mtu, state="up")
     return index
 
 
-def _vxlan_settings(local: str) -> dict[str, object]:
+def _vxlan_settings(vni: int, local: str) -> dict[str, object]:
     return {
-        "vxlan_id": VNI,
+        "vxlan_id": vni,
         "vxlan_port": TUNNEL_PORT,
         "vxlan_learning": 0,
         "vxlan_local6" if is_ipv6(local) else "vxlan_local": local,

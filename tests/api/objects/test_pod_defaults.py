@@ -193,6 +193,7 @@ STABLE: dict[str, dict[str, Any]] = {
     "cronjobs.batch": {"spec": {"jobTemplate": {"spec": {"template": {"spec": {}}}}}},
     "jobs.batch": {"spec": {"template": {"spec": {"containers": []}}}},
     "statefulsets.apps": {"spec": {"template": {"spec": {"containers": []}}}},
+    "peernodes.holdfast.dev": {"spec": {"member": "west", "nodeName": "node-1"}},
     "endpoints": {"subsets": [{"addresses": [{"ip": "10.0.0.1"}], "ports": [{"port": 80}]}]},
     "podtemplates": {"template": {"spec": {"containers": [{"name": "c", "image": "i"}]}}},
     "ingresses.networking.k8s.io": {"spec": {"defaultBackend": {"service": {"name": "s"}}}},

@@ -95,6 +95,7 @@ BASES: dict[str, Tree] = {
         }
     },
     "jobs.batch": {"spec": {"template": {"spec": {**_POD, "restartPolicy": "Never"}}}},
+    "peernodes.holdfast.dev": {"spec": {"member": "west", "nodeName": "node-1"}},
     "statefulsets.apps": {"spec": _REPLICAS},
     "endpoints": {"subsets": [{"addresses": [{"ip": "10.0.0.1"}], "ports": [{"port": 80}]}]},
     "podtemplates": {"template": {"metadata": {"labels": {"a": "b"}}, "spec": _POD}},

@@ -1,0 +1,88 @@
+"""The names and rules of PeerNode, which describes a node of another federated cluster.
+
+The leader derives PeerNodes from the other members' Nodes, and netproxy routes their pod ranges.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from enum import StrEnum
+from typing import TYPE_CHECKING
+
+from holdfast.api import ip_families
+
+if TYPE_CHECKING:
+    from holdfast.api.objects.field_errors import FieldErrors
+    from holdfast.api.peernodes.v1.peernodes_pb2 import PeerNode
+
+RESOURCE = "peernodes.holdfast.dev"
+TUNNEL_LABEL = "holdfast.dev/tunnel"
+"""With the value "always", this label sends all of a Node's pod traffic through the tunnel."""
+RANGES_MAX = 16
+"""The most entries in each list of a PeerNode."""
+
+
+class PeerRouting(StrEnum):
+    """The values of `spec.routing`."""
+
+    AUTO = "Auto"
+    TUNNEL = "Tunnel"
+    EXTERNAL = "External"
+    NONE = "None"
+
+
+def parse_range(text: str) -> ip_families.IpRange | None:
+    """Return a range that may be routed, or None for invalid text and for a default route."""
+    try:
+        network = ipaddress.ip_network(text)
+    except ValueError:
+        return None
+    return network if network.prefixlen and "%" not in text else None
+
+
+def parse_address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+    """Return an address that another machine may have, or None."""
+    try:
+        address = ipaddress.ip_address(text)
+    except ValueError:
+        return None
+    is_special = (
+        address.is_unspecified
+        or address.is_loopback
+        or address.is_link_local
+        or address.is_multicast
+        or address.is_reserved
+    )
+    return None if is_special or "%" in text else address
+
+
+def is_subrange(inner: ip_families.IpRange, outer: ip_families.IpRange) -> bool:
+    """Return whether a range lies within another, which may be of the other IP family."""
+    return inner.network_address in outer and inner.prefixlen >= outer.prefixlen
+
+
+def default(node: PeerNode) -> None:
+    """Fill in the routing."""
+    node.spec.routing = node.spec.routing or PeerRouting.AUTO.value
+
+
+def validate(node: PeerNode, errors: FieldErrors) -> None:
+    """Report the field errors of a PeerNode."""
+    spec = node.spec
+    for name in ("member", "nodeName"):
+        if not getattr(spec, name):
+            errors.required(f"spec.{name}")
+    errors.one_of("spec.routing", spec.routing, tuple(routing.value for routing in PeerRouting))
+    for name, parse, expected in (
+        ("addresses", parse_address, "must be a unicast IP address"),
+        ("podCIDRs", parse_range, "must be a CIDR range other than a default route"),
+        ("clusterCIDRs", parse_range, "must be a CIDR range other than a default route"),
+    ):
+        texts = getattr(spec, name)
+        if len(texts) > RANGES_MAX:
+            errors.too_many(f"spec.{name}", len(texts), RANGES_MAX)
+        for index, text in enumerate(texts[:RANGES_MAX]):
+            if parse(text) is None:
+                errors.invalid(f"spec.{name}[{index}]", text, expected)

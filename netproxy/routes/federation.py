@@ -1,0 +1,104 @@
+"""Derive the pod ranges and nodes of other federated clusters from their PeerNodes.
+
+The leader has checked each PeerNode against the members' ranges. This module also checks it against
+this proxy's own cluster, so that no PeerNode can redirect traffic within it.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Collection, Iterable
+from functools import lru_cache
+from typing import NamedTuple
+
+from holdfast.api import ip_families
+from holdfast.api.objects.peer_nodes import PeerRouting, is_subrange, parse_address, parse_range
+from holdfast.api.peernodes.v1.peernodes_pb2 import PeerNode
+from holdfast.netproxy.routes.desired import RoutedNode
+
+
+class PeerRoutes(NamedTuple):
+    """What one PeerNode contributes. All addresses and ranges are canonical."""
+
+    cluster_ranges: tuple[str, ...]
+    """The pod ranges of its cluster."""
+    node: RoutedNode | None
+    """None if this proxy adds no route to its pods."""
+
+
+class FederationNetwork(NamedTuple):
+    """The other clusters, as one proxy uses them. The default is that of a lone cluster."""
+
+    ranges: tuple[str, ...] = ()
+    """Their pod ranges, which are disjoint."""
+    nodes: tuple[RoutedNode, ...] = ()
+    problems: tuple[str, ...] = ()
+    """A message for each cluster that has nodes that cannot be routed."""
+
+
+def peer_routes(message: PeerNode) -> PeerRoutes:
+    """Return what routing needs to know about a PeerNode. Invalid values are left out."""
+    spec = message.spec
+    cluster_ranges = [cidr for cidr in map(parse_range, spec.clusterCIDRs) if cidr]
+    pod_ranges = [
+        str(cidr)
+        for cidr in map(parse_range, spec.podCIDRs)
+        if cidr and any(is_subrange(cidr, outer) for outer in cluster_ranges)
+    ]
+    node = RoutedNode(
+        f"{spec.member}/{spec.nodeName}",
+        tuple(str(address) for address in map(parse_address, spec.addresses) if address),
+        tuple(pod_ranges),
+        forces_tunnel=spec.routing == PeerRouting.TUNNEL,
+        serving=spec.ready,
+        member=spec.member,
+    )
+    is_routed = spec.member and spec.routing in (PeerRouting.AUTO, PeerRouting.TUNNEL)
+    return PeerRoutes(tuple(map(str, cluster_ranges)), node if is_routed else None)
+
+
+def federation_network(
+    peers: Iterable[PeerRoutes], own_ranges: tuple[str, ...], own_addresses: Collection[str]
+) -> FederationNetwork:
+    """Return the ranges and nodes to route.
+
+    `own_ranges` are this cluster's pod and Service ranges, and `own_addresses` those of its nodes.
+    """
+    ranges: set[str] = set()
+    nodes, problems = [], {}
+    for cluster_ranges, node in peers:
+        if overlap := _overlap(cluster_ranges, own_ranges):
+            problems[overlap] = f"the range {overlap} of another cluster overlaps this cluster's"
+            continue
+        ranges.update(cluster_ranges)
+        if node is None:
+            continue
+        if shared := [address for address in node.addresses if address in own_addresses]:
+            problems[node.member] = (
+                f"the pods of {node.name} are not routed: "
+                f"a node of this cluster has the same address, {shared[0]}"
+            )
+        else:
+            nodes.append(node)
+    return FederationNetwork(_outermost(ranges), tuple(nodes), tuple(problems.values()))
+
+
+@lru_cache(maxsize=64)
+def _overlap(ranges: tuple[str, ...], own_ranges: tuple[str, ...]) -> str:
+    """Return the first of `ranges` that overlaps one of `own_ranges`, or ""."""
+    for cidr in map(ipaddress.ip_network, ranges):
+        for own in map(ipaddress.ip_network, own_ranges):
+            if is_subrange(cidr, own) or is_subrange(own, cidr):
+                return str(cidr)
+    return ""
+
+
+def _outermost(ranges: Iterable[str]) -> tuple[str, ...]:
+    """Drop the ranges that lie within others, because an nftables set refuses overlaps."""
+    kept: list[ip_families.IpRange] = []
+    for cidr in sorted(map(ipaddress.ip_network, ranges), key=lambda cidr: cidr.prefixlen):
+        if not any(is_subrange(cidr, outer) for outer in kept):
+            kept.append(cidr)
+    return tuple(sorted(map(str, kept)))
