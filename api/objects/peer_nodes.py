@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 RESOURCE = "peernodes.holdfast.dev"
 TUNNEL_LABEL = "holdfast.dev/tunnel"
 """With the value "always", this label sends all of a Node's pod traffic through the tunnel."""
-RANGES_MAX = 16
+RANGES_MAX = 32
 """The most entries in each list of a PeerNode."""
 
 
