@@ -6,5 +6,8 @@ This module is imported only when the cluster is a member, so that other cluster
 from __future__ import annotations
 
 from holdfast.control.federation.context import FederationFeature
+from holdfast.control.federation.routes import mirror as routes
 
-FEATURES: list[FederationFeature] = []
+FEATURES: list[FederationFeature] = [
+    routes.FEATURE,
+]

@@ -24,6 +24,7 @@ cluster-admin
 edit > admin <
 holdfast:federation-member
     read holdfast.dev: federationmembers
+    list,watch core: nodes
 system:aggregate-to-admin > admin
     create authorization.k8s.io: localsubjectaccessreviews
     read,write rbac.authorization.k8s.io: rolebindings roles
