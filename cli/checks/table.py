@@ -17,6 +17,7 @@ from typing import Any
 
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.evaluators import cluster, installation, machine, security, versions
+from holdfast.cli.checks.evaluators.peer_nodes import PeerNodesFact, check_peer_nodes
 from holdfast.cli.checks.results import HealthCheck
 
 CHECKS: tuple[HealthCheck[Any], ...] = (
@@ -84,6 +85,7 @@ CHECKS: tuple[HealthCheck[Any], ...] = (
         cluster.control_nodes,
     ),
     HealthCheck("nodes", "node conditions", facts.ClusterFact, cluster.nodes),
+    HealthCheck("peer nodes", "routes to federated clusters", PeerNodesFact, check_peer_nodes),
     HealthCheck(
         "ports", "reachability of the control nodes' ports", facts.ClusterFact, cluster.check_ports
     ),

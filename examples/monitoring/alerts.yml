@@ -169,6 +169,13 @@ groups:
     annotations:
       summary: "netproxy cannot update the packet rules of node {{ $labels.node }}."
 
+  - alert: HoldfastPeerPodsUnreachable
+    expr: max by (node) (holdfast_netproxy_problems{component="federation"}) > 0
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "Node {{ $labels.node }} cannot reach pods of another federated cluster."
+
   - alert: HoldfastGatewayUnhealthy
     expr: min by (node) (holdfast_gateway_connected or holdfast_gateway_healthy) == 0
     for: 5m

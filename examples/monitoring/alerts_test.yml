@@ -314,6 +314,20 @@ tests:
       exp_annotations:
         summary: "netproxy cannot update the packet rules of node n."
 
+- name: HoldfastPeerPodsUnreachable
+  interval: 1m
+  input_series:
+  - series: holdfast_netproxy_problems{node="n",component="federation"}
+    values: 0x30 1x30
+  alert_rule_test:
+  - {eval_time: 30m, alertname: HoldfastPeerPodsUnreachable}
+  - eval_time: 60m
+    alertname: HoldfastPeerPodsUnreachable
+    exp_alerts:
+    - exp_labels: {severity: warning, node: n}
+      exp_annotations:
+        summary: "Node n cannot reach pods of another federated cluster."
+
 - name: HoldfastGatewayUnhealthy
   interval: 1m
   input_series:

@@ -9,8 +9,10 @@ from typing import Any
 
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors import cluster, files, local, machine, preflight
+from holdfast.cli.checks.collectors.peer_nodes import collect_peer_nodes
 from holdfast.cli.checks.collectors.runner import Collector, run_collectors
 from holdfast.cli.checks.collectors.scope import CheckScope
+from holdfast.cli.checks.evaluators.peer_nodes import PeerNodesFact
 from holdfast.cli.checks.results import UnknownFact
 
 MACHINE: dict[type, Collector] = {
@@ -33,6 +35,7 @@ CLUSTER: dict[type, Collector] = {
     facts.FilesFact: files.collect_files,
     facts.CertificatesFact: files.collect_certificates,
     facts.ClusterFact: cluster.collect_cluster,
+    PeerNodesFact: collect_peer_nodes,
     facts.TokensFact: cluster.collect_tokens,
     facts.BackupFact: cluster.collect_backup,
     facts.PodsFact: cluster.collect_pods,

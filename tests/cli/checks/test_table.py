@@ -10,6 +10,7 @@ import pytest
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors import sources
 from holdfast.cli.checks.facts import CertificateSubject
+from holdfast.cli.checks.evaluators.peer_nodes import PeerNodesFact
 from holdfast.cli.checks.results import CheckResult, CheckStatus, UnknownFact, evaluate_checks
 from holdfast.cli.checks.table import CHECKS
 
@@ -55,6 +56,7 @@ HEALTHY: dict[type, Any] = {
         facts.EtcdFact(("db-1:2379", "db-2"), encrypted=True),
         facts.CertificatesFact(NOW, (ADMIN, AGENT, CA_CERTIFICATE)),
         CLUSTER,
+        PeerNodesFact(2),
         facts.TokensFact((TOKEN,)),
         facts.BackupFact(DAY_S, 90 * DAY_S),
         facts.PodsFact(
@@ -322,6 +324,7 @@ PROBLEMS = [
         "3 s ahead of",
         "on n",
     ),
+    Problem("peer nodes", PeerNodesFact(2, (("west/n1", "it"),)), WARNING, "west/n1", "correct"),
     Problem(
         "tokens",
         facts.TokensFact((replace(TOKEN, left_s=30 * DAY_S),)),
