@@ -90,9 +90,9 @@ class ClusterPair:
 
     def federate(self, grace_period_s: int) -> None:
         """Make both clusters members, and wait until each node has routes to the other's pods."""
-        self.east.holdfast("federation", "init", "east", "--grace-period", f"{grace_period_s}s")
-        target = self.east.holdfast("federation", "token", "--may-coordinate").strip()
-        self.west.holdfast("federation", "join", "west", "--token-file", "-", stdin=target)
+        self.east.holdfast("federation", "init", "east", "--grace-period", str(grace_period_s))
+        target = self.east.holdfast("federation", "token")
+        self.west.holdfast("federation", "join", "west", stdin=target)
         self.wait_for_routes()
 
     def wait_for_routes(self) -> None:
