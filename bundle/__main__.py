@@ -19,8 +19,12 @@ from bundle.target import PROCESSORS, from_packages
 ROOT = Path(__file__).parents[1]
 
 # Needed in addition to bin/packages: venv support, Ansible's apt bindings, the CA certificates for
-# public registries, and HAProxy, which Ansible installs only on the gateway nodes.
-PACKAGES = ("python3-venv", "python3-apt", "ca-certificates", "haproxy")
+# public registries, HAProxy, which Ansible installs only on the gateway nodes, and the programs
+# that back up and move volumes.
+PACKAGES = (
+    *("python3-venv", "python3-apt", "ca-certificates", "haproxy"),
+    *("openssh-client", "restic", "rsync"),
+)
 
 
 def packages() -> list[str]:

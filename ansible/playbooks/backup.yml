@@ -3,7 +3,7 @@
 # holds the file's path. The first play chooses the control node that takes the backup, and puts it
 # in the group holdfast_asked.
 - name: Find a reachable control node
-  hosts: control
+  hosts: "control:&{{ groups | holdfast.cluster.cluster_group(holdfast_cluster | default('')) }}"
   become: true
   gather_facts: false
   ignore_unreachable: true # one reachable control node is enough

@@ -10,7 +10,10 @@
   gather_facts: false
   vars:
     ansible_become: false
-    holdfast_mistake: "{{ groups | holdfast.cluster.removal_mistake(holdfast_remove | default('')) }}"
+    holdfast_mistake: >-
+      {{ groups | holdfast.cluster.choice_mistake(holdfast_cluster | default(''))
+         or groups | holdfast.cluster.of_cluster(holdfast_cluster | default(''))
+            | holdfast.cluster.removal_mistake(holdfast_remove | default('')) }}
   tasks:
     - name: Fail if the machines cannot be removed
       when: holdfast_mistake != ''
@@ -18,7 +21,9 @@
         msg: "{{ holdfast_mistake }}"
 
 - name: Inspect the remaining control nodes
-  hosts: "{{ groups | holdfast.cluster.staying(holdfast_remove | default('')) }}"
+  hosts: >-
+    {{ groups | holdfast.cluster.of_cluster(holdfast_cluster | default(''))
+       | holdfast.cluster.staying(holdfast_remove | default('')) }}
   become: true
   gather_facts: false
   ignore_unreachable: true # one reachable control node is enough

@@ -17,7 +17,7 @@
         msg: 'nothing was removed: answer "yes", or pass -e holdfast_reset=yes'
 
 - name: Remove the cluster
-  hosts: control:nodes
+  hosts: "control:nodes:&{{ groups | holdfast.cluster.cluster_group(holdfast_cluster | default('')) }}"
   become: true
   gather_facts: false
   vars:

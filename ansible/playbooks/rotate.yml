@@ -15,7 +15,7 @@
         holdfast_began: "{{ now().timestamp() }}"
 
 - name: Inspect the machines
-  hosts: control:nodes
+  hosts: "control:nodes:&{{ groups | holdfast.cluster.cluster_group(holdfast_cluster | default('')) }}"
   become: true
   gather_facts: false
   vars: &connection
@@ -27,7 +27,7 @@
         tasks_from: machine
 
 - name: Restart the control nodes, one at a time
-  hosts: control
+  hosts: "control:&{{ groups | holdfast.cluster.cluster_group(holdfast_cluster | default('')) }}"
   serial: 1
   become: true
   gather_facts: false
@@ -39,7 +39,7 @@
         tasks_from: restart
 
 - name: Rejoin the nodes, one at a time
-  hosts: nodes
+  hosts: "nodes:&{{ groups | holdfast.cluster.cluster_group(holdfast_cluster | default('')) }}"
   serial: 1
   become: true
   gather_facts: false

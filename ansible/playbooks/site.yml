@@ -13,7 +13,10 @@
   gather_facts: false
   vars:
     ansible_become: false
-    holdfast_mistake: "{{ groups | holdfast.cluster.inventory_mistake(hostvars) }}"
+    holdfast_groups: "{{ groups | holdfast.cluster.of_cluster(holdfast_cluster | default('')) }}"
+    holdfast_mistake: >-
+      {{ groups | holdfast.cluster.choice_mistake(holdfast_cluster | default(''))
+         or holdfast_groups | holdfast.cluster.inventory_mistake(hostvars) }}
   tasks:
     - name: Fail if the inventory is invalid
       when: holdfast_mistake != ''
@@ -21,7 +24,7 @@
         msg: "{{ holdfast_mistake }}"
 
     - name: Build a bundle from this checkout
-      when: groups | holdfast.cluster.needs_checkout(hostvars)
+      when: holdfast_groups | holdfast.cluster.needs_checkout(hostvars)
       ansible.builtin.command:
         argv: ["{{ playbook_dir }}/../../bin/bundle", --product-only]
       check_mode: false
@@ -33,7 +36,7 @@
         holdfast_built: "{{ holdfast_packed.stdout | default('') }}"
 
 - name: Prepare the machines
-  hosts: control:nodes
+  hosts: "control:nodes:&{{ groups | holdfast.cluster.cluster_group(holdfast_cluster | default('')) }}"
   become: true
   gather_facts: false
   vars: &connection
@@ -155,7 +158,7 @@
         tasks_from: tidy
 
 - name: Bootstrap the cluster and join new control nodes
-  hosts: control
+  hosts: "control:&{{ groups | holdfast.cluster.cluster_group(holdfast_cluster | default('')) }}"
   become: true
   gather_facts: false
   vars: *connection
@@ -166,7 +169,7 @@
         name: holdfast.cluster.control
 
 - name: Join new nodes
-  hosts: nodes
+  hosts: "nodes:&{{ groups | holdfast.cluster.cluster_group(holdfast_cluster | default('')) }}"
   become: true
   gather_facts: false
   vars: *connection
@@ -189,7 +192,7 @@
 
 # HAProxy keeps serving while its agent restarts, so this needs no drain and runs in parallel.
 - name: Set up the gateways
-  hosts: nodes
+  hosts: "nodes:&{{ groups | holdfast.cluster.cluster_group(holdfast_cluster | default('')) }}"
   become: true
   gather_facts: false
   vars: *connection
@@ -200,7 +203,7 @@
         name: holdfast.cluster.gateway
 
 - name: Set the nodes' prices
-  hosts: nodes
+  hosts: "nodes:&{{ groups | holdfast.cluster.cluster_group(holdfast_cluster | default('')) }}"
   become: true
   gather_facts: false
   vars: *connection
@@ -212,7 +215,7 @@
         tasks_from: price
 
 - name: Fetch the administrator's kubeconfig
-  hosts: control
+  hosts: "control:&{{ groups | holdfast.cluster.cluster_group(holdfast_cluster | default('')) }}"
   become: true
   gather_facts: false
   vars: *connection

@@ -3,7 +3,9 @@
 # Nodes are not drained, because restarting an agent does not affect pods. The first failure stops
 # the rollout. The previous release stays installed, and -e holdfast_release=… rolls back to it.
 - name: Check that the release to roll back to is installed
-  hosts: "{{ 'control:nodes' if holdfast_release is defined else [] }}"
+  hosts: >-
+    {{ 'control:nodes:&' + groups | holdfast.cluster.cluster_group(holdfast_cluster | default(''))
+       if holdfast_release is defined else [] }}
   become: true
   gather_facts: false
   any_errors_fatal: true

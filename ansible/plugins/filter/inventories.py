@@ -18,6 +18,9 @@ DNS_PLACE = 10
 """The offset of the cluster DNS address in the Service CIDR. It must match the control node's."""
 NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 HOST = re.compile(r"[][*:.A-Za-z0-9-]+")
+DIRECTORY = re.compile(r"(/[A-Za-z0-9_][A-Za-z0-9_.-]*)+/?")
+HIDDEN = re.compile(r"/(home|root|tmp|var/tmp|run/user)(/.*)?")
+"""The directories that the control node's systemd unit hides."""
 SHARED = (
     "holdfast_port",
     "holdfast_pod_cidr",
@@ -64,6 +67,7 @@ def inventory_mistake(groups: Groups, hostvars: Hostvars) -> str:
         or _wrong_ipv6_address(hosts, hostvars)
         or _wrong_api_address(hosts, hostvars)
         or _wrong_host_ports(hostvars[hosts[0]])
+        or _wrong_backup_directories(hosts, hostvars)
     )
 
 
@@ -197,6 +201,18 @@ def _wrong_host_ports(variables: Mapping[str, Any]) -> str:
         and all(str(port).isdecimal() and 0 < int(port) <= PORT_MAX for port in ports)
     )
     return "" if is_valid else "holdfast_gateway_host_ports must be a list of ports, like [80, 443]"
+
+
+def _wrong_backup_directories(hosts: Sequence[str], hostvars: Hostvars) -> str:
+    """Check the directories, which must be plain words for use in a systemd unit."""
+    setting = "holdfast_backup_directories"
+    for host in hosts:
+        paths = hostvars[host].get(setting, [])
+        if not isinstance(paths, list) or not all(DIRECTORY.fullmatch(str(p)) for p in paths):
+            return f"{setting} must be a list of absolute paths, like [/mnt/backups]"
+        if hidden := next(filter(HIDDEN.fullmatch, paths), None):
+            return f"{setting}: control nodes cannot see {hidden}; use a directory below /mnt"
+    return ""
 
 
 def system_mistake(groups: Groups, hostvars: Hostvars) -> str:

@@ -11,7 +11,7 @@
 
 - name: Bootstrap from a backup
   when:
-    - holdfast_restore is defined
+    - holdfast_restore | default('') != ''
     - not holdfast_machine.control
     - holdfast_speaker == inventory_hostname
   ansible.builtin.include_tasks: restore.yml

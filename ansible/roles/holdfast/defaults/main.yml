@@ -91,6 +91,9 @@ holdfast_change_history_hours: 24
 holdfast_change_history_mib: 16
 # Where the state is stored: on the control nodes (raft) or in your etcd (etcd://HOST:PORT,…).
 holdfast_store: raft
+# The directories that are or contain backup repositories, such as [/mnt/backups]. Each must be the
+# same shared file system on all machines. The control nodes can write to no other directory.
+holdfast_backup_directories: []
 
 # Whether to drain a node before changing it, and with which flags. A node is drained only if
 # another node can take its pods. Pods survive agent restarts, so draining is only a precaution. See
@@ -98,12 +101,34 @@ holdfast_store: raft
 holdfast_drain: true
 holdfast_drain_flags: [--ignore-daemonsets, --delete-emptydir-data, --timeout=5m]
 
+# --- Federation: the same on all hosts of a cluster ------------------------------------------
+
+# The labels that the playbook `federate` gives the cluster, such as {region: east}.
+holdfast_member_labels: {}
+# Whether the cluster may take over as the coordinator. It applies when the cluster joins.
+holdfast_may_coordinate: true
+
 # --- The administrator's machine -------------------------------------------------------------
 
+# The cluster to work on, if the inventory has a group holdfast_cluster_NAME for each of several.
+# Set it with -e, like holdfast_coordinator, the cluster with which `federate` starts a federation.
+# That defaults to the first by name.
+holdfast_cluster: ""
+holdfast_coordinator: ""
 # The bundle to install, built by `bin/bundle`. If empty, this checkout is installed, and machines
 # get the dependencies from their own package sources and Python index.
 holdfast_bundle: ""
 # The file that the playbook `backup` writes and the playbook `restore` reads.
-holdfast_backup: "{{ inventory_dir }}/holdfast-{{ now(fmt='%Y-%m-%d-%H%M%S') }}.backup"
+holdfast_backup: >-
+  {{ inventory_dir }}/{{ holdfast_cluster or 'holdfast' }}-{{ now(fmt='%Y-%m-%d-%H%M%S') }}.backup
+# With a repository's URL, the playbook `restore` restores objects and volumes from there instead.
+holdfast_restore_from: ""
+# The local file with the repository's password.
+holdfast_restore_password_file: ""
+# Other local files for `holdfast restore`, by flag, such as {--ssh-key-file: id_ed25519}.
+# The credentials for S3 come from the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+holdfast_restore_files: {}
+# Further arguments for `holdfast restore`, such as the name of a backup.
+holdfast_restore_arguments: []
 # Where the administrator's kubeconfig is written. Only its entries named "holdfast" are updated.
-holdfast_kubeconfig: "{{ inventory_dir }}/admin.kubeconfig"
+holdfast_kubeconfig: "{{ inventory_dir }}/{{ holdfast_cluster or 'admin' }}.kubeconfig"

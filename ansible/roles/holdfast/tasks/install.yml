@@ -9,7 +9,8 @@
   vars:
     holdfast_kubeconfig_mistake: >-
       {{ lookup('ansible.builtin.file', holdfast_kubeconfig, errors='ignore')
-         | holdfast.cluster.kubeconfig_mistake(groups.control | map('holdfast.cluster.address', hostvars) | list) }}
+         | holdfast.cluster.kubeconfig_mistake(
+             holdfast_groups.control | map('holdfast.cluster.address', hostvars) | list) }}
 
 # In check mode, the module's diff.after is empty if there is nothing to install.
 - name: Check whether the release is installed

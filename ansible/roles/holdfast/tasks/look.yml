@@ -15,10 +15,10 @@
     holdfast_system: "{{ holdfast_asked.stdout }}"
 
 - name: Fail on unsupported operating systems
-  when: groups | holdfast.cluster.system_mistake(hostvars) != ''
+  when: holdfast_groups | holdfast.cluster.system_mistake(hostvars) != ''
   run_once: true
   ansible.builtin.fail:
-    msg: "{{ groups | holdfast.cluster.system_mistake(hostvars) }}"
+    msg: "{{ holdfast_groups | holdfast.cluster.system_mistake(hostvars) }}"
 
 - name: Install Python
   when: "'/python3' not in holdfast_system"
@@ -44,8 +44,8 @@
 
 - name: Fail if a second cluster might be created
   when:
-    - holdfast_restore is undefined
-    - groups | holdfast.cluster.cluster_mistake(hostvars) != ''
+    - holdfast_restore | default('') == ''
+    - holdfast_groups | holdfast.cluster.cluster_mistake(hostvars) != ''
   run_once: true
   ansible.builtin.fail:
-    msg: "{{ groups | holdfast.cluster.cluster_mistake(hostvars) }}"
+    msg: "{{ holdfast_groups | holdfast.cluster.cluster_mistake(hostvars) }}"

@@ -1,11 +1,15 @@
 ---
 # Values derived from the variables and from the state of the machines. Do not set them.
+# holdfast_groups has the groups control, nodes and gateway, with only this cluster's machines.
+holdfast_groups: "{{ groups | holdfast.cluster.of_cluster(holdfast_cluster) }}"
 holdfast_bundle_file: "{{ (holdfast_bundle or hostvars.localhost.holdfast_built) | realpath }}"
 holdfast_manifest: "{{ lookup('holdfast.cluster.manifest', holdfast_bundle_file) }}"
 holdfast_release: "{{ holdfast_manifest.release }}"
 holdfast_packages: >-
   {{ holdfast_manifest.packages | reject('in', [] if holdfast_is_gateway else ['haproxy']) | list
-     if 'nodes' in group_names else ['ca-certificates', 'python3-venv'] }}
+     if 'nodes' in group_names else holdfast_manifest.packages | select('in', holdfast_backup_packages) | list
+                                    + ['ca-certificates', 'python3-venv'] }}
+holdfast_backup_packages: [openssh-client, restic]
 holdfast_dns: "{{ holdfast_service_cidr | holdfast.cluster.dns_address }}"
 holdfast_node_ips: >-
   {{ holdfast_service_cidr | holdfast.cluster.node_ips(holdfast_address, holdfast_ipv6_address) }}
@@ -13,7 +17,7 @@ holdfast_node_ips: >-
 # holdfast_speaker is the control node that runs cluster commands. holdfast_command is the new
 # release's executable on this machine, and holdfast_speaker_command is the one on holdfast_speaker.
 # They differ if the two machines' bundles were built for different distributions.
-holdfast_speaker: "{{ groups | holdfast.cluster.speaker(hostvars) }}"
+holdfast_speaker: "{{ holdfast_groups | holdfast.cluster.speaker(hostvars) }}"
 holdfast_command: "/opt/holdfast/{{ holdfast_release }}/bin/holdfast"
 holdfast_speaker_command: >-
   /opt/holdfast/{{ hostvars[holdfast_speaker].holdfast_installed.release | default(holdfast_release) }}/bin/holdfast
@@ -31,7 +35,7 @@ holdfast_tells: "{{ holdfast_release is version('0.2', '>=') }}"
 # second is valid once install.yml has run.
 holdfast_is_gateway: >-
   {{ holdfast_gateway | bool and 'nodes' in group_names
-     and inventory_hostname in groups.gateway | default(groups.nodes) }}
+     and inventory_hostname in holdfast_groups.gateway | default(holdfast_groups.nodes) }}
 holdfast_release_has_gateway: >-
   {{ 'haproxy' in holdfast_manifest.packages if holdfast_installed.has_gateway is none
      else holdfast_installed.has_gateway }}
@@ -46,3 +50,7 @@ holdfast_openings: >-
         + ([holdfast_kubelet_port | string + '/tcp'] if holdfast_kubelet_port | int else [])
         + holdfast_pod_cidr.split(',') | map('regex_replace', '^', 'from ') | list
         if 'nodes' in group_names else []) }}
+
+# The local files that `holdfast restore` needs, by flag.
+holdfast_restore_credentials: >-
+  {{ holdfast_restore_files | combine({'--password-file': holdfast_restore_password_file}) }}
