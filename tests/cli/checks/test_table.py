@@ -9,8 +9,8 @@ import pytest
 
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors import sources
-from holdfast.cli.checks.facts import CertificateSubject
 from holdfast.cli.checks.evaluators.peer_nodes import PeerNodesFact
+from holdfast.cli.checks.facts import CertificateSubject
 from holdfast.cli.checks.results import CheckResult, CheckStatus, UnknownFact, evaluate_checks
 from holdfast.cli.checks.table import CHECKS
 

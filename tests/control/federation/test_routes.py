@@ -15,11 +15,13 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.api.identity import for_controller
 from holdfast.api.objects.peer_nodes import RESOURCE, TUNNEL_LABEL
+from holdfast.control.event_budget import EventBudget
 from holdfast.control.federation.context import FederationContext
 from holdfast.control.federation.members import FederationView, MemberCluster
 from holdfast.control.federation.peers import Peers
 from holdfast.control.federation.routes import desired, mirror
 from holdfast.control.recorder import EventRecorder
+from holdfast.control.registry.ids import IdGenerator
 from holdfast.control.registry.intents import Intent, IntentVerb
 from tests.control.controllers.world import World
 from tests.netproxy.waiting import until
@@ -100,7 +102,8 @@ class FakeNodeWatch:
 @asynccontextmanager
 async def leading(world: World, client: Any, *members: MemberCluster) -> AsyncIterator[Any]:
     """Run the mirror for one term, and yield its context."""
-    recorder = EventRecorder(world.registry, world.cache, lambda: world.now)
+    budget = EventBudget(lambda: 0, lambda: world.now)
+    recorder = EventRecorder(budget, world.registry, lambda: world.now, IdGenerator(world.rng))
     peers = Peers(view(*members), lambda _: client)
     context = FederationContext(world.cache, world.registry, recorder, lambda: world.now, 0, peers)
     async with asyncio.TaskGroup() as group:

@@ -1,0 +1,39 @@
+"""Run examples/federation/, whose two clusters share one host."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.machines.claims import claim
+from tests.machines.light.clusters import HOLDFAST, Cluster, assert_no_network
+from tests.machines.light.waiting import until
+from tests.machines.namespaces import Namespace
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
+
+
+def test_two_federated_clusters_share_a_host() -> None:
+    with claim() as directory:
+        host = Namespace(directory.name, "host")
+        host.make()
+        east, west = (Cluster(host, directory / name) for name in ("east", "west"))
+
+        def script(name: str) -> str:
+            argv = ("env", f"HOLDFAST={HOLDFAST}", f"examples/federation/{name}", str(directory))
+            return east.run(*argv, timeout_s=600)
+
+        try:
+            script("up")
+            assert "region=west" in script("up")
+            for member in (east, west):
+                member.holdfast("apply", "-f", "examples/web.yaml", "--wait")
+            query = "jsonpath={.items[0].metadata.name} {.items[0].status.podIP}"
+            pod, address = west.holdfast("get", "pods", "-o", query).split()
+            wget = ("exec", "deploy/web", "--", "wget", "-qO-", "-T5", f"http://{address}:8080/")
+            until(lambda: pod in east.attempt(HOLDFAST, *wget).stdout, "an answer from west")
+            service = west.holdfast("get", "service", "web", "-o", "jsonpath={.spec.clusterIP}")
+            until(lambda: "web-" in host.attempt("curl", "-sm5", service).stdout, "the Service")
+        finally:
+            script("down")
+        assert_no_network(east)
+        assert "hf-" not in east.run("iptables-save")
