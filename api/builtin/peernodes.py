@@ -5,7 +5,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from holdfast.api.kinds.declaration import READ_VERBS, BuiltinKind, KindRules
+from holdfast.api.kinds.declaration import READ_VERBS, BuiltinKind, CacheIndexes, KindRules
 from holdfast.api.kinds.kind import AGE, NAME, Column, field_column
 
 
@@ -13,6 +13,12 @@ def _rules() -> KindRules:
     from holdfast.api.objects import peer_nodes
 
     return KindRules(peer_nodes.default, peer_nodes.validate)
+
+
+def _indexes() -> CacheIndexes:
+    from holdfast.api.objects import peer_nodes
+
+    return CacheIndexes({peer_nodes.ROUTING_INDEX: lambda node: node.spec.routing})
 
 
 KINDS = (
@@ -32,6 +38,7 @@ KINDS = (
             Column("Message", "string", 0, lambda node, _now: node.spec.message),
         ),
         rules=_rules,
+        indexes=_indexes,
         node_verbs=READ_VERBS,
         built=True,
     ),

@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 RESOURCE = "peernodes.holdfast.dev"
 TUNNEL_LABEL = "holdfast.dev/tunnel"
 """With the value "always", this label sends all of a Node's pod traffic through the tunnel."""
+ROUTING_INDEX = "routing"
+"""The cache index of PeerNodes by `spec.routing`."""
 RANGES_MAX = 32
 """The most entries in each list of a PeerNode."""
 
