@@ -24,6 +24,7 @@ from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry.ids import IdGenerator
 from holdfast.control.registry.intents import Intent, IntentVerb
 from tests.control.controllers.world import World
+from tests.control.planning.test_overview import OverviewLab
 from tests.netproxy.waiting import until
 
 EAST = MemberCluster("east", pod_ranges=("10.241.0.0/16",), service_ranges=("10.101.0.0/16",))
@@ -148,6 +149,17 @@ async def test_a_new_leader_keeps_the_routes_of_a_silent_member() -> None:
         await until(lambda: set(routings(world)) == {"west.n2"})
     await mirror.FEATURE.clean_up(context)
     assert not routings(world)
+
+
+async def test_an_unrouted_node_is_listed_as_a_problem() -> None:
+    world = await World().boot()
+    for name, routing in (("n1", "Auto"), ("n2", "None")):
+        spec = {"member": "west", "nodeName": name, "routing": routing, "message": "of this"}
+        await world.create(RESOURCE, {"metadata": {"name": f"west.{name}"}, "spec": spec})
+    overview = OverviewLab(world)
+    assert await overview.causes() == {
+        "PeerNode/west.n2": "its pods are not routed, because of this"
+    }
 
 
 async def test_an_invalid_peer_node_is_refused() -> None:
