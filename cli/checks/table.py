@@ -20,6 +20,7 @@ from holdfast.cli.checks.evaluators import cluster, installation, machine, secur
 from holdfast.cli.checks.evaluators.federation import check_federation
 from holdfast.cli.checks.evaluators.restores import RestoresFact, check_restores
 from holdfast.cli.checks.evaluators.volume_moves import check_volume_moves
+from holdfast.cli.checks.evaluators.peer_nodes import PeerNodesFact, check_peer_nodes
 from holdfast.cli.checks.results import HealthCheck
 
 CHECKS: tuple[HealthCheck[Any], ...] = (
@@ -87,6 +88,7 @@ CHECKS: tuple[HealthCheck[Any], ...] = (
         cluster.control_nodes,
     ),
     HealthCheck("nodes", "node conditions", facts.ClusterFact, cluster.nodes),
+    HealthCheck("peer nodes", "routes to federated clusters", PeerNodesFact, check_peer_nodes),
     HealthCheck(
         "ports", "reachability of the control nodes' ports", facts.ClusterFact, cluster.check_ports
     ),

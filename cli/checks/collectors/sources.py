@@ -14,6 +14,10 @@ from holdfast.cli.checks.collectors.restores import collect_restores
 from holdfast.cli.checks.collectors.runner import Collector, run_collectors
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.checks.evaluators.restores import RestoresFact
+from holdfast.cli.checks.collectors.peer_nodes import collect_peer_nodes
+from holdfast.cli.checks.collectors.runner import Collector, run_collectors
+from holdfast.cli.checks.collectors.scope import CheckScope
+from holdfast.cli.checks.evaluators.peer_nodes import PeerNodesFact
 from holdfast.cli.checks.results import UnknownFact
 
 MACHINE: dict[type, Collector] = {
@@ -36,6 +40,7 @@ CLUSTER: dict[type, Collector] = {
     facts.FilesFact: files.collect_files,
     facts.CertificatesFact: files.collect_certificates,
     facts.ClusterFact: cluster.collect_cluster,
+    PeerNodesFact: collect_peer_nodes,
     facts.TokensFact: cluster.collect_tokens,
     facts.BackupFact: cluster.collect_backup,
     facts.PodsFact: cluster.collect_pods,
