@@ -21,6 +21,7 @@ from typing import NamedTuple
 from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
+from holdfast.api.objects import multicluster
 from holdfast.api.objects.external_ips import is_externally_accessible
 from holdfast.api.objects.service_proxy import HEADLESS_LABEL, PROXY_NAME_LABEL
 
@@ -77,7 +78,8 @@ class ServicePort:
     """The endpoints that this host uses, sorted and unique. Without any, connections are rejected.
 
     Topology hints can narrow them to those of this node or its zone, so they need not include
-    `local_targets` and `internal_targets`.
+    `local_targets` and `internal_targets`. A multi-cluster Service uses those of other clusters
+    only if this cluster has none.
     """
     load_balancer_ips: tuple[str, ...] = ()
     """The addresses of its load balancer."""
@@ -99,7 +101,7 @@ class ServicePort:
     means that it goes to `targets`.
     """
     distant: tuple[ServiceEndpoint, ...] = ()
-    """Ready endpoints that topology hints exclude from `targets`. They keep their existing UDP
+    """Ready endpoints that closer ones exclude from `targets`. They keep their existing UDP
     flows, and packet filters ignore this field.
     """
 
@@ -182,6 +184,11 @@ def service_of(endpoints: discovery.EndpointSlice) -> tuple[str, str]:
     return meta.namespace, meta.labels.get(SERVICE_LABEL, "")
 
 
+def source_cluster(endpoints: discovery.EndpointSlice) -> str:
+    """Return the member of the federation that an EndpointSlice was imported from, or ""."""
+    return endpoints.metadata.labels.get(multicluster.SOURCE_CLUSTER_LABEL, "")
+
+
 def ready(endpoint: discovery.Endpoint, service: core.Service) -> bool:
     """Return whether an endpoint may get new connections.
 
@@ -235,7 +242,8 @@ def _service_port(
     spec, protocol = service.spec, _PROTOCOLS[port.protocol]
     family = ip_families.family_of(cluster_ip)
     ready_endpoints, terminating = _endpoints(service, port, slices, family)
-    preferred = _preferred(ready_endpoints, node, zone)
+    in_cluster = _in_local_cluster(service, port, slices, family)
+    preferred = _preferred(in_cluster or ready_endpoints, node, zone)
     external_local = bool(node) and has_local_traffic_policy(service)
     internal_local = bool(node) and spec.internalTrafficPolicy == "Local"
     local: tuple[ServiceEndpoint, ...] = ()
@@ -258,6 +266,20 @@ def _service_port(
         internal_targets=local if internal_local else None,
         distant=tuple(sorted(ready_endpoints.keys() - preferred)) if is_udp else (),
     )
+
+
+def _in_local_cluster(
+    service: core.Service,
+    port: core.ServicePort,
+    slices: list[discovery.EndpointSlice],
+    family: str,
+) -> _Endpoints:
+    """Return this cluster's ready endpoints of a multi-cluster Service. Others have none."""
+    cluster = service.metadata.annotations.get(multicluster.LOCAL_CLUSTER_ANNOTATION)
+    if not cluster:
+        return {}
+    local_slices = [item for item in slices if source_cluster(item) == cluster]
+    return _endpoints(service, port, local_slices, family)[0]
 
 
 def _on_node(endpoints: _Endpoints, node: str) -> tuple[ServiceEndpoint, ...]:

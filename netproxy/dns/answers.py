@@ -162,7 +162,8 @@ def _answer_from_zone(
         return CnameChase(_question_for(final_name, question.rdtype), query, aliases, limit)
     if record_type == "ANY" and lookup.records:
         record_type = lookup.records[0].type  # One RRset is a complete answer to ANY (RFC 8482).
-    if final_name == zone.origin and record_type == "SOA":
+    origin = zone.origin_of(final_name)
+    if final_name == origin and record_type == "SOA":
         lookup = ZoneLookup(True, (zone.soa,))
     records = [record for record in lookup.records if record.type == record_type]
     rotations = min(len(records), ROTATIONS_MAX) if records and record_type in ADDRESS_TYPES else 1
@@ -176,7 +177,7 @@ def _answer_from_zone(
         if not lookup.exists:
             reply.set_rcode(dns.rcode.NXDOMAIN)
         if not records:
-            _put(reply, reply.authority, _name(zone.origin), [zone.soa])
+            _put(reply, reply.authority, _name(origin), [zone.soa])
         wires.append(_wire(reply, limit))
     return DnsAnswer(tuple(wires), lookup.cacheable)
 

@@ -13,14 +13,15 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from functools import lru_cache
 from typing import NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.netproxy.forwarding import HEADLESS, ready
+from holdfast.api.objects import multicluster
+from holdfast.netproxy.forwarding import HEADLESS, ready, source_cluster
 
 SRV_WEIGHT = 100
 """The total weight that the targets of one SRV name share, as in CoreDNS."""
@@ -77,9 +78,9 @@ class SliceHosts(NamedTuple):
     lines: str
     """A line break, followed by one line "LABEL ADDRESS" per address.
 
-    LABEL is the endpoint's DNS label: its hostname, or its address with dashes. One string takes a
-    quarter of the memory of a tuple, and is searched without a loop. IPv4 addresses are not
-    validated yet.
+    LABEL is the endpoint's DNS label: its hostname, or its address with dashes. In a multi-cluster
+    Service, a dot and the source cluster follow. One string takes a quarter of the memory of a
+    tuple, and is searched without a loop. IPv4 addresses are not validated yet.
     """
 
     def hosts(self, label: str = "") -> list[tuple[str, str]]:
@@ -120,7 +121,8 @@ class ServiceNames:
 
         `labels` is empty for the Service itself, or holds an endpoint's label, or "_PORT" and
         "_PROTOCOL". Each of these names has addresses and SRV records. "_PROTOCOL" alone exists
-        without records. None means that the name does not exist.
+        without records. In a multi-cluster Service, an endpoint's label is followed by its cluster,
+        which alone has no records either. None means that the name does not exist.
         """
         if self.alias:
             return None if labels else [DnsRecord(RecordType.CNAME, f"{self.alias}.")]
@@ -130,7 +132,11 @@ class ServiceNames:
             case ["_tcp" | "_udp" | "_sctp" as protocol]:
                 return [] if any(self._port_targets("", protocol[1:])) else None
             case [label] if _LABEL.fullmatch(label):
+                if any(f".{label} " in slice_hosts.lines for slice_hosts in self.slices):
+                    return []
                 return _records(self._endpoint_targets(label)) or None
+            case [label, cluster] if hosts := _records(self._endpoint_targets(f"{label}.{cluster}")):
+                return hosts
             case [port, protocol]:
                 targets = self._port_targets(port.removeprefix("_"), protocol.removeprefix("_"))
                 return _records(targets) or None
@@ -217,18 +223,40 @@ def names_of(
     return ServiceNames(name, "", cluster_ips, _ports(spec.ports), hosts) if cluster_ips else None
 
 
+def imported_names_of(
+    service: core.Service, slices: Iterable[discovery.EndpointSlice]
+) -> ServiceNames | None:
+    """Return the DNS data in clusterset.local of a Service that is derived from a ServiceImport.
+
+    See "DNS-Based Multicluster Service Discovery" 1.0.0. Endpoints have names only if the Service
+    is headless.
+    """
+    own_names = names_of(service, (), multicluster.DOMAIN)
+    if own_names is None:
+        return None
+    name = f"{multicluster.import_name(service)}.{service.metadata.namespace}"
+    hosts = (
+        _slice_hosts(service, endpoint_slice, f".{cluster}")
+        for endpoint_slice in (slices if service.spec.clusterIP == HEADLESS else ())
+        if _LABEL.fullmatch(cluster := source_cluster(endpoint_slice))
+    )
+    return replace(
+        own_names, name=f"{name}.svc.{multicluster.DOMAIN}", slices=tuple(filter(None, hosts))
+    )
+
+
 def _is_valid(name: str) -> bool:
     return len(name) <= NAME_MAX and _NAME.fullmatch(name) is not None
 
 
 def _slice_hosts(
-    service: core.Service, endpoint_slice: discovery.EndpointSlice
+    service: core.Service, endpoint_slice: discovery.EndpointSlice, suffix: str = ""
 ) -> SliceHosts | None:
-    """Return a slice's ready endpoints, or None if it has none."""
+    """Return a slice's ready endpoints with `suffix` after each label, or None if it has none."""
     if endpoint_slice.addressType == "FQDN":
         return None
     lines = [
-        f"{_label(endpoint.hostname, address)} {address}\n"
+        f"{_label(endpoint.hostname, address)}{suffix} {address}\n"
         for endpoint in endpoint_slice.endpoints
         if ready(endpoint, service)
         for text in endpoint.addresses

@@ -21,7 +21,8 @@ from dataclasses import dataclass
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.objects import dns_service
+from holdfast.api.objects import dns_service, multicluster
+from holdfast.netproxy.dns.clusterset import ClusterSetNames
 from holdfast.netproxy.dns.records import (
     DnsRecord,
     Names,
@@ -59,6 +60,9 @@ class DnsZone:
     `origin` is a domain such as "cluster.local". The zone also owns the reverse names of `ranges`,
     and those of all cluster IPs and ready endpoints. `forwarding` is the text of the annotation on
     the Service "kube-dns" that sends other domains to chosen servers.
+
+    It owns clusterset.local only while a Service is imported, so that a cluster without a federation
+    can forward that domain to another implementation.
     """
 
     def __init__(self, origin: str, ranges: Sequence[str], dns_address: str) -> None:
@@ -69,6 +73,7 @@ class DnsZone:
         self._ranges = tuple(ipaddress.ip_network(text) for text in ranges)
         self._builtin = _builtin_records(self.origin, dns_address)
         self._services: dict[Key, ServiceNames] = {}
+        self._clusterset = ClusterSetNames()
         self._services_per_namespace: Counter[str] = Counter()
         self._aliases: dict[Key, tuple[str, ...]] = {}  # Only of the Services that have any.
         self._by_alias: dict[Key, set[str]] = {}  # The Services of each namespace and alias.
@@ -87,6 +92,10 @@ class DnsZone:
                 self.forwarding = forwarding
                 self.version += 1
         self._set_aliases(key, dns_service.aliases(service) if service else ())
+        derived = service if service and multicluster.import_name(service) else None
+        self.version += self._clusterset.put(key, derived, slices)
+        if derived:  # Another name for each endpoint would change the reverse lookups of pods.
+            slices = ()
         old = self._services.get(key)
         new = names_of(service, slices, self.origin) if service else None
         if old == new:
@@ -108,6 +117,8 @@ class DnsZone:
         """Return whether this zone is authoritative for the name."""
         if name == self.origin or name.endswith(f".{self.origin}"):
             return True
+        if self._clusterset.owns(name):
+            return True
         address = address_of(name)
         if not address:
             return False
@@ -122,6 +133,9 @@ class DnsZone:
             return ZoneLookup(bool(records), records, cacheable=False)
         if name in self._builtin:
             return ZoneLookup(True, tuple(self._builtin[name]))
+        if self.origin_of(name) != self.origin:
+            imported = self._clusterset.records(name)
+            return ZoneLookup(imported is not None, tuple(imported or ()))
         match name.removesuffix(f".{self.origin}").split("."):
             case [namespace, "svc"]:
                 return ZoneLookup(namespace in self._services_per_namespace)
@@ -137,6 +151,10 @@ class DnsZone:
             case [label, _, "pod"] if address := address_of_label(label):
                 return ZoneLookup(True, (address_record(address),))
         return ZoneLookup(False)
+
+    def origin_of(self, name: str) -> str:
+        """Return the domain whose SOA record covers a name that this zone owns."""
+        return multicluster.DOMAIN if self._clusterset.owns(name) else self.origin
 
     @property
     def soa(self) -> DnsRecord:

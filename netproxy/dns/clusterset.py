@@ -1,0 +1,63 @@
+"""The names of multi-cluster Services, in the domain clusterset.local.
+
+They come from the Services that the leader derives from ServiceImports. `DnsZone` passes each
+changed Service, and asks for the names that it does not have itself.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.discovery.v1 import discovery_pb2 as discovery
+from holdfast.api.objects.multicluster import DOMAIN, derived_name
+from holdfast.netproxy.dns.records import DnsRecord, RecordType, ServiceNames, imported_names_of
+
+_SUFFIX = f".{DOMAIN}"
+
+
+class ClusterSetNames:
+    """The DNS data of all imported Services."""
+
+    def __init__(self) -> None:
+        # By namespace, and then by the name of the derived Service.
+        self._imports: dict[str, dict[str, ServiceNames]] = {}
+
+    def put(
+        self,
+        key: tuple[str, str],
+        derived: core.Service | None,
+        slices: Iterable[discovery.EndpointSlice],
+    ) -> bool:
+        """Replace a derived Service, or remove it if None. Return whether any record changed."""
+        namespace, name = key
+        names = imported_names_of(derived, slices) if derived else None
+        if names == self._imports.get(namespace, {}).get(name):
+            return False
+        if names:
+            self._imports.setdefault(namespace, {})[name] = names
+        else:
+            del self._imports[namespace][name]
+            if not self._imports[namespace]:
+                del self._imports[namespace]
+        return True
+
+    def owns(self, name: str) -> bool:
+        """Return whether a name is in the domain, and any Service is imported."""
+        return bool(self._imports) and (name == DOMAIN or name.endswith(_SUFFIX))
+
+    def records(self, name: str) -> list[DnsRecord] | None:
+        """Return the records of a name in the domain, or None if the name does not exist."""
+        match name.split(".")[:-2]:
+            case [] | ["svc"]:
+                return []
+            case ["dns-version"]:
+                return [DnsRecord(RecordType.TXT, '"1.0.0"')]
+            case [namespace, "svc"] if namespace in self._imports:
+                return []
+            case [*labels, service, namespace, "svc"]:
+                names = self._imports.get(namespace, {}).get(derived_name(service))
+                return names.records(labels) if names else None
+        return None
