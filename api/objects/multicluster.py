@@ -10,7 +10,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from hashlib import sha256
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Service
@@ -36,16 +36,18 @@ ENDPOINTS_MAX = 2000
 SLICES_MAX = 200
 """The most EndpointSlices of one Service that a cluster exports."""
 
-_SUFFIX = "-clusterset"
+DERIVED_SUFFIX = "-clusterset"
+"""The end of a derived Service's name."""
 _NAME_MAX = 63
+_BAD_STATUSES = {"Valid": "False", "Ready": "False", "Conflict": "True"}
 
 
 def derived_name(name: str) -> str:
     """Return the name of the derived Service of the ServiceImport `name`."""
-    if len(name) + len(_SUFFIX) > _NAME_MAX:
+    if len(name) + len(DERIVED_SUFFIX) > _NAME_MAX:
         digest = short_digest(name)
-        name = f"{name[: _NAME_MAX - len(_SUFFIX) - len(digest) - 1]}-{digest}"
-    return name + _SUFFIX
+        name = f"{name[: _NAME_MAX - len(DERIVED_SUFFIX) - len(digest) - 1]}-{digest}"
+    return name + DERIVED_SUFFIX
 
 
 def short_digest(text: str) -> str:
@@ -57,6 +59,17 @@ def import_name(service: Service) -> str:
     """Return the name of the ServiceImport that a Service is derived from, or "" if it is not."""
     name = service.metadata.labels.get(SERVICE_NAME_LABEL, "")
     return name if name and service.metadata.name == derived_name(name) else ""
+
+
+def problems(content: dict[str, Any]) -> list[str]:
+    """Return the messages of the bad conditions in a ServiceExport's or ServiceImport's JSON."""
+    conditions = (content.get("status") or {}).get("conditions") or ()
+    messages = (
+        condition.get("message") or condition.get("reason", "")
+        for condition in conditions
+        if _BAD_STATUSES.get(condition.get("type"), "") == condition.get("status")
+    )
+    return list(dict.fromkeys(messages))
 
 
 def copy_name(service: str, cluster: str) -> str:

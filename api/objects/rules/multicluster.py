@@ -8,6 +8,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from holdfast.api import ip_families, names
@@ -42,7 +43,7 @@ def validate(exported: ExportedService, errors: FieldErrors) -> None:
     for index, endpoint_slice in enumerate(exported.slices):
         slice_errors = FieldErrors()
         endpoints.validate(endpoint_slice, slice_errors)
-        errors += [cause._replace(field=f"slices[{index}].{cause.field}") for cause in slice_errors]
+        errors += [replace(cause, field=f"slices[{index}].{cause.field}") for cause in slice_errors]
 
 
 def validate_metadata(exported: ExportedService, prefix: str, errors: FieldErrors) -> None:
