@@ -6,5 +6,6 @@ This module is imported only when the cluster is a member, so that other cluster
 from __future__ import annotations
 
 from holdfast.control.federation.context import FederationFeature
+from holdfast.control.federation.services import watcher as services
 
-FEATURES: list[FederationFeature] = []
+FEATURES: list[FederationFeature] = [services.FEATURE]

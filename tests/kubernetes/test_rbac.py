@@ -97,6 +97,7 @@ def test_default_roles_match_kubernetes() -> None:
     for name in ("metrics-reader", "gateway-api-reader", "gateway-api-writer"):
         [extra] = [t for t in actual if t["metadata"]["name"] == f"system:aggregated-{name}"]
         actual.remove(extra)
+    actual = [tree for tree in actual if "aggregated-mcs-api" not in tree["metadata"]["name"]]
     for tree in (*actual, *DEFAULTS):
         tree["rules"] = None if "aggregationRule" in tree else _rights(tree.get("rules"))
         tree.setdefault("subjects", None)

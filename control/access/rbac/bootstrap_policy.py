@@ -24,6 +24,7 @@ cluster-admin
 edit > admin <
 holdfast:federation-member
     read holdfast.dev: federationmembers
+    read holdfast.dev: exportedservices
 system:aggregate-to-admin > admin
     create authorization.k8s.io: localsubjectaccessreviews
     read,write rbac.authorization.k8s.io: rolebindings roles
@@ -75,6 +76,11 @@ system:aggregated-gateway-api-reader > view
 system:aggregated-gateway-api-writer > edit
     write gateway.networking.k8s.io: gateways grpcroutes httproutes listenersets referencegrants
         tlsroutes
+system:aggregated-mcs-api-reader > view
+    read multicluster.x-k8s.io: serviceexports serviceexports/status serviceimports
+        serviceimports/status
+system:aggregated-mcs-api-writer > edit
+    write multicluster.x-k8s.io: serviceexports
 system:aggregated-metrics-reader > view
     read metrics.k8s.io: nodes pods
 system:auth-delegator

@@ -190,6 +190,7 @@ STABLE: dict[str, dict[str, Any]] = {
     "horizontalpodautoscalers.autoscaling": {"spec": {"maxReplicas": 3, "behavior": {}}},
     "poddisruptionbudgets.policy": {"spec": {"minAvailable": 1}},
     "operations.holdfast.dev": {"spec": {"restart": True}},
+    "exportedservices.holdfast.dev": {"cluster": "east", "spec": {"ports": [{"port": 80}]}},
     "cronjobs.batch": {"spec": {"jobTemplate": {"spec": {"template": {"spec": {}}}}}},
     "jobs.batch": {"spec": {"template": {"spec": {"containers": []}}}},
     "statefulsets.apps": {"spec": {"template": {"spec": {"containers": []}}}},

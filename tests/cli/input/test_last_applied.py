@@ -88,6 +88,7 @@ BASES: dict[str, Tree] = {
     },
     "poddisruptionbudgets.policy": {"spec": {"minAvailable": "50%", "selector": {}}},
     "operations.holdfast.dev": {"spec": {"podNames": ["web"], "command": ["true"]}},
+    "exportedservices.holdfast.dev": {"cluster": "east", "spec": {"ports": [{"port": 80}]}},
     "cronjobs.batch": {
         "spec": {
             "schedule": "@daily",
