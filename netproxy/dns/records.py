@@ -135,7 +135,9 @@ class ServiceNames:
                 if any(f".{label} " in slice_hosts.lines for slice_hosts in self.slices):
                     return []
                 return _records(self._endpoint_targets(label)) or None
-            case [label, cluster] if hosts := _records(self._endpoint_targets(f"{label}.{cluster}")):
+            case [label, cluster] if hosts := _records(
+                self._endpoint_targets(f"{label}.{cluster}")
+            ):
                 return hosts
             case [port, protocol]:
                 targets = self._port_targets(port.removeprefix("_"), protocol.removeprefix("_"))

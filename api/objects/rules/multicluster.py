@@ -49,4 +49,6 @@ def validate(exported: ExportedService, errors: FieldErrors) -> None:
 def validate_metadata(exported: ExportedService, prefix: str, errors: FieldErrors) -> None:
     """Validate the exported labels and annotations, whose paths start with `prefix`."""
     labels.validate(exported.exportedLabels, f"{prefix}exportedLabels", errors)
-    labels.validate_annotations(exported.exportedAnnotations, f"{prefix}exportedAnnotations", errors)
+    labels.validate_annotations(
+        exported.exportedAnnotations, f"{prefix}exportedAnnotations", errors
+    )

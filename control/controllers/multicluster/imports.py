@@ -85,7 +85,9 @@ def write_import_status(
     return _write(entry, [ready], now, clusters=clusters, endpointSliceObjects="Present")
 
 
-def write_invalid_status(entry: CacheEntry, problem: ExportProblem, now: float) -> list[WriteAction]:
+def write_invalid_status(
+    entry: CacheEntry, problem: ExportProblem, now: float
+) -> list[WriteAction]:
     """Return the write, if one is needed, that marks a ServiceExport as invalid."""
     conditions = [
         Condition("Valid", False, *problem),

@@ -36,7 +36,9 @@ def cluster_set_of(view: ClusterView) -> ClusterSet:
         for member in members
         if member is not local
     }
-    silent = (name for name, condition in reachable.items() if condition and condition.status == "False")
+    silent = (
+        name for name, condition in reachable.items() if condition and condition.status == "False"
+    )
     return ClusterSet(
         local.metadata.name, tuple(local.spec.podCIDRs), frozenset(reachable), frozenset(silent)
     )

@@ -28,7 +28,11 @@ def put(view: ClusterView, resource: str, desired: Any) -> list[WriteAction]:
         return [WriteAction(create)] if accepts_new_objects(view, wanted.namespace) else []
     metadata = type(wanted)()
     metadata.CopyFrom(entry.message.metadata)
-    for field in ("labels", "annotations", *(["ownerReferences"] if wanted.ownerReferences else [])):
+    for field in (
+        "labels",
+        "annotations",
+        *(["ownerReferences"] if wanted.ownerReferences else []),
+    ):
         metadata.ClearField(field)
     metadata.MergeFrom(wanted)
     wanted.CopyFrom(metadata)

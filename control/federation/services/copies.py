@@ -89,7 +89,10 @@ class ExportCopyController:
         stored = view.get(EXPORTED_SERVICES, key.namespace, key.name)
         if published is None:
             return Decision(writes.delete(stored))
-        if not stored and len(view.by_index(EXPORTED_SERVICES, CLUSTER_INDEX, cluster)) >= COPIES_MAX:
+        if (
+            not stored
+            and len(view.by_index(EXPORTED_SERVICES, CLUSTER_INDEX, cluster)) >= COPIES_MAX
+        ):
             return Decision(requeue_at=now + RECHECK_S)
         copy = exports.copy_from_peer(published, cluster, tuple(member.message.spec.podCIDRs))
         return Decision(writes.put(view, EXPORTED_SERVICES, copy))

@@ -36,7 +36,9 @@ class ExportWatcher:
         """Run until cancelled."""
         context = self._context
         await install_crds(context.registry, context.cache, MCS_API)
-        await run_together(self._runner.run(context.term), context.peers.for_each_peer(self._follow))
+        await run_together(
+            self._runner.run(context.term), context.peers.for_each_peer(self._follow)
+        )
 
     async def _follow(self, cluster: str, client: Client) -> None:
         """Watch one member, and start over when it returns from silence.
