@@ -309,6 +309,14 @@ class TokenFact:
 
 
 @dataclass(frozen=True, slots=True)
+class SharedServicesFact:
+    """The cluster's ServiceExports and ServiceImports."""
+
+    problems: Mapping[str, list[str]]
+    """The problems of each object, which is named as in the arguments of `holdfast why`."""
+
+
+@dataclass(frozen=True, slots=True)
 class TokensFact:
     """The join tokens that are valid."""
 

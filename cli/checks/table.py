@@ -17,6 +17,7 @@ from typing import Any
 
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.evaluators import cluster, installation, machine, security, versions
+from holdfast.cli.checks.evaluators.multicluster import check_services
 from holdfast.cli.checks.results import HealthCheck
 
 CHECKS: tuple[HealthCheck[Any], ...] = (
@@ -95,6 +96,9 @@ CHECKS: tuple[HealthCheck[Any], ...] = (
     ),
     HealthCheck(
         "clocks", "clock skew between machines", facts.ClusterFact, cluster.check_clock_offsets
+    ),
+    HealthCheck(
+        "exports", "multi-cluster Services and conflicts", facts.SharedServicesFact, check_services
     ),
     HealthCheck("tokens", "long-lived join tokens", facts.TokensFact, security.check_tokens),
     HealthCheck("backup", "age of the last backup", facts.BackupFact, cluster.check_backup),

@@ -127,6 +127,22 @@ groups:
     annotations:
       summary: "The certificate in {{ $labels.namespace }}/{{ $labels.secret }} expires within 7 days."
 
+- name: holdfast-multicluster-services
+  rules:
+  - alert: HoldfastServiceExportProblem
+    expr: max by (namespace, service) (holdfast_serviceexport_problems) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "See `holdfast why serviceexport {{ $labels.service }} -n {{ $labels.namespace }}`."
+
+  - alert: HoldfastServiceImportProblem
+    expr: max by (namespace, service) (holdfast_serviceimport_problems) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "See `holdfast why serviceimport {{ $labels.service }} -n {{ $labels.namespace }}`."
+
 - name: holdfast-nodes
   rules:
   - alert: HoldfastNodeNotReady

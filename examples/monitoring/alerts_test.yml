@@ -244,6 +244,34 @@ tests:
       exp_annotations:
         summary: "The certificate in shop/tls expires within 7 days."
 
+- name: HoldfastServiceExportProblem
+  interval: 1m
+  input_series:
+  - series: holdfast_serviceexport_problems{namespace="shop",service="web"}
+    values: 0x30 1x30
+  alert_rule_test:
+  - {eval_time: 30m, alertname: HoldfastServiceExportProblem}
+  - eval_time: 60m
+    alertname: HoldfastServiceExportProblem
+    exp_alerts:
+    - exp_labels: {severity: warning, namespace: shop, service: web}
+      exp_annotations:
+        summary: "See `holdfast why serviceexport web -n shop`."
+
+- name: HoldfastServiceImportProblem
+  interval: 1m
+  input_series:
+  - series: holdfast_serviceimport_problems{namespace="shop",service="web"}
+    values: 0x30 1x30
+  alert_rule_test:
+  - {eval_time: 30m, alertname: HoldfastServiceImportProblem}
+  - eval_time: 60m
+    alertname: HoldfastServiceImportProblem
+    exp_alerts:
+    - exp_labels: {severity: warning, namespace: shop, service: web}
+      exp_annotations:
+        summary: "See `holdfast why serviceimport web -n shop`."
+
 - name: HoldfastNodeNotReady
   interval: 1m
   input_series:

@@ -11,7 +11,13 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api.objects import dns_service, intorstring, load_balancer_pool, readiness
+from holdfast.api.objects import (
+    dns_service,
+    intorstring,
+    load_balancer_pool,
+    multicluster,
+    readiness,
+)
 from holdfast.api.objects.references import SIMILAR_MIN, format_labels, selects, similarity
 from holdfast.api.objects.service_proxy import PROXY_NAME_LABEL
 from holdfast.control.cache.indexes import SERVICE
@@ -56,6 +62,10 @@ def service(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEn
         return Diagnosis(summary=f"it is a DNS alias for {spec.externalName}")
     if not spec.selector and _has_dns_address(context, entry.message):
         return Diagnosis(summary="netproxy answers DNS on its address, so it needs no endpoints")
+    if (name := multicluster.import_name(entry.message)) and (
+        service_import := context.get(multicluster.IMPORTS, entry.key.namespace, name)
+    ):
+        return Diagnosis(related=[service_import], summary=f"it serves the ServiceImport {name}")
     if PROXY_NAME_LABEL in entry.message.metadata.labels:
         return Diagnosis(summary=f"its label {PROXY_NAME_LABEL} leaves it to another proxy")
     diagnosis = diagnose_configuration(context, entry, pods)

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.objects import eviction, gateway, network_policy, slo
+from holdfast.api.objects.multicluster import EXPORTS, IMPORTS
 from holdfast.api.objects.storage import claims
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.controllers.gateway.gateway_api.objects import ROUTES
@@ -16,6 +17,7 @@ from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import (
     autoscalers,
     generic,
+    multicluster,
     network_policies,
     nodes,
     objectives,
@@ -64,6 +66,10 @@ _BY_RESOURCE: Mapping[str, Examination] = {
     "ingresses.networking.k8s.io": Examination(ingresses.diagnose),
     gateway.GATEWAYS: Examination(gateway_api.diagnose_gateway),
     **dict.fromkeys(ROUTES, Examination(gateway_api.diagnose_route)),
+    EXPORTS: Examination(
+        multicluster.diagnose_export, configuration=multicluster.diagnose_configuration
+    ),
+    IMPORTS: Examination(multicluster.diagnose_import),
     network_policy.RESOURCE: Examination(
         network_policies.diagnose,
         network_policies.selected_pods,

@@ -24,6 +24,7 @@ from holdfast.control.planning.diagnosis import pods as pod_diagnosis
 from holdfast.control.planning.diagnosis.context import Diagnosis
 from holdfast.control.planning.overview import applications, faults, nodes, traffic
 from holdfast.control.planning.overview.applications import ApplicationState, SuspectPods
+from holdfast.control.planning.overview.multicluster import service_faults
 from holdfast.control.planning.overview.scope import (
     TEXT_MAX,
     HealthState,
@@ -256,6 +257,8 @@ async def _traffic_problems(
             state, cause, _ = traffic.route_state(scope.readiness, entry)
             if state is ReadinessState.FAILED:
                 problems.append(_ListedProblem(_Severity.TRAFFIC, entry, "Not served", 0, cause))
+    async for entry, summary, cause in service_faults(scope):
+        problems.append(_ListedProblem(_Severity.TRAFFIC, entry, summary, 0, cause))
     return problems
 
 

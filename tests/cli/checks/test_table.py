@@ -55,6 +55,7 @@ HEALTHY: dict[type, Any] = {
         facts.EtcdFact(("db-1:2379", "db-2"), encrypted=True),
         facts.CertificatesFact(NOW, (ADMIN, AGENT, CA_CERTIFICATE)),
         CLUSTER,
+        facts.SharedServicesFact({"serviceexport web -n shop": []}),
         facts.TokensFact((TOKEN,)),
         facts.BackupFact(DAY_S, 90 * DAY_S),
         facts.PodsFact(
@@ -321,6 +322,13 @@ PROBLEMS = [
         WARNING,
         "3 s ahead of",
         "on n",
+    ),
+    Problem(
+        "exports",
+        facts.SharedServicesFact({"serviceexport web -n shop": ["There is no Service"]}),
+        WARNING,
+        "no Service",
+        "why serviceexport web -n shop",
     ),
     Problem(
         "tokens",
