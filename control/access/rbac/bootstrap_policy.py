@@ -25,6 +25,7 @@ edit > admin <
 holdfast:federation-member
     read holdfast.dev: federationmembers
     read holdfast.dev: exportedservices
+    list,watch core: nodes
 system:aggregate-to-admin > admin
     create authorization.k8s.io: localsubjectaccessreviews
     read,write rbac.authorization.k8s.io: rolebindings roles
