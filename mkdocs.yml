@@ -42,6 +42,7 @@ nav:
       - guides/networking.md
       - guides/services.md
       - guides/dns.md
+      - guides/multicluster-services.md
       - guides/network-policy.md
       - guides/volumes.md
       - guides/storage.md
