@@ -61,7 +61,7 @@ class DnsZone:
     and those of all cluster IPs and ready endpoints. `forwarding` is the text of the annotation on
     the Service "kube-dns" that sends other domains to chosen servers.
 
-    It owns clusterset.local only while a Service is imported, so that a cluster without a federation
+    It owns clusterset.local only while a Service is imported, so that a cluster in no federation
     can forward that domain to another implementation.
     """
 

@@ -151,13 +151,12 @@ class MultiClusterServiceController:
         """Return the writes of the ServiceImport and of the objects that are derived from it."""
         view, key, entry = subject.view, subject.key, subject.get(IMPORTS)
         service = view.get("services", key.namespace, multicluster.derived_name(key.name))
-        is_taken = service is not None and not multicluster.import_name(service.message)
+        is_taken = service is not None and not derived.is_managed(service.message)
         service = None if is_taken else service
-        if merged is None or (entry is not None and not imports.is_managed(entry)):
+        is_foreign = entry is not None and not imports.is_managed(entry)
+        if merged is None or is_foreign:
             self._rejections.pop((key, IMPORTS), None)
-            if entry is None or not imports.is_managed(entry):
-                return []  # The garbage collector deletes what a deleted ServiceImport owned.
-            return writes.delete(*subject.imported_slices(), service, entry)
+            return writes.delete(*subject.imported_slices(), service, None if is_foreign else entry)
         if view.get(CRD_RESOURCE, "", IMPORTS) is None:
             return []
         families = merged.families(_supported_families(view))
@@ -181,7 +180,8 @@ class MultiClusterServiceController:
         actions, rejection = self._track((key, IMPORTS), actions)
         if rejection:
             ready = Condition("Ready", False, "Failed", rejection)
-        desired_import = imports.desired_import(key, merged, service and service.message, entry)
+        served_by = service.message if service else None
+        desired_import = imports.desired_import(key, merged, served_by, entry)
         own_writes = writes.put(view, IMPORTS, desired_import)
         if entry is not None and not own_writes:
             own_writes = imports.write_import_status(entry, merged, ready, subject.now)
@@ -280,10 +280,10 @@ def _keys_for(view: ClusterView, entry: CacheEntry, service: str) -> Iterable[Re
     namespace = entry.key.namespace
     if view.get(EXPORTS, namespace, service):
         yield ReconcileKey(namespace, service)
-    imported = entry.message.metadata.labels.get(multicluster.SERVICE_NAME_LABEL)
-    imported = imported or service.removesuffix(multicluster.DERIVED_SUFFIX)
-    if imported != service and view.get(IMPORTS, namespace, imported):
-        yield ReconcileKey(namespace, imported)
+    if service.endswith(multicluster.DERIVED_SUFFIX):
+        # A Service that only occupies the derived name has no label.
+        imported = entry.message.metadata.labels.get(multicluster.SERVICE_NAME_LABEL)
+        yield ReconcileKey(namespace, imported or service.removesuffix(multicluster.DERIVED_SUFFIX))
 
 
 REGISTRATION = ControllerRegistration(

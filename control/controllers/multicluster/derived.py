@@ -27,10 +27,18 @@ MANAGER = "multicluster.holdfast.dev"
 """The value of the managed-by label on imported EndpointSlices."""
 
 
+def is_managed(service: core.Service) -> bool:
+    """Return whether Holdfast derived a Service from a ServiceImport."""
+    is_marked = multicluster.LOCAL_CLUSTER_ANNOTATION in service.metadata.annotations
+    return is_marked and bool(multicluster.import_name(service))
+
+
 def can_update(service: core.Service, merged: MergedService, families: Sequence[str]) -> bool:
     """Return whether a derived Service can keep its immutable fields."""
-    is_headless = service.spec.clusterIP == service_rules.HEADLESS
-    return is_headless == merged.is_headless and service.spec.ipFamilies[0] in families
+    spec = service.spec
+    is_headless = spec.clusterIP == service_rules.HEADLESS
+    has_family = any(family in families for family in spec.ipFamilies[:1])
+    return has_family and is_headless == merged.is_headless
 
 
 def derived_service(

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.crd.objects import content_of
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
+from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 from holdfast.api.multicluster.v1.multicluster_pb2 import ExportedService
 from holdfast.api.objects import intorstring, multicluster
 from holdfast.api.objects.field_errors import FieldErrors
@@ -143,7 +144,7 @@ def _shared_slices(
             room -= len(endpoints)
             shared.append(
                 discovery.EndpointSlice(
-                    metadata={"name": source.metadata.name},
+                    metadata=ObjectMeta(name=source.metadata.name),
                     addressType=source.addressType,
                     ports=source.ports,
                     endpoints=map(_shared_endpoint, endpoints),

@@ -13,10 +13,7 @@ from holdfast.api.codec.special_types import json_text
 from holdfast.api.crd.objects import content_of
 from holdfast.api.meta.v1.custom_pb2 import CustomObject
 from holdfast.api.objects import multicluster
-from holdfast.control.controllers.gateway.gateway_api.statuses import (
-    GatewayApiCondition as Condition,
-)
-from holdfast.control.controllers.gateway.gateway_api.statuses import condition_trees, write_status
+from holdfast.control.controllers.gateway.gateway_api import statuses
 from holdfast.control.controllers.multicluster.conflicts import MergedService, conflict_of
 
 if TYPE_CHECKING:
@@ -25,6 +22,8 @@ if TYPE_CHECKING:
     from holdfast.control.controllers.multicluster.exports import ExportProblem, LocalExport
     from holdfast.control.controllers.reconcile import ReconcileKey, WriteAction
 
+Condition = statuses.GatewayApiCondition
+"""This API has the same conditions as Gateway API."""
 MANAGED_LABEL = "holdfast.dev/imported"
 """Marks the ServiceImports that Holdfast writes. It leaves all others alone."""
 
@@ -73,7 +72,7 @@ def ready_condition(merged: MergedService, silent: Container[str]) -> Condition:
     """Return the condition of a ServiceImport that is served."""
     message = "The service can be used"
     if names := sorted(export.cluster for export in merged.exports if export.cluster in silent):
-        message += f". The endpoints in {', '.join(names)} are a last resort, because of silence"
+        message += f". The endpoints of silent members are a last resort: {', '.join(names)}"
     return Condition("Ready", True, "Ready", message)
 
 
@@ -134,5 +133,5 @@ def _write(
     entry: CacheEntry, conditions: Sequence[Condition], now: float, **fields: Any
 ) -> list[WriteAction]:
     content = content_of(entry.message)
-    trees = condition_trees(conditions, content.get("status") or {}, entry, now)
-    return write_status(entry, content, {"conditions": trees, **fields})
+    trees = statuses.condition_trees(conditions, content.get("status") or {}, entry, now)
+    return statuses.write_status(entry, content, {"conditions": trees, **fields})

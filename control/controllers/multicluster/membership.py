@@ -22,7 +22,8 @@ class ClusterSet(NamedTuple):
     """This cluster's pod ranges."""
     peers: frozenset[str] = frozenset()
     silent: frozenset[str] = frozenset()
-    """The peers that do not answer. It is stored, so a new leader starts with the same ones."""
+    """The peers that do not answer, or that no longer list this cluster as a member. Their state is
+    stored, so a new leader starts with the same ones."""
 
 
 def cluster_set_of(view: ClusterView) -> ClusterSet:
@@ -37,7 +38,7 @@ def cluster_set_of(view: ClusterView) -> ClusterSet:
         if member is not local
     }
     silent = (
-        name for name, condition in reachable.items() if condition and condition.status == "False"
+        name for name, condition in reachable.items() if condition and condition.status != "True"
     )
     return ClusterSet(
         local.metadata.name, tuple(local.spec.podCIDRs), frozenset(reachable), frozenset(silent)

@@ -40,7 +40,7 @@ def diagnose_export(
 def diagnose_configuration(
     context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
 ) -> Diagnosis:
-    """Return why a ServiceExport would be invalid, or would conflict with those of other members."""
+    """Return why a ServiceExport would be invalid, or conflict with those of other members."""
     diagnosis, (_, namespace, name) = Diagnosis(), entry.key
     cluster = cluster_set_of(context.cluster).name
     if not cluster:

@@ -6,6 +6,9 @@ from typing import Any
 
 from holdfast.api import codec
 from holdfast.api.crd.objects import content_of
+from holdfast.api.errors import ApiError
+from holdfast.api.federation.v1.federation_pb2 import FederationMember
+from holdfast.api.identity import for_controller
 from holdfast.api.meta.v1.custom_pb2 import CustomObject
 from holdfast.api.objects import conditions, federation, multicluster
 from holdfast.api.objects.multicluster import EXPORTED_SERVICES, EXPORTS, IMPORTS
@@ -49,9 +52,21 @@ class Member(World):
             }
             if name == self.name:
                 spec["membership"] = {"federationID": "f", "coordinator": "east", "epoch": 1}
-            await self.create(federation.RESOURCE, {"metadata": {"name": name}, "spec": spec})
+            member = codec.from_json(FederationMember, {"metadata": {"name": name}, "spec": spec})[
+                0
+            ]
+            await self._write_member(Intent(IntentVerb.CREATE, federation.RESOURCE, "", "", member))
         self.elect()
         return self
+
+    async def leave(self) -> None:
+        for name in NUMBERS:
+            await self._write_member(Intent(IntentVerb.DELETE, federation.RESOURCE, "", name))
+        await self.settle()
+
+    async def _write_member(self, intent: Intent) -> None:
+        [result] = await self.registry.commit([intent], for_controller("federation"))
+        assert not isinstance(result, ApiError), result
 
     def elect(self) -> None:
         """Start new controllers, which have not heard from any member."""
@@ -70,12 +85,11 @@ class Member(World):
         await self.settle()
 
     async def set_reachable(self, peer: str, status: str) -> None:
-        def change(member: Any) -> None:
-            conditions.set_condition(
-                member.status.conditions, federation.REACHABLE, status, self.now, "Probed", "-"
-            )
-
-        await self.change(federation.RESOURCE, peer, change, "status")
+        member = self.copy(federation.RESOURCE, peer)
+        conditions.set_condition(member.status.conditions, federation.REACHABLE, status, self.now)
+        await self._write_member(
+            Intent(IntentVerb.UPDATE, federation.RESOURCE, "", peer, member, "status")
+        )
         await self.settle()
 
     async def serve(self, *addresses: str, name: str = "web", **spec: Any) -> None:

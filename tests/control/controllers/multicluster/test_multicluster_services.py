@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from holdfast.api.multicluster.v1.multicluster_pb2 import ExportedService
-from holdfast.api.objects import federation, multicluster
+from holdfast.api.objects import multicluster
 from holdfast.api.objects.multicluster import EXPORTED_SERVICES, EXPORTS, IMPORTS
 from holdfast.control.access.ca import open_ca
 from holdfast.control.controllers.multicluster.exports import is_ready
@@ -18,6 +18,7 @@ from holdfast.control.monitoring.state import multicluster as metrics
 from holdfast.control.monitoring.state import samples
 from holdfast.control.planning.diagnosis import table
 from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext
+from holdfast.control.registry import Intent, IntentVerb
 from tests.control.controllers.multicluster.clusters import SLICES, Member
 
 EAST_POD, WEST_POD = "10.1.0.5", "10.2.0.5"
@@ -256,10 +257,7 @@ async def test_objects_of_others_are_left_alone(east: Member) -> None:
 
 async def test_a_cluster_that_left_serves_its_own_exports(east: Member, west: Member) -> None:
     await export_from_both(east, west)
-    for name in ("west", "east"):
-        await east.change(federation.RESOURCE, name, lambda m: m.metadata.ClearField("finalizers"))
-        await east.delete(federation.RESOURCE, name)
-    await east.settle()
+    await east.leave()
     assert east.content()["status"]["clusters"] == [{"cluster": "east"}]
     assert east.targets() == [EAST_POD]
     assert east.reasons()["Ready"] == "Pending"
@@ -267,3 +265,24 @@ async def test_a_cluster_that_left_serves_its_own_exports(east: Member, west: Me
     await east.serve(name="new")
     await east.export("new")
     assert "status" not in east.content(EXPORTS, "new")
+
+
+async def test_a_change_of_type_replaces_the_derived_service(east: Member, west: Member) -> None:
+    await export_from_both(east, west, clusterIP="None")
+    await west.unexport()
+    await east.pull(west)
+    assert east.content()["spec"]["type"] == "Headless"
+    assert "ips" not in east.content()["spec"]
+    assert east.get("services", "web-clusterset").spec.clusterIP == "None"
+    assert [item.endpoints[0].addresses[0] for item in east.imported_slices()] == [EAST_POD]
+    assert not east.rejections
+
+
+async def test_a_deleted_import_comes_back_with_its_address(east: Member, west: Member) -> None:
+    await export_from_both(east, west)
+    spec = east.content()["spec"]
+    await east.do(Intent(IntentVerb.DELETE, IMPORTS, "default", "web"))
+    await east.settle()
+    assert east.content()["spec"] == spec
+    [owner] = east.get("services", "web-clusterset").metadata.ownerReferences
+    assert owner.uid == east.all(IMPORTS)[0].metadata.uid

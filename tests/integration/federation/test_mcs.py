@@ -1,0 +1,111 @@
+"""Test a multi-cluster Service through a partition and without a control plane."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+from typing import Any
+
+import pytest
+
+from tests.machines.light.clusters import HOLDFAST
+from tests.machines.light.federations import MemberHost, federated_pair
+from tests.machines.light.waiting import until
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
+
+APPLICATION = """
+apiVersion: v1
+kind: Service
+metadata: {name: web}
+spec: {selector: {app: web}, ports: [{port: 80, targetPort: 8080}]}
+---
+apiVersion: multicluster.x-k8s.io/v1beta1
+kind: ServiceExport
+metadata: {name: web}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: CLUSTER}
+spec:
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers:
+        - name: c
+          image: localhost/holdfast-demo:1
+          readinessProbe: {tcpSocket: {port: 8080}, periodSeconds: 1}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: client}
+spec:
+  terminationGracePeriodSeconds: 1
+  containers: [{name: c, image: "localhost/holdfast-demo:1", command: [sleep, "86400"]}]
+"""
+CRDS = ("crd/serviceexports.multicluster.x-k8s.io", "crd/serviceimports.multicluster.x-k8s.io")
+URL = "http://web.default.svc.clusterset.local/"
+
+
+def deploy(member: MemberHost) -> None:
+    for condition in ("create", "condition=Established"):
+        member.holdfast("wait", f"--for={condition}", "--timeout=90s", *CRDS)
+    member.holdfast("apply", "--wait", "-f", "-", stdin=APPLICATION.replace("CLUSTER", member.name))
+
+
+def imported_endpoints(member: MemberHost, source: str) -> list[Any]:
+    selector = f"multicluster.kubernetes.io/source-cluster={source}"
+    listed = json.loads(member.holdfast("get", "endpointslices", "-l", selector, "-o", "json"))
+    return [endpoint for item in listed["items"] for endpoint in item["endpoints"]]
+
+
+def readiness(member: MemberHost, source: str) -> list[bool]:
+    return [endpoint["conditions"]["ready"] for endpoint in imported_endpoints(member, source)]
+
+
+def test_a_shared_name_prefers_local_pods_and_survives_failures() -> None:
+    with federated_pair() as pair:
+        east, west = pair.clusters
+        for member in pair.clusters:
+            deploy(member)
+        uid = east.holdfast("get", "pod/client", "-o", "jsonpath={.metadata.uid}").strip()
+        [pid] = east.processes_of(uid, b"sleep\x0086400\x00")[-1:]
+
+        def answer() -> str:
+            """Request the name from the client pod, without the API."""
+            enter = ("nsenter", "--target", str(pid), "--net", "--mount")
+            return east.attempt(*enter, "env", "-i", "timeout", "10", "wget", "-qO-", URL).stdout
+
+        until(lambda: readiness(east, "west") == [True], "west's endpoint is imported")
+        until(lambda: "east-" in answer(), "east answers")
+        assert all("west-" not in answer() for _ in range(10))
+
+        pair.cut()
+        until(lambda: readiness(east, "west") == [False], "west's endpoint gets no traffic")
+        assert "west is silent" in east.attempt(HOLDFAST, "why", "serviceimport", "web").stdout
+        west.holdfast("scale", "deployment/west", "--replicas=2")
+        pair.heal()
+        until(lambda: readiness(east, "west") == [True, True], "west's changes are imported")
+
+        east.holdfast("scale", "deployment/east", "--replicas=0")
+        until(lambda: "west-" in answer(), "west answers")
+
+        address = imported_endpoints(east, "west")[-1]["addresses"][0].encode()
+        until(
+            lambda: any(
+                address in path.read_bytes()
+                for path in east.data_dir.glob("nodes/*/**/netproxy.snapshot")
+            ),
+            "netproxy has saved the endpoints",
+        )
+        [control] = east.pids("holdfast.control")
+        os.kill(control, signal.SIGSTOP)
+        try:
+            for proxy in east.pids("holdfast.netproxy"):
+                os.kill(proxy, signal.SIGKILL)
+            until(lambda: "west-" in answer(), "the name works without a control plane")
+        finally:
+            os.kill(control, signal.SIGCONT)
