@@ -17,7 +17,9 @@ from typing import Any
 
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.evaluators import cluster, installation, machine, security, versions
+from holdfast.cli.checks.evaluators.federation import check_federation
 from holdfast.cli.checks.evaluators.multicluster import check_services
+from holdfast.cli.checks.evaluators.peer_nodes import PeerNodesFact, check_peer_nodes
 from holdfast.cli.checks.results import HealthCheck
 
 CHECKS: tuple[HealthCheck[Any], ...] = (
@@ -85,6 +87,7 @@ CHECKS: tuple[HealthCheck[Any], ...] = (
         cluster.control_nodes,
     ),
     HealthCheck("nodes", "node conditions", facts.ClusterFact, cluster.nodes),
+    HealthCheck("peer nodes", "routes to federated clusters", PeerNodesFact, check_peer_nodes),
     HealthCheck(
         "ports", "reachability of the control nodes' ports", facts.ClusterFact, cluster.check_ports
     ),
@@ -103,4 +106,5 @@ CHECKS: tuple[HealthCheck[Any], ...] = (
     HealthCheck("tokens", "long-lived join tokens", facts.TokensFact, security.check_tokens),
     HealthCheck("backup", "age of the last backup", facts.BackupFact, cluster.check_backup),
     HealthCheck("pods", "pods with root access to their node", facts.PodsFact, security.check_pods),
+    HealthCheck("federation", "silent member clusters", facts.FederationFact, check_federation),
 )

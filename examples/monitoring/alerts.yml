@@ -185,6 +185,13 @@ groups:
     annotations:
       summary: "netproxy cannot update the packet rules of node {{ $labels.node }}."
 
+  - alert: HoldfastPeerPodsUnreachable
+    expr: max by (node) (holdfast_netproxy_problems{component="federation"}) > 0
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "Node {{ $labels.node }} cannot reach pods of another federated cluster."
+
   - alert: HoldfastGatewayUnhealthy
     expr: min by (node) (holdfast_gateway_connected or holdfast_gateway_healthy) == 0
     for: 5m
@@ -208,3 +215,12 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "{{ $value }} pods fit on no node. See `holdfast why pod/NAME`."
+
+- name: holdfast-federation
+  rules:
+  - alert: HoldfastFederationMemberUnhealthy
+    expr: min by (member) (holdfast_federationmember_healthy) == 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "See `holdfast why federationmember {{ $labels.member }}`."

@@ -9,9 +9,12 @@ from typing import Any
 
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors import cluster, files, local, machine, preflight
+from holdfast.cli.checks.collectors.federation import collect_federation
 from holdfast.cli.checks.collectors.multicluster import collect_services
+from holdfast.cli.checks.collectors.peer_nodes import collect_peer_nodes
 from holdfast.cli.checks.collectors.runner import Collector, run_collectors
 from holdfast.cli.checks.collectors.scope import CheckScope
+from holdfast.cli.checks.evaluators.peer_nodes import PeerNodesFact
 from holdfast.cli.checks.results import UnknownFact
 
 MACHINE: dict[type, Collector] = {
@@ -35,9 +38,11 @@ CLUSTER: dict[type, Collector] = {
     facts.CertificatesFact: files.collect_certificates,
     facts.ClusterFact: cluster.collect_cluster,
     facts.SharedServicesFact: collect_services,
+    PeerNodesFact: collect_peer_nodes,
     facts.TokensFact: cluster.collect_tokens,
     facts.BackupFact: cluster.collect_backup,
     facts.PodsFact: cluster.collect_pods,
+    facts.FederationFact: collect_federation,
 }
 """Collectors that always run, even on a machine that is only a client of the cluster.
 

@@ -16,6 +16,7 @@ from holdfast.control.controllers.gateway.gateway_api.objects import ROUTES
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import (
     autoscalers,
+    federation,
     generic,
     multicluster,
     network_policies,
@@ -23,6 +24,7 @@ from holdfast.control.planning.diagnosis import (
     objectives,
     operations,
     owners,
+    peer_nodes,
     policies,
     services,
     storage,
@@ -82,8 +84,10 @@ _BY_RESOURCE: Mapping[str, Examination] = {
     ),
     slo.RESOURCE: Examination(objectives.diagnose, configuration=objectives.diagnose_configuration),
     "nodes": Examination(nodes.node, nodes.stranded_pods),
+    "peernodes.holdfast.dev": Examination(peer_nodes.diagnose),
     eviction.RESOURCE: Examination(policies.disruption_budget, policies.covered_pods),
     "operations.holdfast.dev": Examination(operations.diagnose),
+    "federationmembers.holdfast.dev": Examination(federation.diagnose),
     "resourcequotas": Examination(policies.diagnose_quota),
     "certificatesigningrequests.certificates.k8s.io": Examination(policies.certificate_request),
 }

@@ -9,6 +9,7 @@ import pytest
 
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors import sources
+from holdfast.cli.checks.evaluators.peer_nodes import PeerNodesFact
 from holdfast.cli.checks.facts import CertificateSubject
 from holdfast.cli.checks.results import CheckResult, CheckStatus, UnknownFact, evaluate_checks
 from holdfast.cli.checks.table import CHECKS
@@ -53,9 +54,11 @@ HEALTHY: dict[type, Any] = {
         facts.KernelRulesFact({"netproxy": ()}),
         facts.FilesFact((KEY,)),
         facts.EtcdFact(("db-1:2379", "db-2"), encrypted=True),
+        facts.FederationFact({"eu": "", "us": ""}, ("eu", "us")),
         facts.CertificatesFact(NOW, (ADMIN, AGENT, CA_CERTIFICATE)),
         CLUSTER,
         facts.SharedServicesFact({"serviceexport web -n shop": []}),
+        PeerNodesFact(2),
         facts.TokensFact((TOKEN,)),
         facts.BackupFact(DAY_S, 90 * DAY_S),
         facts.PodsFact(
@@ -91,6 +94,20 @@ def _expiring_in(certificate: facts.CertificateFact, left_s: float) -> facts.Cer
 
 UNREACHABLE = "cannot reach it"
 PROBLEMS = [
+    Problem(
+        "federation",
+        facts.FederationFact({"eu": "", "us": "it does not answer"}, ("eu", "us")),
+        WARNING,
+        "cluster us: it does not answer",
+        "why federationmember us",
+    ),
+    Problem(
+        "federation",
+        facts.FederationFact({"eu": "", "us": ""}, ("eu",)),
+        WARNING,
+        "no member could take over",
+        "mayCoordinate",
+    ),
     Problem("python", facts.PythonFact("3.9.2", ">=3.11"), FAILURE, "3.9.2", "newer Python"),
     Problem(
         "python", facts.PythonFact("3.11", ">=3.11", ("h11",)), FAILURE, "h11", "pip install h11"
@@ -323,6 +340,7 @@ PROBLEMS = [
         "3 s ahead of",
         "on n",
     ),
+    Problem("peer nodes", PeerNodesFact(2, (("west/n1", "it"),)), WARNING, "west/n1", "correct"),
     Problem(
         "exports",
         facts.SharedServicesFact({"serviceexport web -n shop": ["There is no Service"]}),
