@@ -47,14 +47,16 @@ class SpdyChannels:
         self._received: deque[bytes] = deque()
 
     async def open(self, expected: Mapping[str, bool]) -> None:
-        """Wait until the client has opened every stream whose type maps to true in `expected`.
+        """Wait until the client has opened as many streams as `expected` has true values.
+
+        As in Kubernetes, their types may differ: some clients ask for a terminal, but open a stream
+        for stderr instead of one for resizing.
 
         Raises ApiError if it disconnects, opens an unknown stream or takes too long.
         """
-        wanted = {TYPES[name] for name, is_wanted in expected.items() if is_wanted}
         try:
             async with asyncio.timeout(OPENING_S):
-                while not wanted <= set(self._streams):
+                while len(self._streams) < sum(expected.values()):
                     if not await self._read():
                         message = "the client did not open all of its streams"
                         raise ApiError(Reason.BAD_REQUEST, message)

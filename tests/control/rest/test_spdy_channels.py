@@ -53,6 +53,15 @@ async def test_channels_are_streams() -> None:
     ]  # fmt: skip
 
 
+async def test_client_that_asks_for_a_terminal_may_open_stderr_instead_of_resize() -> None:
+    client = Client()
+    error, stdout, stderr = map(client.open, ("error", "stdout", "stderr"))
+    socket = spdy_channels.SpdyChannels(client)
+    await socket.open({"error": True, "stdout": True, "stderr": False, "resize": True})
+    await socket.send(bytes((channels.ERROR,)) + b"{}")
+    assert [event.stream for event in client.received if event.end] == [stdout, stderr, error]
+
+
 @pytest.mark.parametrize("kinds", [("error",), ("error", "error"), ("other",)])
 async def test_client_that_opens_the_wrong_streams_is_rejected(kinds: tuple[str, ...]) -> None:
     client = Client()
