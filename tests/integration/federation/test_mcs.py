@@ -9,6 +9,9 @@ from typing import Any
 
 import pytest
 
+from holdfast.netproxy import snapshot
+from holdfast.netproxy.cluster_state import ENDPOINT_SLICES
+from holdfast.netproxy.forwarding import source_cluster
 from tests.machines.light.clusters import HOLDFAST
 from tests.machines.light.federations import MemberHost, federated_pair
 from tests.machines.light.waiting import until
@@ -47,6 +50,7 @@ spec:
   containers: [{name: c, image: "localhost/holdfast-demo:1", command: [sleep, "86400"]}]
 """
 CRDS = ("crd/serviceexports.multicluster.x-k8s.io", "crd/serviceimports.multicluster.x-k8s.io")
+SNAPSHOT = "*/netproxy.snapshot"
 URL = "http://web.default.svc.clusterset.local/"
 
 
@@ -56,14 +60,21 @@ def deploy(member: MemberHost) -> None:
     member.holdfast("apply", "--wait", "-f", "-", stdin=APPLICATION.replace("CLUSTER", member.name))
 
 
-def imported_endpoints(member: MemberHost, source: str) -> list[Any]:
+def readiness(member: MemberHost, source: str) -> list[bool]:
+    """Return whether each endpoint that was imported from the cluster `source` is ready."""
     selector = f"multicluster.kubernetes.io/source-cluster={source}"
     listed = json.loads(member.holdfast("get", "endpointslices", "-l", selector, "-o", "json"))
-    return [endpoint for item in listed["items"] for endpoint in item["endpoints"]]
+    endpoints = (endpoint for item in listed["items"] for endpoint in item["endpoints"])
+    return [endpoint["conditions"]["ready"] for endpoint in endpoints]
 
 
-def readiness(member: MemberHost, source: str) -> list[bool]:
-    return [endpoint["conditions"]["ready"] for endpoint in imported_endpoints(member, source)]
+def saved_sources(member: MemberHost) -> set[str]:
+    """Return the clusters that have imported endpoints in the snapshot of the node's netproxy."""
+    paths = (member.data_dir / "nodes").glob(SNAPSHOT)
+    objects: list[tuple[str, Any]] = [item for path in paths for item in snapshot.load(path) or ()]
+    return {source_cluster(item) for resource, item in objects if resource == ENDPOINT_SLICES} - {
+        ""
+    }
 
 
 def test_a_shared_name_prefers_local_pods_and_survives_failures() -> None:
@@ -93,14 +104,7 @@ def test_a_shared_name_prefers_local_pods_and_survives_failures() -> None:
         east.holdfast("scale", "deployment/east", "--replicas=0")
         until(lambda: "west-" in answer(), "west answers")
 
-        address = imported_endpoints(east, "west")[-1]["addresses"][0].encode()
-        until(
-            lambda: any(
-                address in path.read_bytes()
-                for path in east.data_dir.glob("nodes/*/**/netproxy.snapshot")
-            ),
-            "netproxy has saved the endpoints",
-        )
+        until(lambda: saved_sources(east) == {"west"}, "netproxy has saved the endpoints")
         [control] = east.pids("holdfast.control")
         os.kill(control, signal.SIGSTOP)
         try:
