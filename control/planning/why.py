@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from holdfast.api import kinds
 from holdfast.api.errors import not_found
 from holdfast.api.objects import dependencies, readiness, requests, taints
 from holdfast.api.rpc.v1 import planning_pb2 as wire
@@ -166,7 +165,7 @@ class WhyQuery:
             if entry is subject:
                 reply.summary = diagnosis.summary
             else:
-                object_name = f"{kinds.by_resource(entry.key.resource).singular}/{entry.key.name}"
+                object_name = self._context.object_name(entry)
                 diagnosis.problems = [f"{object_name}: {each}" for each in diagnosis.problems]
             if diagnosis.problems:
                 _fill(reply.troubles.add(), diagnosis)

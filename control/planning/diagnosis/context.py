@@ -9,6 +9,8 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api import kinds
+from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.kinds.cells import duration
 from holdfast.control.controllers.tainteviction import DEFAULTS, DefaultTolerations
 from holdfast.control.planning import event_history
@@ -141,6 +143,15 @@ class DiagnosisContext:
         return event_history.by_reason(
             e for e in self.events(entry) if event_history.seen_at(e) >= cutoff
         )
+
+    def object_name(self, entry: CacheEntry) -> str:
+        """Return "kind/name" for an object of a built-in or custom kind."""
+        resource = entry.key.resource
+        if not kinds.is_custom(resource):
+            return f"{kinds.by_resource(resource).singular}/{entry.key.name}"
+        definition = self.cluster.get(CRD_RESOURCE, "", resource)
+        singular = definition.message.spec.names.singular if definition else resource
+        return f"{singular}/{entry.key.name}"
 
     def ago(self, timestamp: float) -> str:
         """Format a past time relative to now, as in "5m ago"."""

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from holdfast.api import kinds
 from holdfast.api.objects import references
 from holdfast.api.objects.storage import claims
 from holdfast.control.controllers.statefulset import members
@@ -46,8 +45,7 @@ async def find_mistakes(
             pods = await collect(examination.pods(context, entry), slices)
             problems += examination.configuration(context, entry, pods).problems
         if problems:
-            kind = kinds.by_resource(entry.key.resource)
-            mistakes.append(f"{kind.singular}/{entry.key.name}: {'; '.join(problems)}")
+            mistakes.append(f"{context.object_name(entry)}: {'; '.join(problems)}")
     return [*dict.fromkeys(mistakes)]
 
 
