@@ -11,20 +11,17 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.multicluster import EXPORTED_SERVICES
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.strategies.generic import Strategy
-from holdfast.control.store import formats
 
 
 class ExportedServiceStrategy(Strategy):
-    """Keeps ExportedServices out of a store that older control nodes still read."""
+    """Lets only controllers create ExportedServices, which they do only in a federation."""
 
-    def admit(self, _new: Any, old: Any, context: RequestContext) -> None:
-        if old is None and formats.in_view(context.view) < formats.DATA_PROTECTION:
-            message = (
-                "ExportedServices are unavailable until the cluster writes data format "
-                f"{formats.DATA_PROTECTION}, ten minutes after the last control node is upgraded "
-                "to this release"
-            )
-            raise ApiError(Reason.FORBIDDEN, message, EXPORTED_SERVICES)
+    checks_permissions = True
+
+    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+        if old is None and not context.caller.is_controller:
+            message = "Holdfast creates ExportedServices; create a ServiceExport instead"
+            raise ApiError(Reason.FORBIDDEN, message, EXPORTED_SERVICES, new.metadata.name)
 
 
 STRATEGIES = {EXPORTED_SERVICES: ExportedServiceStrategy()}

@@ -36,7 +36,6 @@
 - {kind: PriorityClass, value: 5}
 - {kind: PodGroup, spec: {schedulingPolicy: {gang: {minCount: 2}}}}
 - {kind: EndpointSlice, addressType: IPv4, endpoints: [{addresses: [192.0.2.1]}]}
-- {kind: ExportedService, cluster: east, spec: {ports: [{port: 80}]}}
 - {kind: PeerNode, spec: {member: west, nodeName: node-1}}
 - {kind: Lease, spec: {holderIdentity: somebody}}
 - kind: Ingress

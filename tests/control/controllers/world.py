@@ -94,6 +94,7 @@ class World:
         self.requeue_at: dict[tuple[int, ReconcileKey], float] = {}
         self.routing: dict[tuple[int, ReconcileKey], Sequence[RoutingItem]] = {}
         self.drivers: CsiCaller | None = None
+        self.writer = ADMIN  # the identity of the controllers' writes
         self.field_manager = ""  # of the controllers' writes; "" means the administrator
         self.before_commit: Callable[[], Awaitable[None]] | None = None
         self._controllers: list[Controller] = []
@@ -184,7 +185,7 @@ class World:
         if self.before_commit is not None and decision.actions:
             await self.before_commit()
         results = await self.registry.commit(
-            decision.intents, ADMIN, atomic=decision.atomic, field_manager=self.field_manager
+            decision.intents, self.writer, atomic=decision.atomic, field_manager=self.field_manager
         )
         for action, result in zip(decision.actions, results, strict=True):
             event: RecordedEvent | None = action.success_event

@@ -34,6 +34,7 @@ class Member(World):
     def __init__(self, name: str) -> None:
         super().__init__(NUMBERS[name])
         self.name = name
+        self.writer = for_controller("federation")
         self.copier = ExportCopyController()
 
     async def join(self, ca: CertificateAuthority) -> Member:
@@ -65,7 +66,7 @@ class Member(World):
         await self.settle()
 
     async def _write_member(self, intent: Intent) -> None:
-        [result] = await self.registry.commit([intent], for_controller("federation"))
+        [result] = await self.registry.commit([intent], self.writer)
         assert not isinstance(result, ApiError), result
 
     def elect(self) -> None:

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from holdfast.api.errors import ApiError
 from holdfast.api.multicluster.v1.multicluster_pb2 import ExportedService
 from holdfast.api.objects import multicluster
 from holdfast.api.objects.multicluster import EXPORTED_SERVICES, EXPORTS, IMPORTS
@@ -286,3 +287,10 @@ async def test_a_deleted_import_comes_back_with_its_address(east: Member, west: 
     assert east.content()["spec"] == spec
     [owner] = east.get("services", "web-clusterset").metadata.ownerReferences
     assert owner.uid == east.all(IMPORTS)[0].metadata.uid
+
+
+async def test_users_cannot_create_exported_services(east: Member) -> None:
+    metadata = {"name": "web", "namespace": "default"}
+    tree = {"metadata": metadata, "cluster": "east", "spec": {"ports": [{"port": 80}]}}
+    with pytest.raises(ApiError, match="create a ServiceExport instead"):
+        await east.create(EXPORTED_SERVICES, tree)
