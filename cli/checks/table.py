@@ -18,9 +18,10 @@ from typing import Any
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.evaluators import cluster, installation, machine, security, versions
 from holdfast.cli.checks.evaluators.federation import check_federation
+from holdfast.cli.checks.evaluators.multicluster import check_services
+from holdfast.cli.checks.evaluators.peer_nodes import PeerNodesFact, check_peer_nodes
 from holdfast.cli.checks.evaluators.restores import RestoresFact, check_restores
 from holdfast.cli.checks.evaluators.volume_moves import check_volume_moves
-from holdfast.cli.checks.evaluators.peer_nodes import PeerNodesFact, check_peer_nodes
 from holdfast.cli.checks.results import HealthCheck
 
 CHECKS: tuple[HealthCheck[Any], ...] = (
@@ -100,6 +101,9 @@ CHECKS: tuple[HealthCheck[Any], ...] = (
     ),
     HealthCheck(
         "clocks", "clock skew between machines", facts.ClusterFact, cluster.check_clock_offsets
+    ),
+    HealthCheck(
+        "exports", "multi-cluster Services and conflicts", facts.SharedServicesFact, check_services
     ),
     HealthCheck("tokens", "long-lived join tokens", facts.TokensFact, security.check_tokens),
     HealthCheck("backup", "age of the last backup", facts.BackupFact, cluster.check_backup),

@@ -7,7 +7,9 @@ from __future__ import annotations
 
 from holdfast.control.federation.context import FederationFeature
 from holdfast.control.federation.routes import mirror as routes
+from holdfast.control.federation.services import watcher as services
 
 FEATURES: list[FederationFeature] = [
     routes.FEATURE,
+    services.FEATURE,
 ]

@@ -10,14 +10,13 @@ from typing import Any
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors import cluster, files, local, machine, preflight, volume_moves
 from holdfast.cli.checks.collectors.federation import collect_federation
+from holdfast.cli.checks.collectors.multicluster import collect_services
+from holdfast.cli.checks.collectors.peer_nodes import collect_peer_nodes
 from holdfast.cli.checks.collectors.restores import collect_restores
 from holdfast.cli.checks.collectors.runner import Collector, run_collectors
 from holdfast.cli.checks.collectors.scope import CheckScope
-from holdfast.cli.checks.evaluators.restores import RestoresFact
-from holdfast.cli.checks.collectors.peer_nodes import collect_peer_nodes
-from holdfast.cli.checks.collectors.runner import Collector, run_collectors
-from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.checks.evaluators.peer_nodes import PeerNodesFact
+from holdfast.cli.checks.evaluators.restores import RestoresFact
 from holdfast.cli.checks.results import UnknownFact
 
 MACHINE: dict[type, Collector] = {
@@ -40,6 +39,7 @@ CLUSTER: dict[type, Collector] = {
     facts.FilesFact: files.collect_files,
     facts.CertificatesFact: files.collect_certificates,
     facts.ClusterFact: cluster.collect_cluster,
+    facts.SharedServicesFact: collect_services,
     PeerNodesFact: collect_peer_nodes,
     facts.TokensFact: cluster.collect_tokens,
     facts.BackupFact: cluster.collect_backup,

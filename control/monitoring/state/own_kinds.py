@@ -2,11 +2,18 @@
 
 from __future__ import annotations
 
-from holdfast.control.monitoring.state import cluster, federation, snapshots, volume_moves
+from holdfast.control.monitoring.state import (
+    cluster,
+    federation,
+    multicluster,
+    snapshots,
+    volume_moves,
+)
 
 KINDS = (
     cluster.TLS_SECRETS,
     federation.MEMBERS,
+    *multicluster.KINDS,
     snapshots.VOLUME_SNAPSHOTS,
     volume_moves.VOLUME_MOVES,
 )

@@ -25,6 +25,7 @@ from holdfast.control.planning.diagnosis.context import Diagnosis
 from holdfast.control.planning.overview import applications, backups, faults, nodes, traffic
 from holdfast.control.planning.overview.applications import ApplicationState, SuspectPods
 from holdfast.control.planning.overview.federation import member_faults
+from holdfast.control.planning.overview.multicluster import service_faults
 from holdfast.control.planning.overview.peer_nodes import unrouted_nodes
 from holdfast.control.planning.overview.scope import (
     TEXT_MAX,
@@ -279,6 +280,8 @@ async def _traffic_problems(
             state, cause, _ = traffic.route_state(scope.readiness, entry)
             if state is ReadinessState.FAILED:
                 problems.append(_ListedProblem(_Severity.TRAFFIC, entry, "Not served", 0, cause))
+    async for entry, summary, cause in service_faults(scope):
+        problems.append(_ListedProblem(_Severity.TRAFFIC, entry, summary, 0, cause))
     return problems
 
 

@@ -194,6 +194,7 @@ STABLE: dict[str, dict[str, Any]] = {
     "backups.holdfast.dev": {"spec": {"hooks": [{"name": "sync"}]}},
     "backupschedules.holdfast.dev": {"spec": {"schedule": "@daily"}},
     "operations.holdfast.dev": {"spec": {"restart": True}},
+    "exportedservices.holdfast.dev": {"cluster": "east", "spec": {"ports": [{"port": 80}]}},
     "federationmembers.holdfast.dev": {"spec": {"endpoints": ["10.0.0.1:6445"]}},
     "cronjobs.batch": {"spec": {"jobTemplate": {"spec": {"template": {"spec": {}}}}}},
     "jobs.batch": {"spec": {"template": {"spec": {"containers": []}}}},

@@ -9,8 +9,8 @@ import pytest
 
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors import sources
-from holdfast.cli.checks.evaluators.restores import RestoresFact
 from holdfast.cli.checks.evaluators.peer_nodes import PeerNodesFact
+from holdfast.cli.checks.evaluators.restores import RestoresFact
 from holdfast.cli.checks.facts import CertificateSubject
 from holdfast.cli.checks.results import CheckResult, CheckStatus, UnknownFact, evaluate_checks
 from holdfast.cli.checks.table import CHECKS
@@ -59,6 +59,7 @@ HEALTHY: dict[type, Any] = {
         facts.CertificatesFact(NOW, (ADMIN, AGENT, CA_CERTIFICATE)),
         CLUSTER,
         RestoresFact(1, ()),
+        facts.SharedServicesFact({"serviceexport web -n shop": []}),
         PeerNodesFact(2),
         facts.TokensFact((TOKEN,)),
         facts.VolumeMovesFact((("a", "data", ""),)),
@@ -344,6 +345,13 @@ PROBLEMS = [
         "on n",
     ),
     Problem("peer nodes", PeerNodesFact(2, (("west/n1", "it"),)), WARNING, "west/n1", "correct"),
+    Problem(
+        "exports",
+        facts.SharedServicesFact({"serviceexport web -n shop": ["There is no Service"]}),
+        WARNING,
+        "no Service",
+        "why serviceexport web -n shop",
+    ),
     Problem(
         "tokens",
         facts.TokensFact((replace(TOKEN, left_s=30 * DAY_S),)),
