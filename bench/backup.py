@@ -1,8 +1,9 @@
 """Back up a 2 GB volume, change 1 % of it, and back it up again.
 
-The volume holds random bytes, which do not compress, in files of 1 MB. Times are those of the whole
-command `holdfast backup create`. The reference is restic alone, on the same files. Peak memory is
-compared with that for a volume of a quarter of the size. `HOLDFAST_BENCH_VOLUME_MB` sets the size.
+The volume holds random bytes, which do not compress, in files of 1 MB. Both the node's
+work on the volume and the whole command `holdfast backup create` are timed. The reference is restic
+alone, on the same files. Peak memory is compared with that for a volume of a quarter of the size.
+`HOLDFAST_BENCH_VOLUME_MB` sets the size.
 """
 
 from __future__ import annotations
@@ -14,8 +15,10 @@ import subprocess
 import tempfile
 import threading
 import time
+import uuid
 from collections.abc import Callable, Iterable
 from pathlib import Path
+from typing import NamedTuple
 
 import psutil
 
@@ -57,8 +60,15 @@ def seconds(action: Callable[[], object]) -> float:
     return time.monotonic() - started_at
 
 
-def back_up_and_sample(lab: Cluster, repository: str) -> tuple[float, float]:
-    """Return a backup's time, and the peak memory in MB of the agent together with its restic."""
+class Measurement(NamedTuple):
+    command_s: float
+    volume_s: float
+    added_mb: float
+    peak_mb: float
+    """The peak memory of the agent together with its restic."""
+
+
+def back_up(lab: Cluster, repository: Path) -> Measurement:
     agent, finished, peak = psutil.Process(lab.pids("holdfast.node")[0]), threading.Event(), [0]
 
     def sample() -> None:
@@ -66,14 +76,18 @@ def back_up_and_sample(lab: Cluster, repository: str) -> tuple[float, float]:
             with contextlib.suppress(psutil.Error):
                 peak.append(sum(p.memory_info().rss for p in (agent, *agent.children())))
 
+    name, before_mb = uuid.uuid4().hex, size_mb(repository)
+    create = (HOLDFAST, "backup", "create", name, "-n", "default", "--repository", repository.name)
     sampler = threading.Thread(target=sample)
     sampler.start()
     try:
-        create = (HOLDFAST, "backup", "create", "-n", "default", "--repository", repository)
-        return seconds(lambda: lab.run(*create, timeout_s=COMMAND_S)), max(peak) / 1e6
+        command_s = seconds(lambda: lab.run(*create, timeout_s=COMMAND_S))
     finally:
         finished.set()
         sampler.join()
+    duration = "--output=jsonpath={.status.volumes[0].durationMilliseconds}"
+    volume_s = int(lab.holdfast("get", "backup", name, duration)) / 1000
+    return Measurement(command_s, volume_s, size_mb(repository) - before_mb, max(peak) / 1e6)
 
 
 def measure(lab: Cluster, scratch: Path) -> None:
@@ -88,26 +102,22 @@ def measure(lab: Cluster, scratch: Path) -> None:
     for name, count in (("quarter", SIZE_MB // 4), ("whole", SIZE_MB)):
         lab.holdfast("backup", "repository", "add", name, str(scratch / name), password)
         write_files(volume, range(count))
-        first_s, peak_mb = back_up_and_sample(lab, name)
-        emit(f"backup.{name}.peak_mb", peak_mb, "MB")
-    first_mb = size_mb(scratch / "whole")
-    emit("backup.first_s", first_s, "s")
-    emit("backup.first_mb", first_mb, "MB")
+        first = back_up(lab, scratch / name)
+        emit(f"backup.{name}.peak_mb", first.peak_mb, "MB")
     restic("init")
     emit("backup.reference.restic_first_s", seconds(lambda: restic("backup", str(volume))), "s")
 
-    rng, times, sizes, references = random.Random(1), [], [], []
+    rng, later, references = random.Random(1), [], []
     for _ in range(RUNS):
         write_files(volume, rng.sample(range(SIZE_MB), max(1, SIZE_MB // 100)))
-        before_mb = size_mb(scratch / "whole")
-        times.append(back_up_and_sample(lab, "whole")[0])
-        sizes.append(size_mb(scratch / "whole") - before_mb)
+        later.append(back_up(lab, scratch / "whole"))
         references.append(seconds(lambda: restic("backup", str(volume))))
-    emit("backup.second_s", times, "s")
-    emit("backup.second_mb", sizes, "MB")
     emit("backup.reference.restic_second_s", references, "s")
-    emit("backup.second_to_first_time", [second_s / first_s for second_s in times], "x")
-    emit("backup.second_to_first_space", [second_mb / first_mb for second_mb in sizes], "x")
+    for field, unit in (("command_s", "s"), ("volume_s", "s"), ("added_mb", "MB")):
+        values = [getattr(measurement, field) for measurement in later]
+        emit(f"backup.first.{field}", getattr(first, field), unit)
+        emit(f"backup.second.{field}", values, unit)
+        emit(f"backup.ratio.{field}", [value / getattr(first, field) for value in values], "x")
 
 
 def main() -> None:

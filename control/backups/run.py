@@ -287,7 +287,7 @@ class BackupRun:
             sizes = map(backups.size_text, (update.bytes_done, update.bytes_total))
             progress.describe(f"saving {subject}: {' of '.join(sizes)}")
 
-        self._node_tasks[task.id] = group.node
+        self._node_tasks[task.id], started_at = group.node, self._term.clock()
         try:
             results = (await self._term.agents.run(group.node, task, on_progress)).backups
         except ApiError as error:
@@ -299,6 +299,7 @@ class BackupRun:
         unsaved = self._unsaved(namespace)
         for name, result in zip(names, results, strict=True):
             _record_result(unsaved[name], group.node, result)
+            unsaved[name].durationMilliseconds = int((self._term.clock() - started_at) * 1000)
         progress.advanced_at = self._term.clock()
 
     def _explain(self, error: ApiError, group: ClaimGroup, subject: str) -> ApiError:
