@@ -1,0 +1,201 @@
+"""The names and rules of Placements, which spread objects over the clusters of a federation.
+
+A template namespace holds templates: plain objects on which no controller acts. A Placement in that
+namespace selects templates and clusters. The coordinator publishes each template as a PlacedObject,
+and each member creates the real object and describes its state in a PlacementReport.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import math
+from collections.abc import Mapping, Sequence
+from enum import StrEnum
+from typing import TYPE_CHECKING, Any, Protocol
+
+from holdfast.api import selectors
+
+if TYPE_CHECKING:
+    from holdfast.api.placements.v1.placements_pb2 import Placement
+
+RESOURCE = "placements.holdfast.dev"
+PLACED = "placedobjects.holdfast.dev"
+REPORTS = "placementreports.holdfast.dev"
+
+TEMPLATES_FOR = "holdfast.dev/templates-for"
+"""The label of a template namespace. Its value is the namespace that the members use."""
+PLACED_FROM = "holdfast.dev/placed-from"
+"""The label with which a member's namespace or object accepts a template namespace, by name."""
+REVISION = "holdfast.dev/placed-revision"
+"""The label that holds the revision of the template from which an object was last written."""
+READER_PREFIX = "reader.placement.holdfast.dev/"
+"""Followed by a member's name, the label that lets that member read a PlacedObject."""
+
+DIVIDED, DUPLICATED = "Divided", "Duplicated"
+CLUSTER_BY_CLUSTER, ALL_AT_ONCE = "ClusterByCluster", "AllAtOnce"
+READY, STALLED, DEGRADED = "Ready", "Stalled", "Degraded"
+"""The types of a Placement's conditions."""
+
+DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS = "deployments.apps", "statefulsets.apps", "daemonsets.apps"
+JOBS, CRON_JOBS = "jobs.batch", "cronjobs.batch"
+CLAIMS, AUTOSCALERS = "persistentvolumeclaims", "horizontalpodautoscalers.autoscaling"
+KINDS: Mapping[str, str] = {
+    DEPLOYMENTS: "Deployment",
+    STATEFUL_SETS: "StatefulSet",
+    DAEMON_SETS: "DaemonSet",
+    JOBS: "Job",
+    CRON_JOBS: "CronJob",
+    "configmaps": "ConfigMap",
+    "secrets": "Secret",
+    "serviceaccounts": "ServiceAccount",
+    CLAIMS: "PersistentVolumeClaim",
+    "services": "Service",
+    "serviceexports.multicluster.x-k8s.io": "ServiceExport",
+    "ingresses.networking.k8s.io": "Ingress",
+    "httproutes.gateway.networking.k8s.io": "HTTPRoute",
+    "grpcroutes.gateway.networking.k8s.io": "GRPCRoute",
+    "networkpolicies.networking.k8s.io": "NetworkPolicy",
+    AUTOSCALERS: "HorizontalPodAutoscaler",
+    "poddisruptionbudgets.policy": "PodDisruptionBudget",
+    "servicelevelobjectives.holdfast.dev": "ServiceLevelObjective",
+}
+"""The kinds that can be templates, by resource. None of them grants a permission."""
+SINGLE_CLUSTER = (JOBS, CRON_JOBS)
+"""The resources whose objects belong to one cluster for life."""
+_AUTOMATIC = (("configmaps", "kube-root-ca.crt"), ("serviceaccounts", "default"))
+"""The objects that every namespace gets from its own cluster."""
+_NAME_CHARACTERS_MAX = 230
+
+
+class PlacedPhase(StrEnum):
+    """The state of a placed object in one cluster."""
+
+    PROGRESSING = "Progressing"
+    READY = "Ready"
+    FAILED = "Failed"
+    REMOVED = "Removed"
+    ORPHANED = "Orphaned"
+    """The object exists, but the coordinator does not publish it. It stays as it is."""
+
+
+class ObjectGetter(Protocol):
+    """The part of the cache that finds one object."""
+
+    def get(self, resource: str, namespace: str, name: str, /) -> Any:
+        """Return the object's cache entry, or None."""
+
+
+def target_namespace(view: ObjectGetter, namespace: str) -> str:
+    """Return the namespace for which `namespace` holds templates, or "" if it is an ordinary one."""
+    entry = view.get("namespaces", "", namespace)
+    return "" if entry is None else str(entry.message.metadata.labels.get(TEMPLATES_FOR, ""))
+
+
+def is_template(view: ObjectGetter, resource: str, namespace: str, name: str) -> bool:
+    """Return whether an object with this key is a template."""
+    return (
+        resource in KINDS
+        and bool(target_namespace(view, namespace))
+        and (resource, name) not in _AUTOMATIC
+    )
+
+
+def is_system_namespace(name: str) -> bool:
+    """Return whether a namespace is reserved for a cluster's own components."""
+    return name.startswith("kube-") or name == "holdfast-system"
+
+
+def digest(*parts: str) -> str:
+    """Return a short hash of some texts, which is a valid label value."""
+    return hashlib.sha256("\0".join(parts).encode()).hexdigest()[:16]
+
+
+def placed_name(resource: str, template_namespace: str, name: str) -> str:
+    """Return the name of a template's PlacedObject and PlacementReports."""
+    text = f"{template_namespace}.{resource.partition('.')[0]}.{name}"
+    if len(text) <= _NAME_CHARACTERS_MAX:
+        return text
+    return text[:_NAME_CHARACTERS_MAX].rstrip(".-") + "-" + digest(text)
+
+
+def object_text(resource: str, name: str) -> str:
+    """Return how messages name a template, as in "deployment/web"."""
+    return f"{KINDS.get(resource, resource).lower()}/{name}"
+
+
+def selects(placement: Placement, labels: Mapping[str, str]) -> bool:
+    """Return whether a Placement's selector matches a template's labels."""
+    is_deleted = placement.metadata.HasField("deletionTimestamp")
+    return not is_deleted and selectors.from_message(placement.spec.selector).matches(labels)
+
+
+def placement_of(view: Any, template: Any, current: str) -> Placement | None:
+    """Return the Placement of a template: `current` while that selects it, or else the first."""
+    namespace, labels = template.metadata.namespace, template.metadata.labels
+    entry = view.get(RESOURCE, namespace, current)
+    if entry is not None and selects(entry.message, labels):
+        placement: Placement = entry.message
+        return placement
+    candidates = (entry.message for entry in view.list(RESOURCE, namespace))
+    return next((candidate for candidate in candidates if selects(candidate, labels)), None)
+
+
+def matching_members(
+    name: str, selector: Any, members: Mapping[str, Mapping[str, str]]
+) -> list[str]:
+    """Return the member called `name`, or without a name, those whose labels match `selector`."""
+    if name:
+        return [name] if name in members else []
+    parsed = selectors.from_message(selector)
+    return sorted(member for member, labels in members.items() if parsed.matches(labels))
+
+
+def selected_clusters(
+    placement: Placement, members: Mapping[str, Mapping[str, str]]
+) -> dict[str, int]:
+    """Return the weights of a Placement's clusters in rollout order, given the members' labels."""
+    if not placement.spec.clusters:
+        return dict.fromkeys(sorted(members), 1)
+    weights: dict[str, int] = {}
+    for choice in placement.spec.clusters:
+        for name in matching_members(choice.name, choice.selector, members):
+            weights.setdefault(name, choice.weight)
+    return weights
+
+
+def _effective_weights(weights: Mapping[str, int]) -> Mapping[str, int]:
+    return {name: weight for name, weight in weights.items() if weight > 0} or dict.fromkeys(
+        weights, 1
+    )
+
+
+def divide(replicas: int, weights: Mapping[str, int], seed: str) -> dict[str, int]:
+    """Split replicas by weight, with the D'Hondt method. `seed` decides the ties.
+
+    Leaving out a cluster never lowers another's share, and neither does adding a replica. If all
+    weights are 0, they count as equal.
+    """
+    shares, effective = dict.fromkeys(weights, 0), _effective_weights(weights)
+    total = sum(effective.values())
+    shares |= {name: replicas * weight // total for name, weight in effective.items()}
+    if effective and (remainder := replicas - sum(shares.values())):
+        order: Sequence[str] = sorted(effective, key=lambda name: digest(seed, name))
+        for _ in range(remainder):
+            shares[max(order, key=lambda name: effective[name] / (shares[name] + 1))] += 1
+    return shares
+
+
+def choose_owner(weights: Mapping[str, int], seed: str) -> str:
+    """Return the cluster of a Job or CronJob, by weighted rendezvous hashing.
+
+    It ignores which clusters are silent, so that two coordinators on both sides of a partition
+    choose the same one.
+    """
+    effective = _effective_weights(weights)
+
+    def score(name: str) -> float:
+        return math.log((int(digest(seed, name), 16) + 1) / 2**64) / effective[name]
+
+    return max(effective, key=score)
