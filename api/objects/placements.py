@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from holdfast.api import selectors
 
 if TYPE_CHECKING:
-    from holdfast.api.placements.v1.placements_pb2 import Placement
+    from holdfast.api.placements.v1.placements_pb2 import Placement, UnreadyTemplate
 
 RESOURCE = "placements.holdfast.dev"
 PLACED = "placedobjects.holdfast.dev"
@@ -104,7 +104,7 @@ def is_template(view: ObjectGetter, resource: str, namespace: str, name: str) ->
 
 def is_system_namespace(name: str) -> bool:
     """Return whether a namespace is reserved for a cluster's own components."""
-    return name.startswith("kube-") or name == "holdfast-system"
+    return name.startswith("kube-")
 
 
 def digest(*parts: str) -> str:
@@ -123,6 +123,12 @@ def placed_name(resource: str, template_namespace: str, name: str) -> str:
 def object_text(resource: str, name: str) -> str:
     """Return how messages name a template, as in "deployment/web"."""
     return f"{KINDS.get(resource, resource).lower()}/{name}"
+
+
+def unready_text(unready: UnreadyTemplate) -> str:
+    """Return why a template is not ready, as in "deployment/web in eu: ..."."""
+    location = f" in {unready.cluster}" if unready.cluster else ""
+    return f"{unready.object}{location}: {unready.message}"
 
 
 def selects(placement: Placement, labels: Mapping[str, str]) -> bool:

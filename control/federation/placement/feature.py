@@ -16,7 +16,6 @@ from holdfast.api.client.events import Event, EventType
 from holdfast.api.client.reflector import Reflector
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import placements
-from holdfast.control.controllers.reconcile import WRITES_MAX
 from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.federation.context import FederationContext, FederationFeature
 from holdfast.control.federation.members import FederationView, PeerState
@@ -136,14 +135,16 @@ def _changes(batch: Sequence[Event]) -> dict[str, Any]:
 
 
 async def clean_up(context: FederationContext) -> None:
-    """Delete the records and reports after leaving. Placed objects and templates stay."""
-    caller = identity.for_controller(PlacementApplier.name)
-    for resource in (placements.PLACED, placements.REPORTS):
-        while entries := context.cache.list(resource, limit=WRITES_MAX):
-            intents = [Intent(IntentVerb.DELETE, *entry.key) for entry in entries]
-            for result in await context.registry.commit(intents, caller, term=context.term):
-                if isinstance(result, ApiError) and result.reason is not Reason.NOT_FOUND:
-                    raise result
+    """Delete the records and reports after leaving. Placed objects and templates stay.
+
+    So do the reports of started Jobs, which must not start again if the cluster rejoins.
+    """
+    cache, caller = context.cache, identity.for_controller(PlacementApplier.name)
+    reports = [item for item in cache.list(placements.REPORTS) if not item.message.report.startedJobs]
+    intents = [Intent(IntentVerb.DELETE, *item.key) for item in (*cache.list(placements.PLACED), *reports)]
+    for result in await context.registry.commit(intents, caller, term=context.term):
+        if isinstance(result, ApiError) and result.reason is not Reason.NOT_FOUND:
+            raise result
 
 
 FEATURE = FederationFeature("placement", run, clean_up)

@@ -240,7 +240,7 @@ def _set_conditions(status: PlacementStatus, unknown: list[str], now: float) -> 
         reason, message = "NoTemplates", "it selects no template that no other Placement has"
     elif status.unready:
         reason = "Failed" if is_stalled else "Progressing"
-        message = summaries.describe(status.unready[0])
+        message = placements.unready_text(status.unready[0])
     else:
         reason, message = "Ready", ""
     stalled = (reason, message) if is_stalled else ("NoFailure", "")

@@ -117,12 +117,6 @@ def _add_clusters(
     return problems + held
 
 
-def describe(unready: UnreadyTemplate) -> str:
-    """Return why a template is not ready, as in "deployment/web in eu: ..."."""
-    location = f" in {unready.cluster}" if unready.cluster else ""
-    return f"{unready.object}{location}: {unready.message}"
-
-
 def with_status(template: CacheEntry, summary: TemplateSummary, now: float) -> Any:
     """Return a copy of a workload's template with the summed status, or None to keep its status."""
     spec, resource = summary.record, template.key.resource
@@ -163,9 +157,9 @@ def _set_deployment_conditions(deployment: Any, unready: UnreadyTemplate | None,
     if unready is None:
         progress = ("True", now, "NewReplicaSetAvailable", "All clusters are ready.")
     elif unready.failed:  # Only this reason makes kubectl's `rollout status` fail.
-        progress = ("False", now, "ProgressDeadlineExceeded", describe(unready))
+        progress = ("False", now, "ProgressDeadlineExceeded", placements.unready_text(unready))
     else:
-        progress = ("True", now, "ReplicaSetUpdated", describe(unready))
+        progress = ("True", now, "ReplicaSetUpdated", placements.unready_text(unready))
     conditions.set_condition(status.conditions, "Progressing", *progress)
 
 

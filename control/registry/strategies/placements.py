@@ -1,0 +1,31 @@
+"""Admits a Placement only where it has an effect: in a template namespace of the coordinator.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.objects import placements
+import holdfast.control.registry.templates as templates
+from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.registry.strategies.generic import Strategy
+
+
+class PlacementStrategy(Strategy):
+    """Checks a Placement's namespace and cluster."""
+
+    def admit(self, new: Any, _old: Any, context: RequestContext) -> None:
+        namespace = new.metadata.namespace
+        if not placements.target_namespace(context.view, namespace):
+            message = (
+                f'a Placement belongs in a template namespace, and "{namespace}" was not created '
+                f"with the label {placements.TEMPLATES_FOR}"
+            )
+            raise ApiError(Reason.FORBIDDEN, message, placements.RESOURCE, new.metadata.name)
+        templates.require_coordinator(placements.RESOURCE, new, context)
+
+
+STRATEGIES = {placements.RESOURCE: PlacementStrategy()}
