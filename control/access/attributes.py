@@ -5,7 +5,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
@@ -43,6 +43,8 @@ class AccessAttributes:
     subresource: str = ""
     fields_required: Mapping[str, str] = field(default_factory=dict)
     """The equality terms of the field selector."""
+    labels_required: Collection[str] = ()
+    """The labels that the label selector requires to exist."""
     old: Any = None
     """The object before a write, or None if it is unknown or does not exist."""
     new: Any = None

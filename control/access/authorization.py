@@ -2,7 +2,8 @@
 
 Members of the administrators' group may do anything. A node may do what its agents need and change
 only its own objects, regardless of RBAC; `node_authorizer` has those rules. A gateway may use no
-resource at all. All other users are authorized by `rbac`.
+resource at all. A member of the federation may read the PlacedObjects that are labelled for it.
+Everything else is authorized by `rbac`.
 
 The API handlers call this before doing anything else. A node's write is authorized against the
 stored object. The handler then makes that object's UID a precondition, so the write cannot reach
@@ -13,12 +14,13 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Any, TypedDict, Unpack
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import ADMINS, Identity
+from holdfast.api.objects import federation, placements
 from holdfast.control.access.attributes import AccessAttributes, AuthorizerCache
 from holdfast.control.access.node_authorizer import denial_reason
 from holdfast.control.access.rbac.authorizer import allowed_by
@@ -31,6 +33,7 @@ class AttributeArguments(TypedDict, total=False):
     name: str
     subresource: str
     fields_required: Mapping[str, str]
+    labels_required: Collection[str]
     old: Any
     new: Any
     view: AuthorizerCache | None
@@ -73,6 +76,8 @@ def decide(
                 False, _forbidden_message(identity, request, cause), why=cause
             )
         )
+    if resource == placements.PLACED and _selects_own_records(identity, request):
+        return ALLOWED
     grant, cause = allowed_by(identity, request)
     if grant is None:
         return AuthorizationDecision(False, _forbidden_message(identity, request, cause), why=cause)
@@ -89,6 +94,13 @@ def authorize(
     decision = decide(identity, verb, resource, **details)
     if not decision.allowed:
         raise ApiError(Reason.FORBIDDEN, decision.reason, resource, details.get("name", ""))
+
+
+def _selects_own_records(identity: Identity, request: AccessAttributes) -> bool:
+    """Return whether a member of the federation reads only the PlacedObjects that are for it."""
+    member = federation.member_name(identity)
+    is_read = bool(member) and request.verb in ("list", "watch")
+    return is_read and placements.READER_PREFIX + member in request.labels_required
 
 
 def _forbidden_message(identity: Identity, request: AccessAttributes, cause: str) -> str:

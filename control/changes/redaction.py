@@ -40,7 +40,7 @@ def is_secret(resource: str, path: str, values: tuple[str, ...], *, has_secret_n
     """
     if resource == "secrets":
         return not path.startswith(_PUBLIC_IN_SECRETS)
-    if path.startswith("binaryData."):
+    if path.startswith("binaryData.") or resource == "placedobjects.holdfast.dev":
         return True
     if path.rpartition(".")[2] in _REFERENCES and not path.startswith("data."):
         return False

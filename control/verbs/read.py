@@ -92,6 +92,7 @@ class ReadHandler:
             selection.kind.resource,
             namespace=selection.namespace,
             fields_required=selection.required,
+            labels_required=selection.labels_required,
             view=self._cache,
         )
 

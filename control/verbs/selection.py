@@ -54,6 +54,12 @@ class RequestSelection:
         """The field selector's equality terms, as a mapping from field to required value."""
         return {} if self.fields is None else dict(self.fields.required)
 
+    @property
+    def labels_required(self) -> list[str]:
+        """The labels that the label selector requires to exist, with any value."""
+        terms = () if self.labels is None else self.labels.requirements
+        return [term.key for term in terms if term.operator is selectors.Operator.EXISTS]
+
     def matches(self, message: Any) -> bool:
         """Return whether an object of the right kind and namespace matches the selectors."""
         if self.labels is not None and not self.labels.matches(message.metadata.labels):

@@ -23,7 +23,7 @@ cluster-admin
     * *
 edit > admin <
 holdfast:federation-member
-    read holdfast.dev: federationmembers
+    read holdfast.dev: federationmembers placementreports
 system:aggregate-to-admin > admin
     create authorization.k8s.io: localsubjectaccessreviews
     read,write rbac.authorization.k8s.io: rolebindings roles

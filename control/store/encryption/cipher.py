@@ -25,7 +25,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from holdfast.control.store.commands import Key
 from holdfast.control.store.engine import FatalStoreError
 
-SECRET = frozenset(("secrets", "~signingkeys"))
+SECRET = frozenset(("secrets", "placedobjects.holdfast.dev", "~signingkeys"))
 """The resources whose values are encrypted. A "~" prefix marks an internal resource.
 
 Join tokens are not listed, because they are stored as hashes.
