@@ -13,7 +13,7 @@ import structlog
 
 from holdfast.api import kinds
 from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.objects import gateway
+from holdfast.api.objects import gateway, placements
 from holdfast.api.objects.events import EventInfo, EventSeverity, EventSource, object_reference
 from holdfast.api.objects.ingress.classes import INGRESS_CLASSES, INGRESSES
 from holdfast.control.certificates import history, issuers, requesters
@@ -110,6 +110,8 @@ class CertificateLoop:
         entry = update.new or update.old
         assert entry is not None, "an update must have an old or a new object"
         resource, namespace, name = entry.key
+        if placements.is_template(self._cache, resource, namespace, name):
+            return ()
         if resource in requesters.RESOURCES:
             return self._index.update(update)
         if resource in (INGRESS_CLASSES, gateway.GATEWAY_CLASSES):

@@ -58,6 +58,7 @@ class GarbageCollector:
     """
 
     name = "garbage-collector"
+    handles_templates = True
     interval_s = 0.0
     """The minimum time between two reconciles of one key. 0 means no limit."""
 

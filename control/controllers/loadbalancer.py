@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import kinds
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.objects import events, load_balancer_pool
+from holdfast.api.objects import events, load_balancer_pool, placements
 from holdfast.api.objects.conditions import condition, set_condition
 from holdfast.control.controllers.reconcile import (
     WRITES_MAX,
@@ -73,7 +73,7 @@ class LoadBalancerController:
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:  # noqa: ARG002
         """Assign an address to each Service that needs one, oldest Service first."""
         pool = _pool(view)
-        services = [e for e in view.list(SERVICES) if e.message.spec.type == LOAD_BALANCER]
+        services = [e for e in view.list(SERVICES) if e.message.spec.type == LOAD_BALANCER and not placements.is_template(view, *e.key)]
         waiting = [entry for entry in services if _needs_address(entry.message)]
         served_by_others = [entry for entry in services if _has_outdated_condition(entry.message)]
         actions = [_remove_condition(entry) for entry in served_by_others[:WRITES_MAX]]

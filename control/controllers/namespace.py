@@ -52,6 +52,7 @@ class NamespaceController:
     """
 
     name = "namespace-controller"
+    handles_templates = True
     interval_s = 0.1
     """The minimum time between two reconciles of one key."""
 

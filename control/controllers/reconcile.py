@@ -163,6 +163,13 @@ class RequestObserver(Protocol):
         """Count requests, and return the keys to reconcile. Each request is delivered once."""
 
 
+@runtime_checkable
+class TemplateHandler(Protocol):
+    """A controller that also works in template namespaces, which are hidden from all others."""
+
+    handles_templates: bool
+
+
 def own_key(_view: ClusterView, update: CacheUpdate) -> tuple[ReconcileKey, ...]:
     """Return the key of the updated object. This is the handler for a controller's own resource."""
     entry = update.new or update.old

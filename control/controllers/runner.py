@@ -7,6 +7,7 @@ has applied a Raft entry of its own term, so the cache is up to date. It guarant
   kept by handlers are therefore as current as the cache.
 - A key has at most one commit in flight, and a commit returns only after the cache has applied it.
   A reconcile therefore always sees its own writes.
+- Only a `TemplateHandler` gets the updates of templates, and reconciles keys in their namespaces.
 - If a reconcile raises, the error is logged with its key and the key backs off. Other keys are not
   affected.
 """
@@ -20,9 +21,11 @@ from typing import TYPE_CHECKING, Protocol
 
 import structlog
 
-from holdfast.api import identity
+from holdfast.api import identity, kinds
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.objects import placements
 from holdfast.control.controllers.reconcile import (
+    NOTHING,
     WRITES_MAX,
     Controller,
     CsiCall,
@@ -30,6 +33,7 @@ from holdfast.control.controllers.reconcile import (
     EventHandler,
     ReconcileKey,
     RequestObserver,
+    TemplateHandler,
     WriteAction,
 )
 from holdfast.control.controllers.workqueue import ReconcileResult, WorkQueue
@@ -92,6 +96,7 @@ class ControllerWorker:
         self.queue = WorkQueue(controller.interval_s)
         self.counters = ControllerCounters()
         self.identity = identity.for_controller(controller.name)
+        self.handles_templates = isinstance(controller, TemplateHandler)
         self.commits: dict[asyncio.Task[None], None] = {}
         self.csi_calls: dict[asyncio.Task[None], None] = {}
         self.webhook_waits: dict[asyncio.Task[None], None] = {}  # commits that wait for webhooks
@@ -182,8 +187,13 @@ class ControllerRunner:
 
     def _dispatch(self, resource: str, updates: Sequence[CacheUpdate]) -> None:
         now, view, routes = self._clock(), self._cache, self._routes[resource]
+        may_be_templates = resource in placements.KINDS or resource == kinds.CUSTOM
         for update in updates:
+            entry = update.new or update.old
+            is_template = may_be_templates and entry and placements.is_template(view, *entry.key)
             for worker, handler in routes:
+                if is_template and not worker.handles_templates:
+                    continue
                 try:
                     for key in handler(view, update):
                         worker.queue.add(key, now)
@@ -276,6 +286,8 @@ class ControllerRunner:
         worker.counters.reconciles += 1
         decision = None
         try:
+            if not worker.handles_templates and placements.target_namespace(self._cache, key.namespace):
+                return NOTHING
             decision = worker.controller.reconcile(self._cache, key, now)
             if decision.routing is not None and self._routing is not None:
                 self._routing.put((worker.controller.name, key), decision.routing)

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import holdfast.control.registry.metadata as metadata
 import holdfast.control.registry.strategies as strategies
+import holdfast.control.registry.templates as templates
 import holdfast.control.registry.strategies.limit_ranges as limit_ranges
 import holdfast.control.registry.strategies.service_accounts as service_accounts
 from holdfast.api import codec, names
@@ -172,7 +173,7 @@ class CreatePreparer:
         codec.normalize(new)
         objects.default(kind, new)
         if not self._strategy.has_addresses:
-            self._strategy.allocate(new, None, context)
+            templates.allocate(self._strategy, kind.resource, new, None, context)
         data = serialize(new, kind)
         return Draft(key, (StoreWrite(key, data, ABSENT),), data)
 
@@ -192,6 +193,7 @@ class CreatePreparer:
             raise not_found("namespaces", namespace)
         if entry.message.metadata.HasField("deletionTimestamp"):
             raise terminating_error(self._kind.resource, namespace, name)
+        templates.check_resource(self._kind.resource, entry.message)
         self._open_namespaces.add(namespace)
 
     def _default_and_validate(self, new: Any) -> list[StoreWrite]:
@@ -201,7 +203,7 @@ class CreatePreparer:
         """
         self._strategy.before_create(new, self._context)
         objects.default(self._kind, new)
-        allocation_writes = self._strategy.allocate(new, None, self._context)
+        allocation_writes = templates.allocate(self._strategy, self._kind.resource, new, None, self._context)
         if causes := objects.check(self._kind, new):
             raise invalid(self._kind.kind, new.metadata.name, causes)
         self._strategy.admit(new, None, self._context)

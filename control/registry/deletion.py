@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 import holdfast.control.registry.metadata as metadata
 import holdfast.control.registry.strategies as strategies
+import holdfast.control.registry.templates as templates
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
 from holdfast.control.registry.drafts import Draft, RequestContext, unchanged
@@ -88,7 +89,7 @@ def remove(
     strategy = strategies.for_kind(kind)
     strategy.check_removal(target.old, context)
     write = StoreWrite(target.key, None, target.entry.revision)
-    release_writes = strategy.release(target.old, context)
+    release_writes = templates.release(strategy, kind.resource, target.old, context)
     return Draft(
         target.key, (write, *release_writes, *budget_writes), b"", target.entry, target.pinned
     )

@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Protocol
 
 from holdfast.api.kinds.indexes import INGRESS_HOST
+from holdfast.api.objects import placements
 from holdfast.api.objects.ingress import claims, classes
 from holdfast.api.objects.ingress.annotations import parse_options
 
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
 
 class IngressView(Protocol):
     """The part of the cache that is read here."""
+
+    def get(self, resource: str, namespace: str, name: str) -> CacheEntry | None: ...
 
     def list(self, resource: str, namespace: str = "") -> Sequence[CacheEntry]: ...
 
@@ -39,7 +42,7 @@ def stored_claimants(view: IngressView) -> claims.ClaimantLookup:
     def lookup(claim: claims.IngressClaim) -> Iterator[claims.Claimant]:
         entries = view.by_index(classes.INGRESSES, INGRESS_HOST, claim.host or "*")
         for entry in sorted(entries, key=lambda entry: entry.created):
-            if served.serves(entry.message):
+            if served.serves(entry.message) and not placements.is_template(view, *entry.key):
                 options = parse_options(entry.message)
                 if claim in claims.claims_of(entry.message, options):
                     yield claims.Claimant(entry.created, *entry.key[1:], options.shared_with)

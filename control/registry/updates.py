@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 import holdfast.control.registry.deletion as deletion
 import holdfast.control.registry.metadata as metadata
 import holdfast.control.registry.strategies as strategies
+import holdfast.control.registry.templates as templates
 from holdfast.api import codec
 from holdfast.api.crd.kind import CustomKind
 from holdfast.api.errors import ApiError, Reason, conflict, invalid, not_found
@@ -123,7 +124,7 @@ def update(intent: Intent, kind: Kind, context: RequestContext) -> Draft:
         objects.default(kind, new)
     if context.for_mutation:  # Mutating admission gets the object before it is validated.
         return target.draft(new, kind, [])
-    allocation_writes = strategy.allocate(new, target.old, context)
+    allocation_writes = templates.allocate(strategy, kind.resource, new, target.old, context)
     warnings = dependency_admission.admit(kind.resource, new, target.old, context)
     is_same = new.SerializeToString(deterministic=True) == target.entry.data
     if is_same and not managed_fields.changes_owners(intent, target.old, kind):

@@ -76,6 +76,7 @@ class CsiAttacher:
     """
 
     name = "csi-attacher"
+    handles_templates = True  # The namespace of a key is the name of a node.
     interval_s = 0.0
 
     def __init__(self) -> None:

@@ -12,6 +12,7 @@ from __future__ import annotations
 from typing import Any
 
 import holdfast.control.cache.served_kinds as served_kinds
+import holdfast.control.registry.templates as templates
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, conflict
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.strategies.generic import Strategy
@@ -24,6 +25,8 @@ PROTECTED = ("default", "kube-node-lease", "kube-public", "kube-system")
 class NamespaceStrategy(Strategy):
     """Manages a Namespace's phase and finalizers, and protects the system namespaces."""
 
+    checks_permissions = True
+
     def before_create(self, new: Any, _context: RequestContext) -> None:
         new.status.Clear()
         new.status.phase = "Active"
@@ -33,6 +36,9 @@ class NamespaceStrategy(Strategy):
     def before_update(self, new: Any, old: Any) -> None:
         super().before_update(new, old)
         new.spec.finalizers[:] = old.spec.finalizers
+
+    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+        templates.admit_namespace(new, old, context)
 
     def check_delete(self, old: Any) -> None:
         name = old.metadata.name

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import identity, kinds
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.networking.v1 import networking_pb2 as networking
-from holdfast.api.objects import events
+from holdfast.api.objects import events, placements
 from holdfast.api.objects.ingress import claims
 from holdfast.api.objects.ingress.annotations import parse_options
 from holdfast.api.objects.ingress.classes import (
@@ -96,7 +96,8 @@ class IngressController:
             self._classes = stored_classes(view)
         was_needed = bool(self._index)
         entry = view.get(INGRESSES, key.namespace, key.name)
-        if entry is not None and self._classes.serves(entry.message):
+        is_template = placements.is_template(view, INGRESSES, key.namespace, key.name)
+        if entry is not None and not is_template and self._classes.serves(entry.message):
             options = parse_options(entry.message)
             claimant = claims.Claimant(entry.created, key.namespace, key.name, options.shared_with)
             affected = self._index.put(claimant, claims.claims_of(entry.message, options))
