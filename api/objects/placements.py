@@ -88,7 +88,7 @@ class ObjectGetter(Protocol):
 
 
 def target_namespace(view: ObjectGetter, namespace: str) -> str:
-    """Return the namespace for which `namespace` holds templates, or "" if it is an ordinary one."""
+    """Return the namespace for which `namespace` holds templates, or "" if it holds none."""
     entry = view.get("namespaces", "", namespace)
     return "" if entry is None else str(entry.message.metadata.labels.get(TEMPLATES_FOR, ""))
 

@@ -49,7 +49,9 @@ def allocate(
     strategy: Strategy, resource: str, new: Any, old: Any, context: RequestContext
 ) -> list[StoreWrite]:
     """Call `strategy.allocate`, or admit the object if it is a template. Raises ApiError."""
-    if not placements.is_template(context.view, resource, new.metadata.namespace, new.metadata.name):
+    if not placements.is_template(
+        context.view, resource, new.metadata.namespace, new.metadata.name
+    ):
         return strategy.allocate(new, old, context)
     require_coordinator(resource, new, context)
     if resource == "services" and {new.spec.clusterIP, *new.spec.clusterIPs} - {"", "None"}:
@@ -59,8 +61,10 @@ def allocate(
     return []
 
 
-def release(strategy: Strategy, resource: str, old: Any, context: RequestContext) -> list[StoreWrite]:
-    """Call `strategy.release`, unless the object is a template, whose node ports are not its own."""
+def release(
+    strategy: Strategy, resource: str, old: Any, context: RequestContext
+) -> list[StoreWrite]:
+    """Call `strategy.release`, unless the object is a template, which holds no node ports."""
     if placements.is_template(context.view, resource, old.metadata.namespace, old.metadata.name):
         return []
     return strategy.release(old, context)
@@ -70,7 +74,9 @@ def require_coordinator(resource: str, new: Any, context: RequestContext) -> Non
     """Raise ApiError Forbidden if another cluster coordinates, so that a write would do nothing."""
     if context.caller.is_controller or new.metadata.HasField("deletionTimestamp"):
         return
-    local = federation.local_member(entry.message for entry in context.view.list(federation.RESOURCE))
+    local = federation.local_member(
+        entry.message for entry in context.view.list(federation.RESOURCE)
+    )
     if local is not None and local.spec.membership.coordinator != local.metadata.name:
         message = (
             "templates and Placements can be written only in the coordinator, "
@@ -107,5 +113,7 @@ def _check_delegation(name: str, context: RequestContext) -> None:
         raise ApiError(Reason.FORBIDDEN, message, "namespaces", name)
     decision = decide(context.caller, "update", federation.RESOURCE, view=context.view)
     if not decision.allowed:
-        message = f"only the federation's administrators create template namespaces: {decision.reason}"
+        message = (
+            f"only the federation's administrators create template namespaces: {decision.reason}"
+        )
         raise ApiError(Reason.FORBIDDEN, message, "namespaces", name)

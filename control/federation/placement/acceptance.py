@@ -61,9 +61,13 @@ def content_problem(resource: str, message: Any, namespace: CacheEntry) -> str:
     declaration = declaration_of(resource)
     if declaration is not None and declaration.pod_template is not None:
         pod = declaration.pod_template(message)
-        claims += [item.volumeSource.ephemeral.volumeClaimTemplate.spec for item in pod.spec.volumes]
+        claims += [
+            item.volumeSource.ephemeral.volumeClaimTemplate.spec for item in pod.spec.volumes
+        ]
         if _ENFORCE not in namespace.message.metadata.labels and (
-            violations := evaluate(PodSecurityLevel(BASELINE), PodUnderCheck(pod.metadata, pod.spec))
+            violations := evaluate(
+                PodSecurityLevel(BASELINE), PodUnderCheck(pod.metadata, pod.spec)
+            )
         ):
             return (
                 f'its pods violate PodSecurity "{BASELINE}", and the namespace has no label '

@@ -197,7 +197,9 @@ class PlacementApplier:
             applied=ApplyConfiguration(tree, force=True),
         )
 
-    def _accepted_object(self, subject: _Subject, replicas: int | None) -> tuple[manifests.Tree, Any]:
+    def _accepted_object(
+        self, subject: _Subject, replicas: int | None
+    ) -> tuple[manifests.Tree, Any]:
         """Return this cluster's object as a tree and as a message. Raises ApiError."""
         assert subject.namespace is not None, "the namespace is created first"
         kind = served_kinds.by_resource(subject.view, subject.spec.resource)
@@ -217,13 +219,16 @@ class PlacementApplier:
             if is_new_run and existing is not None:
                 return self._attempt(subject, _deletion(existing))
             report.startedJobs[:] = [*report.startedJobs[1 - STARTED_JOBS_MAX :], spec.instance]
+            report.ClearField("removal")
             if is_new_run:
                 return self._start_job(subject)
         if existing is None:
             observation.set_deleted_job(report, subject.previous)
             return Decision(self._publish(subject).actions)
         if subject.local_revision != spec.revision:
-            return self._attempt(subject, _job_update(existing, self._accepted_object(subject, None)[1]))
+            return self._attempt(
+                subject, _job_update(existing, self._accepted_object(subject, None)[1])
+            )
         return self._observe(subject, existing)
 
     def _start_job(self, subject: _Subject) -> Decision:
@@ -242,7 +247,9 @@ class PlacementApplier:
         else:
             observation.set_readiness(report, subject.view, existing, subject.now)
         decision = self._publish(subject)
-        if report.job.HasField("completionTime") or conditions.is_true(report.job.conditions, "Failed"):
+        if report.job.HasField("completionTime") or conditions.is_true(
+            report.job.conditions, "Failed"
+        ):
             return Decision(decision.actions)
         if decision.requeue_at is None and subject.is_autoscaled:
             return Decision(decision.actions, subject.now + AUTOSCALED_POLL_S)
@@ -258,7 +265,9 @@ class PlacementApplier:
         set_phase(subject.report, PlacedPhase.REMOVED)
         return self._publish(subject)
 
-    def _attempt(self, subject: _Subject, intent: Intent, requeue_at: float | None = None) -> Decision:
+    def _attempt(
+        self, subject: _Subject, intent: Intent, requeue_at: float | None = None
+    ) -> Decision:
         on_failure = partial(self._rejections.__setitem__, subject.name)
         return Decision([WriteAction(intent, on_failure=on_failure)], requeue_at)
 
@@ -268,7 +277,9 @@ class PlacementApplier:
         return Decision(actions, None if poll_s is None else subject.now + poll_s)
 
 
-def _subject(view: ClusterView, record: CacheEntry, stored: CacheEntry | None, now: float) -> _Subject:
+def _subject(
+    view: ClusterView, record: CacheEntry, stored: CacheEntry | None, now: float
+) -> _Subject:
     spec: PlacedObjectSpec = record.message.spec
     previous = stored.message.report if stored else PlacedState()
     report = PlacedState(
@@ -277,10 +288,18 @@ def _subject(view: ClusterView, record: CacheEntry, stored: CacheEntry | None, n
         name=spec.name,
         division=shares.division_of(spec),
         startedJobs=previous.startedJobs,
+        # A confirmed removal allows the next Job of this name to start.
+        removal=previous.removal if previous.startedJobs else "",
     )
     namespace = view.get("namespaces", "", spec.namespace)
-    existing = view.get(spec.resource, spec.namespace, spec.name) if spec.resource in placements.KINDS else None
-    subject = _Subject(view, now, record.key.name, spec, namespace, existing, stored, previous, report)
+    existing = (
+        view.get(spec.resource, spec.namespace, spec.name)
+        if spec.resource in placements.KINDS
+        else None
+    )
+    subject = _Subject(
+        view, now, record.key.name, spec, namespace, existing, stored, previous, report
+    )
     _set_revision(subject, spec.revision)
     return subject
 
@@ -300,7 +319,10 @@ def _forget(view: ClusterView, stored: CacheEntry, now: float) -> Decision:
         and placements.PLACED_FROM in existing.message.metadata.labels
         and not previous.removal
     )
-    is_marked = not previous.revision and previous.phase in (PlacedPhase.ORPHANED, PlacedPhase.REMOVED)
+    is_marked = not previous.revision and previous.phase in (
+        PlacedPhase.ORPHANED,
+        PlacedPhase.REMOVED,
+    )
     since = previous.since.seconds if is_marked else int(now)
     if not is_orphan and not (previous.startedJobs and now < since + JOB_MEMORY_S):
         return Decision([WriteAction(_deletion(stored))])
@@ -337,7 +359,9 @@ def _namespace_creation(spec: PlacedObjectSpec) -> Intent:
 def _scaling(existing: CacheEntry, replicas: int) -> Intent:
     scale = autoscaling_pb2.Scale()
     scale.spec.replicas = replicas
-    return Intent(IntentVerb.UPDATE, *existing.key, scale, "scale", uid=existing.message.metadata.uid)
+    return Intent(
+        IntentVerb.UPDATE, *existing.key, scale, "scale", uid=existing.message.metadata.uid
+    )
 
 
 def _deletion(entry: CacheEntry) -> Intent:
@@ -371,7 +395,8 @@ def _object_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[Reconci
     return [
         ReconcileKey("", placements.placed_name(entry.key.resource, source, entry.key.name))
         for entry in (update.old, update.new)
-        if entry is not None and (source := entry.message.metadata.labels.get(placements.PLACED_FROM))
+        if entry is not None
+        and (source := entry.message.metadata.labels.get(placements.PLACED_FROM))
     ]
 
 

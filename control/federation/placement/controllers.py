@@ -39,7 +39,10 @@ class PlacementControllers:
         peers = self._peers = PeerKnowledge(federation)
         self._mirror = PlacementMirror(peers)
         self._followers: list[
-            PlacementApplier | PlacementPublisher | TemplateStatusController | PlacementStatusController
+            PlacementApplier
+            | PlacementPublisher
+            | TemplateStatusController
+            | PlacementStatusController
         ] = [PlacementApplier(peers)]
         """The controllers that depend on the members' states and reports."""
         self.all: list[Controller] = []

@@ -38,7 +38,9 @@ async def _run_epoch(context: FederationContext) -> None:
     """Run the controllers until the coordinator or the epoch changes."""
     peers, first = context.peers, context.peers.view
     controllers = PlacementControllers(
-        context.cache, first, lambda controller, keys: runner.enqueue(controller, keys)  # noqa: PLW0108
+        context.cache,
+        first,
+        lambda controller, keys: runner.enqueue(controller, keys),
     )
     runner: ControllerRunner = ControllerRunner(
         context.cache, context.registry, controllers.all, context.clock, context.recorder
@@ -140,8 +142,12 @@ async def clean_up(context: FederationContext) -> None:
     So do the reports of started Jobs, which must not start again if the cluster rejoins.
     """
     cache, caller = context.cache, identity.for_controller(PlacementApplier.name)
-    reports = [item for item in cache.list(placements.REPORTS) if not item.message.report.startedJobs]
-    intents = [Intent(IntentVerb.DELETE, *item.key) for item in (*cache.list(placements.PLACED), *reports)]
+    reports = [
+        item for item in cache.list(placements.REPORTS) if not item.message.report.startedJobs
+    ]
+    intents = [
+        Intent(IntentVerb.DELETE, *item.key) for item in (*cache.list(placements.PLACED), *reports)
+    ]
     for result in await context.registry.commit(intents, caller, term=context.term):
         if isinstance(result, ApiError) and result.reason is not Reason.NOT_FOUND:
             raise result

@@ -48,12 +48,15 @@ class PlacementMirror:
         names = [entry.key.name for entry in view.list(placements.PLACED)]
         return [ReconcileKey("", name) for name in (*names, *(self._peers.published or ()))]
 
-    def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:  # noqa: ARG002
+    def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
         """Make the copy equal to the coordinator's record, if that is known."""
         if self._peers.published is None:
             return NOTHING
-        original, copy = self._peers.published.get(key.name), view.get(placements.PLACED, "", key.name)
-        if original is not None and not self._is_news(original, key.name, copy):
+        original, copy = (
+            self._peers.published.get(key.name),
+            view.get(placements.PLACED, "", key.name),
+        )
+        if original is not None and not self._is_newer(original, key.name, copy):
             return NOTHING
         if copy is not None and (template := self._own_template(view, copy)):
             # It would bring back an outdated object if this cluster took over again.
@@ -66,7 +69,7 @@ class PlacementMirror:
         verb = IntentVerb.CREATE if copy is None else IntentVerb.UPDATE
         return Decision([WriteAction(Intent(verb, placements.PLACED, "", key.name, message))])
 
-    def _is_news(self, original: PlacedObject, name: str, copy: CacheEntry | None) -> bool:
+    def _is_newer(self, original: PlacedObject, name: str, copy: CacheEntry | None) -> bool:
         """Return whether a record is valid and newer than its copy.
 
         A control node of the coordinator that lags behind can show an older version.
@@ -81,7 +84,7 @@ class PlacementMirror:
 
     @property
     def _source(self) -> str:
-        """The identity of the coordinator's store, within which resourceVersions can be compared."""
+        """The coordinator's store, within which resourceVersions can be compared."""
         federation = self._peers.federation
         coordinator = federation.members[federation.coordinator]
         return placements.digest(coordinator.name, coordinator.cluster_id, str(federation.epoch))
@@ -89,7 +92,10 @@ class PlacementMirror:
     def _own_template(self, view: ClusterView, copy: CacheEntry) -> CacheEntry | None:
         """Return the template of a record that this cluster wrote as the coordinator."""
         spec = copy.message.spec
-        if spec.author != self._peers.federation.name or SOURCE in copy.message.metadata.annotations:
+        if (
+            spec.author != self._peers.federation.name
+            or SOURCE in copy.message.metadata.annotations
+        ):
             return None
         template = view.get(spec.resource, spec.templateNamespace, spec.name)
         if template is None or template.message.metadata.HasField("deletionTimestamp"):

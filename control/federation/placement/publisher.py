@@ -159,7 +159,10 @@ class PlacementPublisher:
         is_leaving = template is not None and template.message.metadata.HasField(
             "deletionTimestamp"
         )
-        if is_leaving or placements.target_namespace(view, spec.templateNamespace) != spec.namespace:
+        if (
+            is_leaving
+            or placements.target_namespace(view, spec.templateNamespace) != spec.namespace
+        ):
             return _postponed(record, "its name or its namespace is in use for something else", now)
         records.inherit(spec)
         actions = self._write(record, spec)
@@ -180,13 +183,17 @@ class PlacementPublisher:
     ) -> list[WriteAction]:
         spec.author, spec.epoch = self._peers.federation.name, self._peers.federation.epoch
         message = PlacedObject(spec=spec)
-        labels = {placements.READER_PREFIX + name: "" for name in records.readers_of(spec, self._peers)}
+        labels = {
+            placements.READER_PREFIX + name: "" for name in records.readers_of(spec, self._peers)
+        }
         message.metadata.labels.update(labels)
         codec.normalize(message)
         if record is None:
             intent = Intent(IntentVerb.CREATE, placements.PLACED, "", state.name_of(spec), message)
         elif (record.message.spec, dict(record.message.metadata.labels)) != (message.spec, labels):
-            intent = Intent(IntentVerb.UPDATE, *record.key, message, expect_revision=record.revision)
+            intent = Intent(
+                IntentVerb.UPDATE, *record.key, message, expect_revision=record.revision
+            )
         else:
             return []
         return [WriteAction(intent, failure_event=failure)]
@@ -233,7 +240,8 @@ def _changes_owner(
     if spec.resource not in placements.SINGLE_CLUSTER or not spec.clusters:
         return False
     return records.is_replaced(spec, template) and (
-        not weights or placements.choose_owner(weights, state.name_of(spec)) != spec.clusters[0].name
+        not weights
+        or placements.choose_owner(weights, state.name_of(spec)) != spec.clusters[0].name
     )
 
 

@@ -80,7 +80,7 @@ def changed_entry(update: CacheUpdate) -> CacheEntry:
 
 
 def handlers_for_templates(handler: EventHandler) -> dict[str, EventHandler]:
-    """Return `event_handlers` that give `handler` the updates of all kinds that can be templates."""
+    """Return `event_handlers` that give `handler` the updates of all kinds of templates."""
     return {
         kinds.CUSTOM if kinds.is_custom(resource) else resource: handler
         for resource in placements.KINDS

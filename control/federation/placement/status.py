@@ -133,7 +133,7 @@ class PlacementStatusController(_TemplateFollower):
         self._totals: dict[tuple[str, str], _Totals] = {}
 
     def _keys(self, templates: Iterable[ReconcileKey]) -> Iterable[ReconcileKey]:
-        namespaces = {}
+        namespaces: dict[ReconcileKey, None] = {}
         for key in templates:
             if key.resource == placements.RESOURCE:
                 self._unwritten.setdefault(key.namespace, {})[key.name] = None
@@ -191,7 +191,9 @@ class PlacementStatusController(_TemplateFollower):
             objects=totals.objects,
             readyObjects=totals.objects - len(totals.unready),
             unready=heapq.nsmallest(
-                UNREADY_MAX, totals.unready.values(), key=lambda item: (not item.failed, item.object)
+                UNREADY_MAX,
+                totals.unready.values(),
+                key=lambda item: (not item.failed, item.object),
             ),
         )
         members = self._peers.member_labels
@@ -206,7 +208,7 @@ class PlacementStatusController(_TemplateFollower):
 
 
 class InactivePlacementController:
-    """Says in the Placements of a cluster that has stopped coordinating that they have no effect."""
+    """Marks the Placements of a cluster that is not the coordinator as having no effect."""
 
     name = SOURCE.component
     interval_s = 0.0
@@ -224,7 +226,9 @@ class InactivePlacementController:
         status = PlacementStatus(observedGeneration=entry.message.metadata.generation)
         ready = conditions.condition(entry.message.status.conditions, placements.READY)
         status.conditions.extend([ready] if ready else [])
-        message = f'it has no effect here: the coordinator is "{self._peers.federation.coordinator}"'
+        message = (
+            f'it has no effect here: the coordinator is "{self._peers.federation.coordinator}"'
+        )
         conditions.set_condition(
             status.conditions, placements.READY, "False", now, "NotCoordinator", message
         )
@@ -261,8 +265,12 @@ def _placement_write(entry: CacheEntry, status: PlacementStatus) -> list[WriteAc
     for condition in status.conditions:
         is_new = not conditions.is_true(entry.message.status.conditions, condition.type)
         if is_new and condition.status == "True" and condition.type != placements.READY:
-            reference = events.object_reference(kinds.by_resource(placements.RESOURCE), entry.message)
-            info = events.EventInfo(events.EventSeverity.WARNING, condition.reason, condition.message)
+            reference = events.object_reference(
+                kinds.by_resource(placements.RESOURCE), entry.message
+            )
+            info = events.EventInfo(
+                events.EventSeverity.WARNING, condition.reason, condition.message
+            )
             event = RecordedEvent(reference, info, SOURCE)
     return _status_write(entry, Placement(status=status), event)
 
@@ -273,5 +281,7 @@ def _status_write(
     codec.normalize(message.status)
     if message.status == entry.message.status:
         return []
-    intent = Intent(IntentVerb.UPDATE, *entry.key, message, "status", uid=entry.message.metadata.uid)
+    intent = Intent(
+        IntentVerb.UPDATE, *entry.key, message, "status", uid=entry.message.metadata.uid
+    )
     return [WriteAction(intent, event)]

@@ -70,8 +70,18 @@ def summarize(view: ClusterView, peers: PeerKnowledge, template: CacheEntry) -> 
     summary = TemplateSummary(placement.metadata.name if placement else "")
     problems = [UnreadyTemplate(message="it has not been published yet")]
     generation = placement.metadata.generation if placement else 0
-    wanted = (template.message.metadata.uid, records.version_of(template), summary.placement, generation)
-    if spec is not None and wanted == (spec.templateUID, spec.templateVersion, spec.placement, spec.placementGeneration):
+    wanted = (
+        template.message.metadata.uid,
+        records.version_of(template),
+        summary.placement,
+        generation,
+    )
+    if spec is not None and wanted == (
+        spec.templateUID,
+        spec.templateVersion,
+        spec.placement,
+        spec.placementGeneration,
+    ):
         summary.record = spec
         problems = _add_clusters(summary, spec, view, peers)
     elif spec is not None and spec.removal:
@@ -147,7 +157,9 @@ def with_status(template: CacheEntry, summary: TemplateSummary, now: float) -> A
     return workload
 
 
-def _set_deployment_conditions(deployment: Any, unready: UnreadyTemplate | None, now: float) -> None:
+def _set_deployment_conditions(
+    deployment: Any, unready: UnreadyTemplate | None, now: float
+) -> None:
     status = deployment.status
     if status.availableReplicas >= min(1, deployment.spec.replicas):
         available = ("True", now, "MinimumReplicasAvailable")

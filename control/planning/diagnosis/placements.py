@@ -41,7 +41,9 @@ def unready_state(placement: Placement, template: CacheEntry) -> UnreadyTemplate
     return next((item for item in placement.status.unready if item.object == text), None)
 
 
-def diagnose(context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]) -> Diagnosis:
+def diagnose(
+    context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
+) -> Diagnosis:
     """Report which templates of a Placement are not ready, and which clusters are missing."""
     status, diagnosis = entry.message.status, Diagnosis()
     if not is_federated(context):
@@ -110,13 +112,17 @@ def _destination(context: DiagnosisContext, template: CacheEntry) -> str:
         return "it is a template of a Placement that you may not read"
     members = context.cluster.list(federation.RESOURCE)
     labels = {entry.key.name: entry.message.metadata.labels for entry in members}
-    weights, seed = placements.selected_clusters(placement, labels), placements.placed_name(*template.key)
+    weights, seed = (
+        placements.selected_clusters(placement, labels),
+        placements.placed_name(*template.key),
+    )
     if not weights:
         return "it is a template, and its Placement selects no cluster"
     if resource in placements.SINGLE_CLUSTER:
         record = context.cluster.get(placements.PLACED, "", seed)
         owners = record.message.spec.clusters if record else ()
-        return f"it would run in {owners[0].name if owners else placements.choose_owner(weights, seed)}"
+        owner = owners[0].name if owners else placements.choose_owner(weights, seed)
+        return f"it would run in {owner}"
     if resource == placements.DEPLOYMENTS and placement.spec.replicaMode == placements.DIVIDED:
         shares = placements.divide(template.message.spec.replicas, weights, seed)
         return "it would run " + ", ".join(f"{count} in {name}" for name, count in shares.items())

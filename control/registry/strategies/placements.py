@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import Any
 
+import holdfast.control.registry.templates as templates
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import placements
-import holdfast.control.registry.templates as templates
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.strategies.generic import Strategy
 
