@@ -62,6 +62,7 @@ nav:
       - guides/certificates.md
   - Several clusters:
       - guides/federation.md
+      - guides/placement.md
   - Observing:
       - guides/dashboard.md
       - guides/logs.md

@@ -351,3 +351,13 @@ class FederationFact:
     """For each member, why this cluster cannot work with it, or "" if it can."""
     candidates: tuple[str, ...]
     """The members that may coordinate, including the coordinator."""
+
+
+@dataclass(frozen=True, slots=True)
+class PlacementsFact:
+    """The problems of the cluster's Placements and placed objects."""
+
+    stalled: Mapping[tuple[str, str], str]
+    """Why Placements are stalled, by namespace and name."""
+    orphans: tuple[str, ...]
+    """The placed objects for which the coordinator has no template."""

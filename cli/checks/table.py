@@ -18,6 +18,7 @@ from typing import Any
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.evaluators import cluster, installation, machine, security, versions
 from holdfast.cli.checks.evaluators.federation import check_federation
+from holdfast.cli.checks.evaluators.placements import check_placements
 from holdfast.cli.checks.results import HealthCheck
 
 CHECKS: tuple[HealthCheck[Any], ...] = (
@@ -101,4 +102,5 @@ CHECKS: tuple[HealthCheck[Any], ...] = (
     HealthCheck("backup", "age of the last backup", facts.BackupFact, cluster.check_backup),
     HealthCheck("pods", "pods with root access to their node", facts.PodsFact, security.check_pods),
     HealthCheck("federation", "silent member clusters", facts.FederationFact, check_federation),
+    HealthCheck("placements", "stalled Placements", facts.PlacementsFact, check_placements),
 )

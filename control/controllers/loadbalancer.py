@@ -73,7 +73,11 @@ class LoadBalancerController:
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:  # noqa: ARG002
         """Assign an address to each Service that needs one, oldest Service first."""
         pool = _pool(view)
-        services = [e for e in view.list(SERVICES) if e.message.spec.type == LOAD_BALANCER and not placements.is_template(view, *e.key)]
+        services = [
+            e
+            for e in view.list(SERVICES)
+            if e.message.spec.type == LOAD_BALANCER and not placements.is_template(view, *e.key)
+        ]
         waiting = [entry for entry in services if _needs_address(entry.message)]
         served_by_others = [entry for entry in services if _has_outdated_condition(entry.message)]
         actions = [_remove_condition(entry) for entry in served_by_others[:WRITES_MAX]]

@@ -286,7 +286,9 @@ class ControllerRunner:
         worker.counters.reconciles += 1
         decision = None
         try:
-            if not worker.handles_templates and placements.target_namespace(self._cache, key.namespace):
+            if not worker.handles_templates and placements.target_namespace(
+                self._cache, key.namespace
+            ):
                 return NOTHING
             decision = worker.controller.reconcile(self._cache, key, now)
             if decision.routing is not None and self._routing is not None:

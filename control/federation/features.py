@@ -6,5 +6,6 @@ This module is imported only when the cluster is a member, so that other cluster
 from __future__ import annotations
 
 from holdfast.control.federation.context import FederationFeature
+from holdfast.control.federation.placement import feature as placement
 
-FEATURES: list[FederationFeature] = []
+FEATURES: list[FederationFeature] = [placement.FEATURE]

@@ -152,7 +152,7 @@ class WhyQuery:
         pods: dict[object, CacheEntry] = {}
         queue = [subject]
         for entry in queue:
-            examination = table_of_kinds.examination_for(entry.key.resource)
+            examination = table_of_kinds.examination_of(self._context, entry)
             own_pods = await collect(examination.pods(self._context, entry), self._slices)
             pods |= {pod.key: pod for pod in own_pods}
             if entry.key.resource == "pods":  # it waits for dependencies, or is one

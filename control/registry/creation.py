@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Any
 
 import holdfast.control.registry.metadata as metadata
 import holdfast.control.registry.strategies as strategies
-import holdfast.control.registry.templates as templates
 import holdfast.control.registry.strategies.limit_ranges as limit_ranges
 import holdfast.control.registry.strategies.service_accounts as service_accounts
+import holdfast.control.registry.templates as templates
 from holdfast.api import codec, names
 from holdfast.api.core.v1 import core_pb2
 from holdfast.api.errors import ApiError, Reason, invalid, not_found
@@ -203,7 +203,9 @@ class CreatePreparer:
         """
         self._strategy.before_create(new, self._context)
         objects.default(self._kind, new)
-        allocation_writes = templates.allocate(self._strategy, self._kind.resource, new, None, self._context)
+        allocation_writes = templates.allocate(
+            self._strategy, self._kind.resource, new, None, self._context
+        )
         if causes := objects.check(self._kind, new):
             raise invalid(self._kind.kind, new.metadata.name, causes)
         self._strategy.admit(new, None, self._context)

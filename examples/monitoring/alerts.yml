@@ -201,3 +201,9 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "See `holdfast why federationmember {{ $labels.member }}`."
+  - alert: HoldfastPlacementStalled
+    expr: max by (namespace, placement) (holdfast_placement_stalled) == 1
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "See `holdfast why placement {{ $labels.placement }} -n {{ $labels.namespace }}`."

@@ -373,3 +373,17 @@ tests:
     - exp_labels: {severity: warning, member: us}
       exp_annotations:
         summary: "See `holdfast why federationmember us`."
+
+- name: HoldfastPlacementStalled
+  interval: 1m
+  input_series:
+  - series: holdfast_placement_stalled{namespace="templates", placement="shop"}
+    values: 0x30 1x30
+  alert_rule_test:
+  - {eval_time: 30m, alertname: HoldfastPlacementStalled}
+  - eval_time: 60m
+    alertname: HoldfastPlacementStalled
+    exp_alerts:
+    - exp_labels: {severity: warning, namespace: templates, placement: shop}
+      exp_annotations:
+        summary: "See `holdfast why placement shop -n templates`."

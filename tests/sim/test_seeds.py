@@ -1,8 +1,8 @@
 """Rerun the simulation seeds that once failed (seeds.txt), and check that runs are repeatable.
 
-There are three simulations, called tiers: "core" runs only the Raft core and the store's state
-machine, "whole" runs complete control nodes, and "nodes" runs workloads on failing nodes. A run's
-`digest` is the hash of its trace.
+There are four simulations, called tiers: "core" runs only the Raft core and the store's state
+machine, "whole" runs complete control nodes, "nodes" runs workloads on failing nodes, and
+"federation" runs Placements in partitioned clusters. A run's `digest` is the hash of its trace.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from tests.sim.core.run import run
+from tests.sim.federation.run import run as run_federation
 from tests.sim.nodes.run import run as run_nodes
 
 ROOT = Path(__file__).parents[2]
@@ -53,6 +54,14 @@ def test_node_failures_violate_no_invariant(seed: int) -> None:
     report = run_nodes(seed)
     assert report.violations == []
     assert report.digest == run_nodes(seed).digest
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("seed", [1, 2])
+def test_partitions_between_clusters_violate_no_invariant(seed: int) -> None:
+    report = run_federation(seed)
+    assert report.violations == []
+    assert report.digest == run_federation(seed).digest
 
 
 @pytest.mark.integration

@@ -1,7 +1,8 @@
-"""Look up a tier, which is one of the three kinds of seeded simulation, by name.
+"""Look up a tier, which is one of the kinds of seeded simulation, by name.
 
 "core" simulates only the Raft core and the store's state machine, "whole" simulates complete
-control nodes, and "nodes" simulates workloads on failing nodes. Imports are lazy because "core"
+control nodes, "nodes" simulates workloads on failing nodes, and "federation" simulates Placements
+in partitioned clusters. Imports are lazy because "core"
 needs no asyncio.
 """
 
@@ -11,7 +12,7 @@ from tests.sim.campaign import Tier
 
 
 def tier_named(name: str) -> Tier:
-    """Return the tier "core", "whole" or "nodes".
+    """Return the tier "core", "whole", "nodes" or "federation".
 
     MUST_HAPPEN lists the events that a campaign of at least `full_from` seeds must produce.
     """
@@ -30,4 +31,10 @@ def tier_named(name: str) -> Tier:
         from tests.sim.nodes.run import run as run_nodes
 
         return Tier("nodes", run_nodes, NODES_MUST_HAPPEN, process_per_seed=False, full_from=50)
+    if name == "federation":
+        from tests.sim.federation import run as federation
+
+        return Tier(
+            name, federation.run, federation.MUST_HAPPEN, process_per_seed=False, full_from=20
+        )
     raise ValueError(f"unknown tier {name}")

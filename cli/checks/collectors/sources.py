@@ -10,6 +10,7 @@ from typing import Any
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors import cluster, files, local, machine, preflight
 from holdfast.cli.checks.collectors.federation import collect_federation
+from holdfast.cli.checks.collectors.placements import collect_placements
 from holdfast.cli.checks.collectors.runner import Collector, run_collectors
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.checks.results import UnknownFact
@@ -38,6 +39,7 @@ CLUSTER: dict[type, Collector] = {
     facts.BackupFact: cluster.collect_backup,
     facts.PodsFact: cluster.collect_pods,
     facts.FederationFact: collect_federation,
+    facts.PlacementsFact: collect_placements,
 }
 """Collectors that always run, even on a machine that is only a client of the cluster.
 

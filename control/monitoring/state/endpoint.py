@@ -68,11 +68,18 @@ class StateEndpoint:
 
     async def _chunks(self, is_responsible: bool) -> AsyncGenerator[bytes, None]:
         # Imported here, so that a cluster without Prometheus does not load them.
-        from holdfast.control.monitoring.state import cluster, federation, pods, workloads
+        from holdfast.control.monitoring.state import (
+            cluster,
+            federation,
+            placements,
+            pods,
+            workloads,
+        )
 
         slices = Slices()
         is_served = is_responsible and not await self._is_replaced(slices)
         state_kinds = [cluster.TLS_SECRETS, federation.MEMBERS] if is_responsible else []
+        state_kinds += [placements.PLACEMENTS] if is_responsible else []
         if is_served:
             state_kinds += [*cluster.KINDS, *workloads.KINDS, pods.PODS]
         text = _SERVED.format(is_served)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.objects import eviction, gateway, network_policy, slo
+from holdfast.api.objects import eviction, gateway, network_policy, placements, slo
 from holdfast.api.objects.storage import claims
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.controllers.gateway.gateway_api.objects import ROUTES
@@ -26,6 +26,7 @@ from holdfast.control.planning.diagnosis import (
     services,
     storage,
 )
+from holdfast.control.planning.diagnosis import placements as placement_diagnosis
 from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext
 from holdfast.control.planning.gateway import gateway_api, ingresses
 
@@ -80,9 +81,17 @@ _BY_RESOURCE: Mapping[str, Examination] = {
     eviction.RESOURCE: Examination(policies.disruption_budget, policies.covered_pods),
     "operations.holdfast.dev": Examination(operations.diagnose),
     "federationmembers.holdfast.dev": Examination(federation.diagnose),
+    placements.RESOURCE: Examination(placement_diagnosis.diagnose),
     "resourcequotas": Examination(policies.diagnose_quota),
     "certificatesigningrequests.certificates.k8s.io": Examination(policies.certificate_request),
 }
+
+
+def examination_of(context: DiagnosisContext, entry: CacheEntry) -> Examination:
+    """Return the functions that examine an object other than a pod, which may be a template."""
+    if placements.is_template(context.cluster, *entry.key):
+        return Examination(placement_diagnosis.diagnose_template)
+    return examination_for(entry.key.resource)
 
 
 def examination_for(resource: str) -> Examination:

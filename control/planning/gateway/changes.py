@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.crd.definitions import CRD_RESOURCE
-from holdfast.api.objects import gateway, network_policy
+from holdfast.api.objects import gateway, network_policy, placements
 from holdfast.api.objects.ingress import claims
 from holdfast.api.objects.ingress.annotations import parse_options
 from holdfast.api.objects.ingress.classes import INGRESS_CLASSES, INGRESSES
@@ -143,7 +143,11 @@ def _target(context: DiagnosisContext, serving: _ServingRule | None) -> str:
 
 def _add_ingresses(view: ClusterView, routes: ServedRoutes) -> Iterator[None]:
     classes, index = stored_classes(view), IngressIndex()
-    entries = [entry for entry in view.list(INGRESSES) if classes.serves(entry.message)]
+    entries = [
+        entry
+        for entry in view.list(INGRESSES)
+        if classes.serves(entry.message) and not placements.is_template(view, *entry.key)
+    ]
     for entry in entries:
         options = parse_options(entry.message)
         claimant = claims.Claimant(entry.created, *entry.key[1:], options.shared_with)
@@ -176,6 +180,8 @@ def _add_gateway_api(view: ClusterView, routes: ServedRoutes) -> Iterator[None]:
             listeners |= _add_gateway(entry.key, merged, routes)
     for resource in ROUTES:
         for entry in view.list(resource):
+            if placements.is_template(view, *entry.key):
+                continue
             route = translate_route(RecordingView(view), state, entry, spec_of(entry))
             _add_items(route.items, listeners, routes)
             for _, conditions in route.conditions:

@@ -25,6 +25,7 @@ from holdfast.control.planning.diagnosis.context import Diagnosis
 from holdfast.control.planning.overview import applications, faults, nodes, traffic
 from holdfast.control.planning.overview.applications import ApplicationState, SuspectPods
 from holdfast.control.planning.overview.federation import member_faults
+from holdfast.control.planning.overview.placements import placement_faults
 from holdfast.control.planning.overview.scope import (
     TEXT_MAX,
     HealthState,
@@ -138,6 +139,7 @@ async def _find_problems(scope: OverviewScope, reply: wire.ProblemsReply) -> lis
     states = await applications.examine_workloads(scope, groups)
     problems = [*await _node_problems(scope, reply), *await _claim_problems(scope)]
     problems += [_ListedProblem(_Severity.NODE, *fault) for fault in member_faults(scope)]
+    problems += [_ListedProblem(_Severity.PARTIAL, *item) for item in await placement_faults(scope)]
     roots = {problem.entry.key for problem in problems}
     degraded = [state for state in states if state.health is HealthState.DEGRADED]
     reply.counts.add(group="workloads", total=len(states), healthy=len(states) - len(degraded))

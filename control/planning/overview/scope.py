@@ -7,7 +7,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, TypeVar
 
 from holdfast.api import kinds
-from holdfast.api.objects import owners
+from holdfast.api.objects import owners, placements
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.planning import event_history, workloads
@@ -68,7 +68,8 @@ class OverviewScope:
         """Yield the included objects of a namespaced resource, pausing between time slices."""
         for entry in self.cache.list(resource, self.namespace):
             await self.slices.pause()
-            if self.includes(resource, entry.key.namespace):
+            is_template = placements.is_template(self.cache, *entry.key)  # It runs elsewhere.
+            if self.includes(resource, entry.key.namespace) and not is_template:
                 yield entry
 
     def workload_of(self, entry: CacheEntry) -> CacheEntry | None:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api import codec, kinds
 from holdfast.api.bulk.batching import CRD_RESOURCE
 from holdfast.api.crd.objects import content_of
-from holdfast.api.objects import operations
+from holdfast.api.objects import operations, placements
 from holdfast.api.objects.rules.apiservices import RESOURCE as API_SERVICES
 from holdfast.control.planning.readiness.context import (
     READY,
@@ -31,6 +31,7 @@ _REQUIRED = {
     CRD_RESOURCE: "Established",
     API_SERVICES: "Available",
     operations.RESOURCE: "Complete",
+    placements.RESOURCE: placements.READY,
 }
 """The condition that a kind must have, instead of an optional Ready."""
 

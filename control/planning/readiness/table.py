@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import gateway
+from holdfast.api.objects import gateway, placements
 from holdfast.api.objects.ingress.classes import INGRESSES
 from holdfast.api.objects.storage import claims
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis.generic import describe_deletion
-from holdfast.control.planning.readiness import generic, pods, rollouts, traffic
+from holdfast.control.planning.readiness import generic, pods, rollouts, templates, traffic
 from holdfast.control.planning.readiness.context import (
     READY,
     ROLLING,
@@ -51,4 +51,6 @@ def evaluate(context: ReadinessContext, target: WaitTarget) -> ObjectReadiness:
         return in_progress(deletion) if target.deleted else failed(deletion)
     if target.deleted:
         return in_progress("it has not been deleted")
+    if placements.is_template(context.caller.cluster, *entry.key):
+        return templates.evaluate(context, entry)
     return _BY_RESOURCE.get(target.resource, generic.evaluate)(context, entry)

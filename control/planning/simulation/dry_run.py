@@ -32,7 +32,7 @@ from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.event_budget import EventBudget
 from holdfast.control.planning.advice import SmallestChangeAdvisor
 from holdfast.control.planning.connections import losses
-from holdfast.control.planning.diagnosis import objectives, operations
+from holdfast.control.planning.diagnosis import objectives, operations, placements
 from holdfast.control.planning.diagnosis.configuration import caused_rollouts
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, Permits, permit_all
 from holdfast.control.planning.gateway import changes
@@ -182,6 +182,7 @@ class PlanSimulation:
         reply.remarks.extend(caused_rollouts(context, written, start_revision))
         start_order.report(context, written, reply)
         reply.remarks.extend(operations.plan_remarks(context, written))
+        reply.remarks.extend(placements.plan_remarks(context, written))
         routes = await changes.served_routes(self._cache, resources)
         reply.route_changes.extend(changes.describe_changes(context, old_routes, routes, written))
         dns_address = self._registry.ranges.dns_ip

@@ -41,7 +41,7 @@ async def find_mistakes(
             problems = checker.problems(entry.key.resource, entry.key.namespace, entry.message)
             # A StatefulSet's claims get a diagnosis of their own.
             problems = [text for text in problems if not text.startswith(references.CLAIMS_PENDING)]
-        examination = table.examination_for(entry.key.resource)
+        examination = table.examination_of(context, entry)
         if examination.configuration is not None:
             pods = await collect(examination.pods(context, entry), slices)
             problems += examination.configuration(context, entry, pods).problems

@@ -12,6 +12,7 @@ from typing import Any
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds.columns.ingresses import is_default
+from holdfast.api.objects import placements
 from holdfast.api.objects.ingress import claims
 from holdfast.api.objects.ingress.annotations import parse_options
 from holdfast.api.objects.ingress.classes import INGRESS_CLASSES, INGRESSES
@@ -49,6 +50,8 @@ class IngressStrategy(Strategy):
         The oldest Ingress owns a host, so an old one must not add a host that a newer one has.
         """
         view, namespace = context.view, new.metadata.namespace
+        if placements.target_namespace(view, namespace):  # A template claims no host.
+            return
         stored = None if old is None else view.get(INGRESSES, namespace, new.metadata.name)
         if stored is None or not (served := stored_classes(view)).serves(new):
             return
@@ -76,7 +79,8 @@ class IngressStrategy(Strategy):
             return ()
         options = parse_options(new)
         lookup = stored_claimants(context.view)
-        hosts = claims.claimed_hosts(new, options)
+        is_template = placements.target_namespace(context.view, new.metadata.namespace)
+        hosts = [] if is_template else claims.claimed_hosts(new, options)
         problems = (
             claims.ownership_problems(lookup, new.metadata.namespace, hosts) + options.problems
         )

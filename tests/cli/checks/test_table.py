@@ -54,6 +54,7 @@ HEALTHY: dict[type, Any] = {
         facts.FilesFact((KEY,)),
         facts.EtcdFact(("db-1:2379", "db-2"), encrypted=True),
         facts.FederationFact({"eu": "", "us": ""}, ("eu", "us")),
+        facts.PlacementsFact({}, ()),
         facts.CertificatesFact(NOW, (ADMIN, AGENT, CA_CERTIFICATE)),
         CLUSTER,
         facts.TokensFact((TOKEN,)),
@@ -91,6 +92,20 @@ def _expiring_in(certificate: facts.CertificateFact, left_s: float) -> facts.Cer
 
 UNREACHABLE = "cannot reach it"
 PROBLEMS = [
+    Problem(
+        "placements",
+        facts.PlacementsFact({("shop-templates", "shop"): "deployment/web in us: it failed"}, ()),
+        WARNING,
+        "deployment/web in us",
+        "why placement shop -n shop-templates",
+    ),
+    Problem(
+        "placements",
+        facts.PlacementsFact({}, ("deployment/web in shop",)),
+        WARNING,
+        "no template for deployment/web in shop",
+        "apply the templates",
+    ),
     Problem(
         "federation",
         facts.FederationFact({"eu": "", "us": "it does not answer"}, ("eu", "us")),

@@ -33,6 +33,8 @@
   spec: {maxReplicas: 2, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: sample}}
 - {kind: PodDisruptionBudget, spec: {minAvailable: 1, selector: {matchLabels: {app: web}}}}
 - {kind: Operation, spec: {podNames: [missing], signal: SIGHUP}}
+- {kind: PlacedObject, spec: {name: web}}
+- {kind: PlacementReport, report: {phase: Ready}}
 - {kind: PriorityClass, value: 5}
 - {kind: PodGroup, spec: {schedulingPolicy: {gang: {minCount: 2}}}}
 - {kind: EndpointSlice, addressType: IPv4, endpoints: [{addresses: [192.0.2.1]}]}

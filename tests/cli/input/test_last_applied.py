@@ -18,6 +18,7 @@ from holdfast.api import codec, kinds
 from holdfast.api.codec.fields import Cardinality, FieldRules, JsonForm, json_fields
 from holdfast.api.codec.special_types import FORMS
 from holdfast.api.errors import ApiError
+from holdfast.api.objects import placements
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.cli.input import last_applied
 from holdfast.cli.input.manifests import ObjectManifest
@@ -224,6 +225,8 @@ BASES: dict[str, Tree] = {
 def test_every_supported_kind_is_covered() -> None:
     stored = {kind.resource for kind in kinds.all_kinds() if kind.built and "get" in kind.verbs}
     stored.remove("federationmembers.holdfast.dev")  # Users cannot create one.
+    # A Placement needs a template namespace, and Holdfast writes the other two kinds.
+    stored -= {placements.RESOURCE, placements.PLACED, placements.REPORTS}
     assert stored == set(BASES), "add a minimal valid object of the new kind to BASES in this file"
 
 

@@ -262,7 +262,7 @@ def test_the_alerts_use_metrics_that_exist(shipped: Prometheus) -> None:
         re.findall(r"\b(?:apiserver|etcd|holdfast|kube[a-z]*|scheduler|workqueue)_\w+", rules)
     )
     # This cluster has no gateway and no TLS Secret, and is in no federation.
-    names = {name for name in names if "federationmember" not in name}
+    names = {name for name in names if not re.search("federationmember|placement", name)}
     shipped.wait_for_data([name for name in names if not re.search("gateway|tls_secret", name)])
     shipped.wait_for_data(['ALERTS{alertname="HoldfastPodsUnschedulable"}'])
 
