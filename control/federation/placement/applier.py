@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+import holdfast.control.cache.served_kinds as served_kinds
 from holdfast.api import codec
 from holdfast.api.autoscaling.v1 import autoscaling_pb2
 from holdfast.api.core.v1 import core_pb2 as core
@@ -21,7 +22,6 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import conditions, placements, slo
 from holdfast.api.objects.placements import PlacedPhase
 from holdfast.api.placements.v1.placements_pb2 import PlacedState, PlacementReport
-from holdfast.control.cache import served_kinds
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     ClusterView,
@@ -151,6 +151,9 @@ class PlacementApplier:
         if existing is not None and existing.message.metadata.HasField("deletionTimestamp"):
             set_phase(subject.report, PlacedPhase.PROGRESSING, "it is being deleted")
             return self._publish(subject)
+        # Scaling comes first, so that a revision that is rejected does not prevent a failover.
+        if existing and replicas is not None and replicas != existing.message.spec.replicas:
+            return self._attempt(subject, _scaling(existing, replicas))
         is_released = not (own.held or own.leaving)
         if is_released and subject.namespace is None:
             return self._attempt(subject, _namespace_creation(spec), requeue_at=subject.now)
@@ -162,8 +165,6 @@ class PlacementApplier:
             subject.report.ClearField("revision")
             set_phase(subject.report, PlacedPhase.PROGRESSING, "the rollout has not reached it")
             return self._publish(subject)
-        if replicas is not None and replicas != existing.message.spec.replicas:
-            return self._attempt(subject, _scaling(existing, replicas))
         return self._observe(subject, existing)
 
     def _replicas(self, subject: _Subject, own: PlacedCluster) -> int | None:
@@ -226,9 +227,8 @@ class PlacementApplier:
             observation.set_deleted_job(report, subject.previous)
             return Decision(self._publish(subject).actions)
         if subject.local_revision != spec.revision:
-            return self._attempt(
-                subject, _job_update(existing, self._accepted_object(subject, None)[1])
-            )
+            _, wanted = self._accepted_object(subject, None)
+            return self._attempt(subject, _job_update(existing, wanted))
         return self._observe(subject, existing)
 
     def _start_job(self, subject: _Subject) -> Decision:
@@ -247,9 +247,7 @@ class PlacementApplier:
         else:
             observation.set_readiness(report, subject.view, existing, subject.now)
         decision = self._publish(subject)
-        if report.job.HasField("completionTime") or conditions.is_true(
-            report.job.conditions, "Failed"
-        ):
+        if conditions.is_true(report.job.conditions, "Failed"):  # It will not recover.
             return Decision(decision.actions)
         if decision.requeue_at is None and subject.is_autoscaled:
             return Decision(decision.actions, subject.now + AUTOSCALED_POLL_S)

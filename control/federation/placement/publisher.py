@@ -11,13 +11,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
+import holdfast.control.cache.served_kinds as served_kinds
 from holdfast.api import codec, kinds
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.objects import events, placements
 from holdfast.api.placements.v1.placements_pb2 import PlacedObject, PlacedObjectSpec
-from holdfast.control.cache import served_kinds
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     ClusterView,

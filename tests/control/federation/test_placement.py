@@ -220,11 +220,17 @@ async def test_a_member_refuses_what_would_give_the_coordinator_more_rights(
     assert message in _condition(clusters, "Stalled").message
 
 
-async def test_a_rejected_write_is_reported(clusters: SimulatedFederation) -> None:
+async def test_a_rejected_write_is_reported_and_does_not_prevent_a_failover(
+    clusters: SimulatedFederation,
+) -> None:
+    await _apply(clusters, deployment(), placement())
     overrides = [{"cluster": "us", "kind": "Deployment", "patch": "spec: {minReadySeconds: -1}"}]
     await _apply(clusters, deployment(), placement(overrides=overrides))
     assert "deployment/web in us: " in _condition(clusters, "Stalled").message
     assert "spec.minReadySeconds" in _condition(clusters, "Stalled").message
+    clusters.isolate("za")
+    await clusters.run()
+    assert clusters.replicas()["us"] == 3
 
 
 async def test_an_autoscaler_owns_the_replicas(clusters: SimulatedFederation) -> None:
