@@ -22,6 +22,8 @@ from tests.cli.federated import FederatedClusters, federated_clusters
 from tests.cli.harness import Cluster
 from tests.machines.light.waiting import until
 
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+
 WAIT_S = 120
 TIMEOUT = f"--timeout={WAIT_S}s"
 NAMESPACE = """
@@ -96,7 +98,8 @@ def test_rollout_failover_and_takeover(clusters: FederatedClusters, tmp_path: Pa
     assert not eu.run("get", *templates, "service/web", "-o", "jsonpath={.spec.clusterIP}")
     assert "shop-templates" not in eu.run("get", "events", "-n", "shop")
     assert "Available Pods" in eu.run("describe", *templates, "placement/shop")
-    assert "template" in eu.attempt("why", *templates, "deployment/web").out
+    why = ("why", *templates, "deployment/web")
+    until(lambda: "it is a template" in eu.attempt(*why).out, "the diagnosis", WAIT_S)
     stored = b"".join(path.read_bytes() for path in tmp_path.glob("us/control/**/*.db*"))
     assert b"shop.example.com" in stored
     assert base64.b64encode(b"correct-horse-battery") not in stored
