@@ -66,6 +66,7 @@ nav:
   - Several clusters:
       - guides/federation.md
       - guides/federation-network.md
+      - guides/placement.md
   - Observing:
       - guides/dashboard.md
       - guides/logs.md

@@ -58,10 +58,12 @@ SUITES = (
     LongSuite(
         "ansible",
         20,
-        "the playbooks on booted machines: install, upgrade, rotate, restore, reset",
+        "the playbooks on booted machines: install, upgrade, rotate, restore, federate, reset",
         tests=(
             "tests/integration/ansible/test_site.py",
             "tests/integration/ansible/test_maintenance.py",
+            "tests/integration/ansible/test_federation.py",
+            "tests/integration/ansible/test_restore.py",
         ),
         packages=MACHINE_PACKAGES,
     ),
@@ -88,6 +90,7 @@ SUITES = (
             "bin/sim --quiet --core --seeds 1..1000",
             "bin/sim --quiet --seeds 1..150",
             "bin/sim --quiet --nodes --seeds 1..100",
+            "bin/sim --quiet --federation --seeds 1..100",
         ),
     ),
     LongSuite(
@@ -196,6 +199,26 @@ SUITES = (
         tests=("tests/integration/dashboard",),
         commands=("bin/dashboard --check",),
         packages=("chromium:chromium", "npm:npm"),
+    ),
+    LongSuite(
+        "data-protection",
+        25,
+        "backups, restores, snapshots, volume moves and a standby, with killed processes",
+        tests=("tests/integration/data_protection",),
+        packages=(*MACHINE_PACKAGES, "/usr/sbin/sshd:openssh-server"),
+    ),
+    LongSuite(
+        "federation",
+        10,
+        "membership, Placements, routes and shared Services of clusters that are cut off",
+        tests=("tests/integration/federation",),
+    ),
+    LongSuite(
+        "mcs",
+        15,
+        "the conformance tests of the Multi-Cluster Services API, on two clusters",
+        commands=("python -m tests.clients.mcs",),
+        needs_go=True,
     ),
     LongSuite(
         "helm",

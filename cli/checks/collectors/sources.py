@@ -12,6 +12,7 @@ from holdfast.cli.checks.collectors import cluster, files, local, machine, prefl
 from holdfast.cli.checks.collectors.federation import collect_federation
 from holdfast.cli.checks.collectors.multicluster import collect_services
 from holdfast.cli.checks.collectors.peer_nodes import collect_peer_nodes
+from holdfast.cli.checks.collectors.placements import collect_placements
 from holdfast.cli.checks.collectors.restores import collect_restores
 from holdfast.cli.checks.collectors.runner import Collector, run_collectors
 from holdfast.cli.checks.collectors.scope import CheckScope
@@ -47,6 +48,7 @@ CLUSTER: dict[type, Collector] = {
     facts.FederationFact: collect_federation,
     facts.VolumeMovesFact: volume_moves.collect_volume_moves,
     RestoresFact: collect_restores,
+    facts.PlacementsFact: collect_placements,
 }
 """Collectors that always run, even on a machine that is only a client of the cluster.
 

@@ -23,8 +23,7 @@ cluster-admin
     * *
 edit > admin <
 holdfast:federation-member
-    read holdfast.dev: federationmembers
-    read holdfast.dev: exportedservices
+    read holdfast.dev: exportedservices federationmembers placementreports
     list,watch core: nodes
 system:aggregate-to-admin > admin
     create authorization.k8s.io: localsubjectaccessreviews

@@ -6,6 +6,7 @@ from holdfast.control.monitoring.state import (
     cluster,
     federation,
     multicluster,
+    placements,
     snapshots,
     volume_moves,
 )
@@ -14,6 +15,7 @@ KINDS = (
     cluster.TLS_SECRETS,
     federation.MEMBERS,
     *multicluster.KINDS,
+    placements.PLACEMENTS,
     snapshots.VOLUME_SNAPSHOTS,
     volume_moves.VOLUME_MOVES,
 )

@@ -27,6 +27,7 @@ from holdfast.control.planning.overview.applications import ApplicationState, Su
 from holdfast.control.planning.overview.federation import member_faults
 from holdfast.control.planning.overview.multicluster import service_faults
 from holdfast.control.planning.overview.peer_nodes import unrouted_nodes
+from holdfast.control.planning.overview.placements import placement_faults
 from holdfast.control.planning.overview.scope import (
     TEXT_MAX,
     HealthState,
@@ -142,6 +143,7 @@ async def _find_problems(scope: OverviewScope, reply: wire.ProblemsReply) -> lis
     problems += [_ListedProblem(_Severity.NODE, *fault) for fault in member_faults(scope)]
     problems += await _snapshot_problems(scope)
     problems += [_ListedProblem(_Severity.NODE, *fault) for fault in unrouted_nodes(scope)]
+    problems += [_ListedProblem(_Severity.PARTIAL, *item) for item in await placement_faults(scope)]
     roots = {problem.entry.key for problem in problems}
     degraded = [state for state in states if state.health is HealthState.DEGRADED]
     reply.counts.add(group="workloads", total=len(states), healthy=len(states) - len(degraded))
