@@ -130,7 +130,8 @@ def test_a_local_cluster_comes_back_from_a_directory(tmp_path: Path) -> None:
 
     def start(lab) -> Database:
         lab.holdfast("up", "--detach", "--nodes", "2")
-        return Database([*lab.home.entering, "env", f"HOLDFAST_DATA_DIR={lab.data_dir}", HOLDFAST])
+        kubeconfig = f"KUBECONFIG={lab.data_dir}/admin.kubeconfig"
+        return Database([*lab.home.entering, "env", kubeconfig, HOLDFAST])
 
     with cluster() as old, node_address(old):
         rows = start(old).back_up_twice(url, str(password), lambda: old.holdfast("down", "--purge"))
