@@ -17,9 +17,9 @@ from tests.control.controllers.persistentvolume.storage import claim
 from tests.control.controllers.snapshots.cluster import SnapshotWorld
 from tests.control.planning.test_diagnosis import why
 from tests.integration.data_protection import snapshot_scenarios
-from tests.integration.data_protection.test_volume_tasks import SOURCE, Node
 from tests.integration.drivers import binaries
 from tests.integration.node.test_agent import run_scenarios
+from tests.integration.node.test_volume_tasks import SOURCE, Node
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
