@@ -276,9 +276,8 @@ class NodeAgent:
             if on_node is not None:
                 on_node(batch)
 
-        objects, eviction = self._deps.objects, self._eviction_settings
-        objects.connect(client, ca_pem)
-        on_volumes = volume_requests.performers(self._volume_tasks, objects, eviction)
+        self._deps.objects.connect(client, ca_pem)
+        on_volumes = volume_requests.performers(self._volume_tasks, self._deps.objects)
         dialer = StreamDialer(
             client,
             self._deps,
@@ -565,7 +564,8 @@ class NodeAgent:
         data = self._deps.node_context.data
         if await asyncio.to_thread(pvc.is_used, volume, data):
             raise OSError("a terminating pod still uses the volume")
-        await asyncio.to_thread(pvc.remove_volume_data, volume, data)
+        with self._volume_tasks.removing(volume.spec.persistentVolumeSource.local.path):
+            await asyncio.to_thread(pvc.remove_volume_data, volume, data)
 
     async def _report_images(self) -> None:
         """Update the Node's image list, which the scheduler uses, after pulls and image GC."""

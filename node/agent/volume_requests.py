@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-from functools import partial
-
-from holdfast.node.eviction.thresholds import EvictionSettings, EvictionSignal
 from holdfast.node.object_cache import NodeObjectCache
 from holdfast.node.streams.dial import Perform
 from holdfast.node.volumedata.executor import VolumeTaskExecutor
 from holdfast.node.volumedata.moves import VolumeMover
 
 
-def performers(
-    tasks: VolumeTaskExecutor, objects: NodeObjectCache, eviction: EvictionSettings
-) -> dict[str, Perform]:
+def performers(tasks: VolumeTaskExecutor, objects: NodeObjectCache) -> dict[str, Perform]:
     """Return the function for each request, by its field in the ticket."""
-    mover = VolumeMover(tasks, objects, partial(eviction.hard_minimum, EvictionSignal.NODE_DISK))
+    mover = VolumeMover(tasks, objects)
     return {
         "volume_task": lambda ticket, stream: tasks.serve(ticket.volume_task, stream.write),
         "volume_move": lambda ticket, stream: mover.serve(ticket.volume_move, stream),

@@ -33,13 +33,19 @@ async def back_up(
 ) -> VolumeTaskUpdate:
     """Carry out a VolumeBackup. Raises ApiError or OSError."""
     request = task.backup
-    paths = [await asyncio.to_thread(context.path_of, v.location) for v in request.volumes]
+
+    def find_paths() -> list[Path]:
+        return [context.path_of(volume.location) for volume in request.volumes]
+
     async with context.restic_slots:
+        paths = await asyncio.to_thread(find_paths)
         try:
             saver = _VolumeSaver(context, await _open(context, request), request, paths)
-            return VolumeTaskUpdate(backups=await saver.save(report))
+            results = await saver.save(report)
         except ResticError as error:
             raise error.to_api_error() from None
+    await asyncio.to_thread(find_paths)  # If a pod has ended, restic may have read a mount point.
+    return VolumeTaskUpdate(backups=results)
 
 
 async def _open(context: VolumeContext, request: VolumeBackup) -> Restic:

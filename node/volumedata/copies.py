@@ -8,23 +8,19 @@ paused for the last one.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import errno
 import shutil
-from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeCopy, VolumeTask, VolumeTaskUpdate
 from holdfast.node.volumedata import changes, directories, pause
 from holdfast.node.volumedata.context import ReportBytes, VolumeContext
 from holdfast.node.volumedata.mirror import DirectoryMirror
+from holdfast.node.volumedata.threads import run_to_end
 
 LIVE_PASSES_MAX = 3
 """How many passes run before the pods are paused. Each has less to copy than the one before."""
-
-_T = TypeVar("_T")
 
 
 async def copy(context: VolumeContext, task: VolumeTask, _report: ReportBytes) -> VolumeTaskUpdate:
@@ -42,7 +38,7 @@ async def copy(context: VolumeContext, task: VolumeTask, _report: ReportBytes) -
                 await _fill(context, request, source, stage)
             elif not request.source_may_be_missing:
                 raise _missing(context, source)
-            await _run_to_end(lambda: directories.publish(stage, target))
+            await run_to_end(lambda: directories.publish(stage, target))
     except OSError as error:
         if error.errno not in (errno.ENOSPC, errno.EDQUOT):
             raise
@@ -61,14 +57,9 @@ async def check(context: VolumeContext, task: VolumeTask, _report: ReportBytes) 
 async def remove(
     context: VolumeContext, task: VolumeTask, _report: ReportBytes
 ) -> VolumeTaskUpdate:
-    """Remove a copy if it exists. It is renamed first, so that half of it is never left."""
+    """Remove a copy if it exists."""
     path = context.builtin_path(task.remove_copy)
-    if await asyncio.to_thread(path.is_dir):
-        # A rename needs no new inode or block, which a full disk would refuse.
-        doomed = directories.staging_path(path)
-        await asyncio.to_thread(path.rename, doomed)
-        await asyncio.to_thread(directories.flush, path.parent)
-        await asyncio.to_thread(shutil.rmtree, doomed)
+    await run_to_end(lambda: directories.remove(path))
     return VolumeTaskUpdate()
 
 
@@ -77,7 +68,7 @@ async def _fill(context: VolumeContext, request: VolumeCopy, source: Path, stage
     mirror = DirectoryMirror(source, stage, context.reserved_disk_bytes(disk.total))
 
     async def sync(started_ns: int) -> bool:
-        return await _run_to_end(lambda: mirror.sync(started_ns), mirror.stop.set)
+        return await run_to_end(lambda: mirror.sync(started_ns), mirror.stop.set)
 
     for _ in range(LIVE_PASSES_MAX):
         if await sync(await asyncio.to_thread(changes.begin_watching, [source])):
@@ -94,18 +85,6 @@ async def _fill(context: VolumeContext, request: VolumeCopy, source: Path, stage
     else:
         problem += ", and maxPauseSeconds is 0"
     raise ApiError(Reason.CONFLICT, problem)
-
-
-async def _run_to_end(work: Callable[[], _T], stop: Callable[[], None] = lambda: None) -> _T:
-    """Run `work` in a thread. If cancelled, wait for it, so that no cleanup races with it."""
-    thread = asyncio.ensure_future(asyncio.to_thread(work))
-    try:
-        return await asyncio.shield(thread)
-    except asyncio.CancelledError:
-        stop()
-        with contextlib.suppress(OSError):
-            await thread
-        raise
 
 
 def _missing(context: VolumeContext, path: Path) -> ApiError:

@@ -6,15 +6,15 @@ functions that are not coroutines block, and all raise OSError.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import ctypes
 import os
 import shutil
-import tempfile
+import uuid
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
+from holdfast.node.volumedata.threads import run_to_end
 from holdfast.node.volumes import project_quotas
 
 _LIBC = ctypes.CDLL(None, use_errno=True)
@@ -29,18 +29,20 @@ _CONFINE = (
 @contextlib.asynccontextmanager
 async def staging(path: Path) -> AsyncIterator[Path]:
     """Provide an empty directory to `publish` at `path`, and afterwards remove what is left."""
-    stage = Path(await asyncio.to_thread(tempfile.mkdtemp, "", _STAGING_PREFIX, path.parent))
+    stage = path.with_name(f"{_STAGING_PREFIX}{uuid.uuid4().hex}")
     try:
-        await asyncio.to_thread(project_quotas.assign, stage)
+        await run_to_end(lambda: stage.mkdir(0o700))
+        await run_to_end(lambda: project_quotas.assign(stage))
         yield stage
     finally:
-        await asyncio.to_thread(shutil.rmtree, stage, ignore_errors=True)
+        await run_to_end(lambda: shutil.rmtree(stage, ignore_errors=True))
 
 
 def publish(stage: Path, path: Path, *, replace: bool = False) -> None:
     """Flush `stage` and rename it to `path`, which must not exist.
 
-    With `replace`, `path` must exist, and its old contents end up in `stage`.
+    With `replace`, `path` must exist, and its old contents end up in `stage`. Call it with
+    `run_to_end`, or the cleanup of a cancelled task could empty the directory that it renames.
     """
     flush(stage)
     flags = _RENAME_EXCHANGE if replace else _RENAME_NOREPLACE
@@ -61,9 +63,19 @@ def flush(path: Path) -> None:
         os.close(descriptor)
 
 
-def staging_path(path: Path) -> Path:
-    """Return a name for a directory that is being removed. The next agent finishes the removal."""
-    return path.with_name(f"{_STAGING_PREFIX}{path.name}")
+def remove(path: Path) -> None:
+    """Remove a directory if it exists. It is renamed first, so that half of it is never used.
+
+    This needs no new inode or block, which a full disk would refuse. If it is interrupted, the
+    next call or the next agent completes it.
+    """
+    doomed = path.with_name(f"{_STAGING_PREFIX}{path.name}")
+    if doomed.exists():
+        shutil.rmtree(doomed)
+    if path.is_dir():
+        path.rename(doomed)
+        flush(path.parent)
+        shutil.rmtree(doomed)
 
 
 def staging_leftovers(parent: Path) -> list[Path]:

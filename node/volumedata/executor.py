@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import shutil
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -35,6 +36,8 @@ class _TaskState:
     """A task that runs, or whose result is kept."""
 
     progress: VolumeTaskUpdate
+    directories: frozenset[str]
+    """The built-in volumes and the copies that it reads or fills."""
     work: asyncio.Task[VolumeTaskUpdate | ApiError] = field(init=False)
     ended: asyncio.Event = field(default_factory=asyncio.Event)
     followers: int = 0
@@ -54,11 +57,21 @@ class VolumeTaskExecutor:
         self.context = context
         self._tasks: dict[str, _TaskState] = {}
         self._recovered = asyncio.Event()
+        self._removing: list[str] = []
 
-    @property
-    def is_busy(self) -> bool:
-        """Whether any task is running."""
-        return not all(state.work.done() for state in self._tasks.values())
+    @contextlib.contextmanager
+    def removing(self, directory: str) -> Iterator[None]:
+        """Keep tasks off a built-in volume while it is removed. Raises OSError if one uses it.
+
+        A task could otherwise save half of the volume, or create it again afterwards.
+        """
+        if any(directory in s.directories and not s.work.done() for s in self._tasks.values()):
+            raise OSError(errno.EBUSY, "a backup, a restore or a copy still uses it", directory)
+        self._removing.append(directory)
+        try:
+            yield
+        finally:
+            self._removing.remove(directory)
 
     async def run(self) -> None:
         """Clean up after a killed agent, and then let tasks run until cancelled."""
@@ -102,7 +115,11 @@ class VolumeTaskExecutor:
         if sum(not state.work.done() for state in self._tasks.values()) >= TASKS_MAX:
             message = f'node "{self.context.node}" already has {TASKS_MAX} tasks on volumes'
             raise ApiError(Reason.UNAVAILABLE, message)
-        state = self._tasks[request.id] = _TaskState(VolumeTaskUpdate())
+        used = _directories_of(request)
+        if removed := used.intersection(self._removing):
+            message = f'volume {min(removed)} is being removed from node "{self.context.node}"'
+            raise ApiError(Reason.UNAVAILABLE, message)
+        state = self._tasks[request.id] = _TaskState(VolumeTaskUpdate(), used)
         state.work = asyncio.create_task(self._perform(request, state.progress))
         state.work.add_done_callback(lambda _: state.ended.set())
         return state
@@ -171,3 +188,9 @@ class VolumeTaskExecutor:
             state.expiry.cancel()
         if self._tasks.get(task_id) is state:
             del self._tasks[task_id]
+
+
+def _directories_of(task: VolumeTask) -> frozenset[str]:
+    saved = (volume.location for volume in task.backup.volumes)
+    locations = (*saved, task.restore.location, task.copy.source)
+    return frozenset((task.copy.target, *(location.directory for location in locations))) - {""}

@@ -13,14 +13,12 @@ volume belongs to another node, so a late or repeated request cannot delete data
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
 import shutil
 import time
-from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 from weakref import WeakValueDictionary
 
 from holdfast.api import names
@@ -31,6 +29,7 @@ from holdfast.api.rpc.v1.volume_moves_pb2 import VolumeMoveRequest, VolumeMoveSi
 from holdfast.node.machine.state import PodLifecycle
 from holdfast.node.volumedata import directories, move_manifests, move_rsync
 from holdfast.node.volumedata.move_rsync import FRAME_BYTES_MAX, TransferStream
+from holdfast.node.volumedata.threads import run_to_end
 from holdfast.node.volumemanager import pvc
 from holdfast.node.volumes import mountpoints, project_quotas
 
@@ -39,8 +38,6 @@ if TYPE_CHECKING:
     from holdfast.node.volumedata.executor import VolumeTaskExecutor
 
 SPACE_CHECK_EVERY_BYTES = 16 << 20
-
-_Result = TypeVar("_Result")
 
 
 class _MovePaths(NamedTuple):
@@ -61,22 +58,12 @@ class _VolumeLock:
 
 
 class VolumeMover:
-    """Serves the requests of VolumeMoves on one node.
+    """Serves the requests of VolumeMoves on one node."""
 
-    `reserve_bytes` takes the size of the disk, and returns the free space below which the node
-    evicts pods.
-    """
-
-    def __init__(
-        self,
-        tasks: VolumeTaskExecutor,
-        objects: NodeObjectCache,
-        reserve_bytes: Callable[[int], int],
-    ) -> None:
+    def __init__(self, tasks: VolumeTaskExecutor, objects: NodeObjectCache) -> None:
         self._tasks = tasks
         self._context = tasks.context
         self._objects = objects
-        self._reserve_bytes = reserve_bytes
         self._locks: WeakValueDictionary[str, _VolumeLock] = WeakValueDictionary()
 
     async def serve(self, request: VolumeMoveRequest, stream: TransferStream) -> None:
@@ -101,30 +88,32 @@ class VolumeMover:
         volume = pvc.volumes_dir(self._context.data) / request.volume
         work = volume.with_name(f".move-{request.volume}_{request.move_uid}")
         paths = _MovePaths(volume, work, work / "data", work / "manifest", work / "final")
-        await _blocking(lambda: self._context.work_dir.mkdir(mode=0o700, exist_ok=True))
+        await run_to_end(lambda: self._context.work_dir.mkdir(mode=0o700, exist_ok=True))
         match request.action:
             case VolumeMoveRequest.SEND:
                 await self._send(volume, stream, is_final=request.final)
             case VolumeMoveRequest.RECEIVE:
                 await self._receive(paths, request, stream)
             case VolumeMoveRequest.INSTALL:
-                await _blocking(lambda: _install(paths))
+                self._context.expect_volumes()
+                await run_to_end(lambda: _install(paths))
             case VolumeMoveRequest.COMMIT:
-                await _blocking(lambda: _remove_work(work))
+                self._context.expect_volumes()  # The agent may have restarted before the switch.
+                await run_to_end(lambda: _remove_work(work))
             case VolumeMoveRequest.ABORT:
-                if await _blocking(lambda: _is_installed(paths)):
+                if await run_to_end(lambda: _is_installed(paths)):
                     await self._remove_foreign_volume(volume)
-                await _blocking(lambda: _remove_work(work))
+                await run_to_end(lambda: _remove_work(work))
             case VolumeMoveRequest.REMOVE_SOURCE:
                 # With a work directory, the data is that of a later move back to this node.
-                if not await _blocking(lambda: _work_directories(volume)):
+                if not await run_to_end(lambda: _work_directories(volume)):
                     await self._remove_foreign_volume(volume)
             case _:
                 raise ApiError(Reason.NOT_BUILT, "the agent needs an upgrade for this request")
 
     async def _send(self, volume: Path, stream: TransferStream, *, is_final: bool) -> None:
         move_rsync.require_program()
-        await _blocking(lambda: _check_plain_directory(volume))
+        await run_to_end(lambda: _check_plain_directory(volume))
         now_ns = time.time_ns()
         if is_final:
             # From here on, a pod that wants to mount the volume learns that it is held.
@@ -132,8 +121,8 @@ class VolumeMover:
             await self._check_unused(volume)
         else:
             # A write through mmap changes a file's times only if the page was clean.
-            await _blocking(lambda: directories.flush(volume))
-        manifest, size_bytes = await _blocking(lambda: move_manifests.scan(volume, now_ns))
+            await run_to_end(lambda: directories.flush(volume))
+        manifest, size_bytes = await run_to_end(lambda: move_manifests.scan(volume, now_ns))
         size = VolumeMoveSize(size_bytes=size_bytes)
         await stream.write(wire.Frame(data=size.SerializeToString()))
         for start in range(0, len(manifest), FRAME_BYTES_MAX):
@@ -145,7 +134,7 @@ class VolumeMover:
 
     async def _check_unused(self, volume: Path) -> None:
         """Raise ApiError while a pod may write to the volume, even one that the API has lost."""
-        for uid in await _blocking(lambda: pvc.linking_pods(volume, self._context.data)):
+        for uid in await run_to_end(lambda: pvc.linking_pods(volume, self._context.data)):
             machine = self._context.machines.get(uid)
             if machine is None or machine.lifecycle is not PodLifecycle.OVER:
                 name = machine.pod.metadata.name if machine else uid
@@ -156,10 +145,10 @@ class VolumeMover:
     ) -> None:
         move_rsync.require_program()
         manifest = await _read_manifest(stream)
-        if await _blocking(lambda: os.path.lexists(paths.volume)):
+        if await run_to_end(lambda: os.path.lexists(paths.volume)):
             message = f"{paths.volume} already exists, and is not overwritten: if it is left from "
             raise ApiError(Reason.ALREADY_EXISTS, message + "an earlier move, remove it")
-        present_bytes = await _blocking(lambda: _prepare_copy(paths, manifest))
+        present_bytes = await run_to_end(lambda: _prepare_copy(paths, manifest))
         self._check_space(paths.work, request.size_bytes - present_bytes)
         unchecked_bytes = 0
 
@@ -172,12 +161,12 @@ class VolumeMover:
 
         mountpoint, is_final = self._context.work_dir, request.final
         await move_rsync.receive(paths.copy, mountpoint, stream, on_data, is_final=is_final)
-        await _blocking(lambda: _record_copy(paths, manifest, is_final=is_final))
+        await run_to_end(lambda: _record_copy(paths, manifest, is_final=is_final))
 
     def _check_space(self, path: Path, needed_bytes: int) -> None:
         """Raise ApiError if more data would make the node evict pods."""
         disk = os.statvfs(path)
-        reserve_bytes = self._reserve_bytes(disk.f_blocks * disk.f_frsize)
+        reserve_bytes = self._context.reserved_disk_bytes(disk.f_blocks * disk.f_frsize)
         spare_bytes = disk.f_bavail * disk.f_frsize - reserve_bytes
         if spare_bytes < max(0, needed_bytes):
             needed, spare = (moves.format_bytes(max(0, n)) for n in (needed_bytes, spare_bytes))
@@ -191,25 +180,8 @@ class VolumeMover:
         if (await self._objects.require_client().list(claims.VOLUMES, fields=fields)).objects:
             return
         await self._check_unused(volume)
-        if self._tasks.is_busy:
-            raise ApiError(Reason.CONFLICT, "a backup or a snapshot may be reading the volume")
-        await _remove_volume(volume)
-
-
-async def _blocking(function: Callable[[], _Result]) -> _Result:
-    """Call a function in a thread. A cancellation waits for it, so it never outlasts the lock."""
-    return await _to_the_end(asyncio.to_thread(function))
-
-
-async def _to_the_end(work: Awaitable[_Result]) -> _Result:
-    future = asyncio.ensure_future(work)
-    try:
-        return await asyncio.shield(future)
-    except asyncio.CancelledError:
-        while not future.done():
-            with contextlib.suppress(asyncio.CancelledError):
-                await asyncio.shield(asyncio.gather(future, return_exceptions=True))
-        raise
+        with self._tasks.removing(volume.name):
+            await run_to_end(lambda: _remove_volume(volume))
 
 
 async def _read_manifest(stream: TransferStream) -> bytes:
@@ -280,13 +252,7 @@ def _remove_work(work: Path) -> None:
         shutil.rmtree(work)
 
 
-async def _remove_volume(path: Path) -> None:
-    """Remove a volume's directory if it exists. It is renamed first, so that no part remains."""
-
-    async def rename_and_remove() -> None:
-        async with directories.staging(path) as trash:
-            await asyncio.to_thread(path.rename, trash)
-
-    if await _blocking(lambda: os.path.lexists(path)):
-        await _blocking(lambda: _check_plain_directory(path))
-        await _to_the_end(rename_and_remove())
+def _remove_volume(path: Path) -> None:
+    if os.path.lexists(path):
+        _check_plain_directory(path)
+    directories.remove(path)

@@ -12,6 +12,7 @@ import hashlib
 import os
 import shutil
 import time
+from functools import partial
 from pathlib import Path
 
 from holdfast.api.errors import ApiError, Reason
@@ -20,6 +21,7 @@ from holdfast.api.restic.repository import DATA
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeRestore, VolumeTask, VolumeTaskUpdate
 from holdfast.node.volumedata import directories
 from holdfast.node.volumedata.context import ReportBytes, VolumeContext
+from holdfast.node.volumedata.threads import run_to_end
 
 MARKER = ".holdfast-restoring"
 RECORD_KEEP_S = 30 * 86400
@@ -43,6 +45,7 @@ async def _restore_builtin(
     context: VolumeContext, request: VolumeRestore, report: ReportBytes
 ) -> None:
     path = context.builtin_path(request.location.directory)
+    context.expect_volumes()
     exists = await asyncio.to_thread(path.is_dir)
     if exists and (not request.replace or _snapshot_of(path) == request.snapshot):
         await asyncio.to_thread(directories.flush, path)
@@ -55,7 +58,7 @@ async def _restore_builtin(
         if exists and context.pods_using([request.location]):
             message = f'claim "{request.location.claim}" is in use, so its data was not replaced'
             raise ApiError(Reason.CONFLICT, message)
-        await asyncio.to_thread(directories.publish, stage, path, replace=exists)
+        await run_to_end(partial(directories.publish, stage, path, replace=exists))
 
 
 async def _restore_in_place(context: VolumeContext, task: VolumeTask, report: ReportBytes) -> None:
@@ -63,9 +66,9 @@ async def _restore_in_place(context: VolumeContext, task: VolumeTask, report: Re
     path = await asyncio.to_thread(context.path_of, request.location)
     key = hashlib.sha256(f"{task.id} {request.snapshot}".encode()).hexdigest()
     record = context.work_dir / "restored" / key
-    if await asyncio.to_thread(_begin, request, path, record):
+    if await run_to_end(partial(_begin, request, path, record)):
         await _run_restic(context, request, path, report)
-        await asyncio.to_thread(_finish, path, record)
+        await run_to_end(partial(_finish, path, record))
 
 
 def _begin(request: VolumeRestore, path: Path, record: Path) -> bool:

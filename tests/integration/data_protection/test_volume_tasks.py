@@ -6,7 +6,9 @@ import os
 import shutil
 import subprocess
 import sys
+import threading
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
@@ -260,3 +262,76 @@ async def test_a_full_repository_and_a_full_node_are_told_apart(node, tmp_path):
         (disk / "volume").mkdir()
         with pytest.raises(ApiError, match='node node-1 has no room for the data of claim "disk"'):
             await node.restore(snapshot, MOUNTED)
+
+
+async def let_run(task):
+    """Give a task time to make a mistake. No test depends on how far it gets."""
+    with contextlib.suppress(TimeoutError):
+        await asyncio.wait_for(asyncio.shield(task), 0.3)
+
+
+class SlowPublishing(ThreadPoolExecutor):
+    """The loop's threads, on a disk that takes long to flush a staged volume."""
+
+    def __init__(self):
+        super().__init__()
+        self.is_publishing, self.may_publish = threading.Event(), threading.Event()
+
+    def submit(self, function, /, *arguments):
+        def publish_late():
+            self.is_publishing.set()
+            self.may_publish.wait(60)
+            return function(*arguments)
+
+        if "function publish" in repr(function):
+            return super().submit(publish_late)
+        return super().submit(function, *arguments)
+
+
+async def test_a_cancelled_restore_does_not_empty_what_it_is_publishing(node):
+    (node.source / "file").write_text("data")
+    snapshot = (await node.back_up()).snapshot
+    asyncio.get_running_loop().set_default_executor(threads := SlowPublishing())
+    is_expected = asyncio.Event()
+    node.context.expect_volumes = is_expected.set
+    restoring = asyncio.create_task(node.restore(snapshot, task_id="late"))
+    assert await asyncio.to_thread(threads.is_publishing.wait, 60)
+    cancelling = asyncio.create_task(node.run("late", cancel=True))
+    await let_run(cancelling)
+    is_waiting = not cancelling.done()
+    threads.may_publish.set()
+    await asyncio.gather(restoring, cancelling, return_exceptions=True)
+    assert is_waiting
+    assert (node.target / "file").read_text() == "data"
+    assert is_expected.is_set()
+
+
+async def test_a_volume_that_was_unmounted_is_not_saved_as_empty(node):
+    mountpoint = node.context.data / "pods/other/volumes/persistentVolumeClaim/disk"
+    mountpoint.parent.mkdir(parents=True)
+    request = tasks.VolumeBackup(repository=access_to(node.repository))
+    request.volumes.add(location=MOUNTED)
+    async with contextlib.AsyncExitStack() as other_backups:
+        node.context.restic_slots = slots = asyncio.Semaphore(1)
+        await other_backups.enter_async_context(slots)
+        with small_disk(mountpoint, 1):
+            (mountpoint / "file").write_text("data")
+            saving = asyncio.create_task(node.run(backup=request))
+            await let_run(saving)
+    with pytest.raises(ApiError, match="has not mounted it"):
+        await saving
+
+
+async def test_a_volume_is_not_removed_during_a_task_and_gets_none_meanwhile(node):
+    node.context.restic_slots = asyncio.Semaphore(0)
+    waiting = asyncio.gather(
+        node.back_up(task_id="read"), node.restore("0", task_id="fill"), return_exceptions=True
+    )
+    await asyncio.sleep(0)
+    for directory, task_id in (("source", "read"), ("target", "fill")):
+        with pytest.raises(OSError, match="still uses it"), node.executor.removing(directory):
+            pass
+        await node.run(task_id, cancel=True)
+    await waiting
+    with node.executor.removing("source"), pytest.raises(ApiError, match="is being removed"):
+        await node.back_up()

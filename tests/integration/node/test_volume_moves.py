@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import subprocess
 import time
 from pathlib import Path
 from typing import Any
@@ -14,7 +15,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1.sessions_pb2 import Frame
 from holdfast.api.rpc.v1.volume_moves_pb2 import VolumeMoveRequest, VolumeMoveSize
 from holdfast.node.object_cache import NodeObjectCache
-from holdfast.node.volumedata import move_manifests
+from holdfast.node.volumedata import directories, move_manifests
 from holdfast.node.volumedata.context import VolumeContext
 from holdfast.node.volumedata.executor import VolumeTaskExecutor
 from holdfast.node.volumedata.moves import VolumeMover
@@ -40,8 +41,12 @@ class MoverNode:
         self.volume = data / "volumes/pvc-1"
         self.volume.parent.mkdir(parents=True)
         no_cgroups: Any = None
-        tasks = VolumeTaskExecutor(VolumeContext(data.name, data, no_cgroups, {}))
-        self.mover = VolumeMover(tasks, NodeObjectCache(time.time), lambda _: reserve_bytes)
+        self.expects_volumes = asyncio.Event()
+        context = VolumeContext(
+            data.name, data, no_cgroups, {}, lambda _: reserve_bytes, self.expects_volumes.set
+        )
+        tasks = VolumeTaskExecutor(context)
+        self.mover = VolumeMover(tasks, NodeObjectCache(time.time))
 
     async def serve(self, action: str, stream: QueueStream | None = None, **fields: Any) -> None:
         request = VolumeMoveRequest(action=action, move_uid="m", volume="pvc-1", **fields)
@@ -112,6 +117,7 @@ async def test_the_final_copy_is_exact(source: MoverNode, target: MoverNode) -> 
     assert not target.volume.exists()
     for _ in range(2):
         await target.serve("INSTALL")
+    assert target.expects_volumes.is_set()
     await target.serve("COMMIT")
     assert contents(target.volume) == contents(root)
     assert (target.volume / "sparse").stat().st_blocks < 1024
@@ -168,3 +174,18 @@ async def test_a_copy_leaves_the_reserve_of_the_disk(source: MoverNode, tmp_path
     (source.volume / "file").write_bytes(os.urandom(3 << 20))
     with small_disk(tmp_path / "small", 4) as disk, pytest.raises(ApiError, match="needs 3Mi more"):
         await copy(source, MoverNode(disk, reserve_bytes=2 << 20), final=False)
+
+
+def test_a_volume_is_removed_from_a_disk_without_free_inodes(tmp_path: Path) -> None:
+    with small_disk(tmp_path / "small", 1) as disk:
+        (disk / "pvc-1").mkdir()
+        (disk / "pvc-1/file").touch()
+        subprocess.run(["mount", "-o", "remount,nr_inodes=3", str(disk)], check=True)
+        directories.remove(disk / "pvc-1")
+        assert not list(disk.iterdir())
+
+
+def test_an_interrupted_removal_is_completed(tmp_path: Path) -> None:
+    (tmp_path / ".staging-pvc-1/rest").mkdir(parents=True)
+    directories.remove(tmp_path / "pvc-1")
+    assert not list(tmp_path.iterdir())

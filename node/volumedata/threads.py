@@ -1,0 +1,29 @@
+"""Runs blocking work on volumes so that it never outlasts the task that began it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from typing import TypeVar
+
+_Result = TypeVar("_Result")
+
+
+async def run_to_end(
+    work: Callable[[], _Result], stop: Callable[[], None] = lambda: None
+) -> _Result:
+    """Run `work` in a thread. If cancelled, call `stop` and wait for the thread.
+
+    Use it for all work that changes a directory. After `asyncio.to_thread` is cancelled, its thread
+    goes on, and races with the cleanup and with the next attempt.
+    """
+    thread = asyncio.ensure_future(asyncio.to_thread(work))
+    try:
+        return await asyncio.shield(thread)
+    except asyncio.CancelledError:
+        stop()
+        while not thread.done():
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.shield(asyncio.gather(thread, return_exceptions=True))
+        raise
