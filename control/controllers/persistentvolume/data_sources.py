@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.kinds.indexes import DATA_SOURCE
-from holdfast.api.objects.storage import claims, directories, matching, snapshots
+from holdfast.api.objects.storage import claims, directories, matching, moves, snapshots
 from holdfast.control.controllers import updates
 
 if TYPE_CHECKING:
@@ -80,6 +80,8 @@ def find_local(view: ClusterView, claim: core.PersistentVolumeClaim) -> LocalDat
         raise DataSourceError(f"{subject} has no built-in volume: name its storage class")
     if is_populating(volume):
         raise DataSourceError(f"{subject} is still being filled itself")
+    if moves.holder(volume):
+        raise DataSourceError(f"{subject} is being moved to another node")
     # Once the copy has its volume, an expansion of the source must not strand it.
     is_new = view.get(claims.VOLUMES, "", claims.volume_name_for(claim)) is None
     if is_new and matching.requested_bytes(claim) < matching.capacity_bytes(volume):
@@ -115,6 +117,16 @@ def copies_of(
     """Return the claims that name this object as their data source, and still need it."""
     copies = view.by_index(claims.CLAIMS, DATA_SOURCE, claims.source_key(kind, namespace, name))
     return [entry for entry in copies if awaits_data(view, entry.message)]
+
+
+def clones_in_progress(view: ClusterView, namespace: str, name: str) -> Sequence[CacheEntry]:
+    """Return the claims that already have a built-in volume to be filled from this claim."""
+    return [
+        clone
+        for clone in copies_of(view, claims.FROM_CLAIM, namespace, name)
+        if (volume := view.get(claims.VOLUMES, "", claims.volume_name_for(clone.message)))
+        and is_populating(volume.message)
+    ]
 
 
 def affected_copies(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:

@@ -34,7 +34,7 @@ def build_volume(
     meta, spec = volume.metadata, volume.spec
     meta.name = claims.volume_name_for(claim)
     meta.annotations[claims.PROVISIONED_BY] = claims.LOCAL
-    has_source = claim.spec.HasField("dataSource") or claim.spec.HasField("dataSourceRef")
+    has_source = claims.source_kind(claim) is not None
     state = DirectoryState.POPULATING if has_source else DirectoryState.PENDING
     meta.annotations[directories.ANNOTATION] = state
     meta.finalizers.append(claims.NODE_DATA_FINALIZER)

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import codec, kinds
 from holdfast.api.crd.objects import content_of
-from holdfast.api.objects.storage import claims, csi_migration, snapshots
+from holdfast.api.objects.storage import claims, csi_migration, moves, snapshots
 from holdfast.api.objects.storage.snapshots import CONTENTS, SNAPSHOTS, VolumeSnapshotInfo
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.csi import requests, sidecars
@@ -64,7 +64,7 @@ class SnapshotBinder:
         self.event_handlers: Mapping[str, EventHandler] = {
             kinds.CUSTOM: self._custom_object_changed,
             CLAIMS: self._claim_changed,
-            claims.VOLUMES: _volume_changed,
+            claims.VOLUMES: self._volume_changed,
         }
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
@@ -120,14 +120,16 @@ class SnapshotBinder:
             yield key
         yield from _source_snapshot(entry)
 
-
-def _volume_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    """Return the snapshot from which a volume may have just been filled."""
-    if update.old is None or not data_sources.is_populating(update.old.message):
-        return ()
-    reference = update.old.message.spec.claimRef
-    claim = view.get(CLAIMS, reference.namespace, reference.name)
-    return _source_snapshot(claim) if claim else ()
+    def _volume_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+        """Return the snapshots that wait for a volume's move, or from which it was filled."""
+        if update.old is None:
+            return ()
+        volume, reference = update.old.message, update.old.message.spec.claimRef
+        if moves.holder(volume):
+            key = ReconcileKey(reference.namespace, reference.name, resource=CLAIMS)
+            return list(self._unready.get(key, ()))
+        claim = view.get(CLAIMS, reference.namespace, reference.name)
+        return _source_snapshot(claim) if claim and data_sources.is_populating(volume) else ()
 
 
 def _source_snapshot(claim: CacheEntry) -> Iterable[ReconcileKey]:
@@ -205,6 +207,9 @@ def _copy_status(
 def _create_content(view: ClusterView, entry: CacheEntry, snapshot: VolumeSnapshotInfo) -> Decision:
     """Choose the class, protect the claim, and then create the content. Raises _BindingError."""
     claim, volume = _find_source(view, snapshot)
+    if moves.holder(volume):  # The copy could be left behind on the old node.
+        text = f'waiting until the claim "{snapshot.claim}" has been moved to another node'
+        return Decision(events=[writes.event(entry, "WaitingForMove", text)])
     driver, handle = _driver_and_handle(volume)
     if not snapshot.class_name:
         fields = {"volumeSnapshotClassName": _default_class(view, driver)}

@@ -61,8 +61,8 @@ class VolumePopulator:
         if entry is None:
             return NOTHING
         if key.resource == CLAIMS:
-            copies = data_sources.copies_of(view, claims.FROM_CLAIM, key.namespace, key.name)
-            return NOTHING if copies else updates.remove_finalizer(entry, claims.CLONE_SOURCE)
+            clones = data_sources.clones_in_progress(view, key.namespace, key.name)
+            return NOTHING if clones else updates.remove_finalizer(entry, claims.CLONE_SOURCE)
         volume = entry.message
         if not data_sources.is_populating(volume):
             return updates.remove_finalizer(entry, claims.BEING_COPIED)

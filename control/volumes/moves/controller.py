@@ -8,6 +8,7 @@ then, after a success, on the source node. These rules keep the data safe:
 
 - The volumes are held (`moves.HELD_BY`) exactly in the phases Stopping and Switching, because one
   commit writes both. No new pod can use a held volume, so the final copy is exact.
+- The hold waits for snapshots, clones and backups of the volumes, and ends if a copy raced with it.
 - Switching begins only when no pod of the volumes has a node, so none runs twice (I5).
 - One commit changes the node affinity, releases the volumes and records Succeeded. Until then the
   source node has the data, and only afterwards is it asked to delete it (I12).
@@ -22,7 +23,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import codec
 from holdfast.api.errors import ApiError
-from holdfast.api.objects import conditions, eviction, readiness
+from holdfast.api.objects import backups, conditions, eviction, readiness
 from holdfast.api.objects.storage import claims, moves, size_limits
 from holdfast.api.objects.storage.moves import MovePhase, MoveStep
 from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
@@ -38,6 +39,7 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
 )
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.volumes.moves import readers
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -86,6 +88,7 @@ class VolumeMoveController:
             eviction.RESOURCE: self._moves_in_namespace,
             claims.VOLUMES: self._volume_changed,
             "nodes": self._node_changed,
+            backups.BACKUPS: lambda _view, _update: self._all_active(),
         }
 
     def add_report(self, move_uid: str, report: StepReport) -> None:
@@ -130,6 +133,9 @@ class VolumeMoveController:
             old and new and readiness.node_ready(old.message) == readiness.node_ready(new.message)
         ):
             return ()
+        return self._all_active()
+
+    def _all_active(self) -> list[ReconcileKey]:
         return [key for keys in self._active.values() for key in keys]
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
@@ -268,6 +274,10 @@ class _MoveReconcile:
                 self._copy()
         elif status.phase == MovePhase.COPYING:
             self._advance_copying(group)
+        elif status.step != MoveStep.INSTALL and (
+            obstacle := readers.copy_obstacle(self._view, self._move.metadata.namespace, group)
+        ):
+            self._resume_copying(obstacle)
         elif status.phase == MovePhase.STOPPING:
             self._advance_stopping(group)
         else:
@@ -369,11 +379,15 @@ class _MoveReconcile:
 
     def _stop_obstacle(self, group: MoveGroup) -> str:
         """Return why the pods cannot all be evicted now, or ""."""
+        namespace = self._move.metadata.namespace
+        for find_obstacle in (readers.copy_obstacle, readers.backup_obstacle):
+            if obstacle := find_obstacle(self._view, namespace, group):
+                return obstacle
         for name in (self._status.sourceNode, self._status.targetNode):
             if problem := move_rules.agent_problem(self._view, name):
                 return f"waiting: {problem}"
         protected = list(filter(eviction.is_protected, group.pods))
-        for entry in self._view.list(eviction.RESOURCE, self._move.metadata.namespace):
+        for entry in self._view.list(eviction.RESOURCE, namespace):
             budget = entry.message
             for pod in protected:
                 try:
@@ -382,6 +396,12 @@ class _MoveReconcile:
                 except ApiError as error:
                     return f"waiting to evict pod {pod.metadata.name}: {error.causes[0].message}"
         return ""
+
+    def _resume_copying(self, obstacle: str) -> None:
+        """Release the volumes until the obstacle is gone."""
+        self._status.phase, self._status.step = MovePhase.COPYING, ""
+        self._status.ClearField("stopTime")
+        self._set_progress(obstacle, is_waiting=True)
 
     def _advance_stopping(self, group: MoveGroup) -> None:
         status = self._status
@@ -395,9 +415,7 @@ class _MoveReconcile:
         running = list(filter(readiness.pod_active, scheduled))
         if running and (obstacle := self._stop_obstacle(group)):
             # Another disruption was faster. A hold would keep a pod that ends from being replaced.
-            status.phase = MovePhase.COPYING
-            status.ClearField("stopTime")
-            self._set_progress(obstacle, is_waiting=True)
+            self._resume_copying(obstacle)
             return
         for pod in running:
             meta = pod.metadata

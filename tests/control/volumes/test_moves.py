@@ -10,12 +10,13 @@ import pytest
 from holdfast.api.errors import ApiError
 from holdfast.api.identity import Identity
 from holdfast.api.kinds.columns.storage import node_of
-from holdfast.api.objects import eviction
-from holdfast.api.objects.storage import claims, directories, moves, size_limits
+from holdfast.api.objects import backups, eviction
+from holdfast.api.objects.storage import claims, directories, moves, size_limits, snapshots
 from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
 from holdfast.control.controllers.persistentvolume.binder import ClaimBinder
 from holdfast.control.controllers.persistentvolume.move_rules import UnmovableError
 from holdfast.control.controllers.reconcile import ReconcileKey
+from holdfast.control.controllers.snapshots.populator import VolumePopulator
 from holdfast.control.planning.diagnosis import volume_moves as diagnosis
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, permit_all
 from holdfast.control.registry import Intent, IntentVerb
@@ -23,6 +24,7 @@ from holdfast.control.scheduler import volumebinding
 from holdfast.control.scheduler.placement import create_view
 from holdfast.control.volumes.moves import targets
 from holdfast.control.volumes.moves.controller import StepReport, VolumeMoveController
+from tests.control.backups.backup_objects import write
 from tests.control.controllers.persistentvolume import storage
 from tests.control.controllers.world import World, pod
 
@@ -126,6 +128,28 @@ class MoveScenario:
             budget.status.currentHealthy = 1 + count
 
         await self.world.change(eviction.RESOURCE, "db", set_status, "status")
+
+    async def add_clone(self, name: str = "copy", size: str = "1Gi") -> None:
+        source = {"kind": "PersistentVolumeClaim", "name": "wal"}
+        tree = storage.claim(name, size, storageClassName="local", dataSource=source)
+        await self.world.create(claims.CLAIMS, tree)
+        self.world.start(ClaimBinder(), self.controller)
+        await self.settle()
+
+    async def fill_clone(self) -> None:
+        await self.world.change(
+            claims.VOLUMES,
+            self.world.get(claims.CLAIMS, "copy").spec.volumeName,
+            lambda volume: volume.metadata.annotations.update({directories.ANNOTATION: "Created"}),
+        )
+        await self.settle()
+
+    async def set_finalizers(self, *finalizers: str) -> None:
+        def change(claim: Any) -> None:
+            claim.metadata.finalizers[:] = [claims.CLAIM_PROTECTION, *finalizers]
+
+        await self.world.change(claims.CLAIMS, "wal", change)
+        await self.settle()
 
     async def choose(self) -> str:
         table = create_view(self.world.cache).table
@@ -323,3 +347,71 @@ async def test_the_new_node_reports_the_size_limit_anew(scenario: MoveScenario) 
     await scenario.advance_to("Install")
     await scenario.finish("Install")
     assert size_limits.state(scenario.volumes[0]) is size_limits.SizeLimitState.UNSUPPORTED
+
+
+async def test_a_move_waits_for_a_snapshot(scenario: MoveScenario) -> None:
+    await scenario.set_finalizers(snapshots.CLAIM_FINALIZER)
+    await scenario.advance_to("Copy")
+    await scenario.finish("Copy")
+    assert scenario.status.message == 'waiting for a snapshot of claim "wal"'
+    await scenario.set_finalizers()
+    assert scenario.status.phase == "Stopping"
+
+
+@pytest.mark.parametrize("step", ["Stopping", "FinalCopy"])
+async def test_a_move_yields_to_a_snapshot_that_raced_with_the_hold(
+    scenario: MoveScenario, step: str
+) -> None:
+    await scenario.advance_to(step)
+    await scenario.set_finalizers(snapshots.CLAIM_FINALIZER)
+    assert (scenario.status.phase, scenario.status.step) == ("Copying", "")
+    assert scenario.places() == {("n1", "")}
+
+
+async def test_a_move_waits_for_a_clone_that_has_begun(scenario: MoveScenario) -> None:
+    await scenario.add_clone("too-small", "1Mi")
+    await scenario.add_clone()
+    await scenario.advance_to("Copy")
+    await scenario.finish("Copy")
+    assert scenario.status.message == 'waiting for the clone "copy" of claim "wal"'
+    await scenario.fill_clone()
+    assert scenario.status.phase == "Stopping"
+
+
+async def test_a_clone_of_a_held_volume_is_made_on_the_new_node(scenario: MoveScenario) -> None:
+    await scenario.advance_to("Install")
+    await scenario.add_clone()
+    await scenario.finish("Install")
+    assert (len(scenario.volumes), scenario.places()) == (3, {("n2", "")})
+
+
+async def test_a_clone_that_cannot_begin_does_not_keep_its_source(scenario: MoveScenario) -> None:
+    await scenario.add_clone("too-small", "1Mi")
+    scenario.world.start(VolumePopulator())
+    await scenario.set_finalizers(claims.CLONE_SOURCE)
+    assert claims.CLONE_SOURCE not in scenario.world.get(claims.CLAIMS, "wal").metadata.finalizers
+
+
+async def test_a_move_waits_for_a_backup_and_its_after_command(scenario: MoveScenario) -> None:
+    world = scenario.world
+    hook = {"name": "lock", "selector": {"matchLabels": {"app": "web"}}, "after": ["unlock"]}
+    spec = {"repository": "main", "namespaces": ["default"], "hooks": [hook]}
+    await write(world, backups.BACKUPS, spec)
+
+    async def record(snapshot: str, hook_state: str) -> None:
+        def change(backup: Any) -> None:
+            del backup.status.volumes[:], backup.status.hooks[:]
+            backup.status.volumes.add(namespace="default", claim="wal", snapshot=snapshot)
+            backup.status.hooks.add(name="lock", pods=["db"], state=hook_state)
+
+        await world.change(backups.BACKUPS, "main", change, "status")
+        await scenario.settle()
+
+    await record("", "Finished")
+    await scenario.advance_to("Copy")
+    await scenario.finish("Copy")
+    assert scenario.status.message == 'waiting for a backup of claim "wal"'
+    await record("abc", "Prepared")
+    assert scenario.status.message == 'waiting for the after command of a backup in pod "db"'
+    await record("abc", "Finished")
+    assert scenario.status.phase == "Stopping"
