@@ -121,7 +121,7 @@ def is_default_account(key: BulkKey, tree: JsonObject) -> bool:
 
 def _is_generated(key: BulkKey, tree: JsonObject, objects: Mapping[BulkKey, JsonObject]) -> bool:
     controller = next((owner["kind"] for owner in owners(tree) if owner.get("controller")), "")
-    if key.namespace == restores.HELPER_NAMESPACE and key.name.startswith(restores.HELPER_PREFIX):
+    if restores.is_helper(key.namespace, key.name):
         return True
     match key.resource:
         case "pods":

@@ -15,6 +15,18 @@ RESTORED_FROM = "holdfast.dev/restored-from"
 """The annotation of every restored object: the name of the backup. A second run resumes by it."""
 NAMESPACES = "namespaces"
 JOBS = "jobs.batch"
+_TEMPLATE_SPEC = ("spec", "template", "spec")
+POD_SPEC_PATHS = {
+    "pods": ("spec",),
+    "replicationcontrollers": _TEMPLATE_SPEC,
+    "replicasets.apps": _TEMPLATE_SPEC,
+    "statefulsets.apps": _TEMPLATE_SPEC,
+    "daemonsets.apps": _TEMPLATE_SPEC,
+    "deployments.apps": _TEMPLATE_SPEC,
+    JOBS: _TEMPLATE_SPEC,
+    "cronjobs.batch": ("spec", "jobTemplate", *_TEMPLATE_SPEC),
+}
+"""The workload resources in the order of their restore, each with the path of its pod spec."""
 
 JsonObject = dict[str, Any]
 

@@ -17,11 +17,12 @@ from holdfast.api import kinds
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import backups, labels
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, restores
 from holdfast.api.restore import exclusions, rewriting
 from holdfast.api.restore.objects import (
     JOBS,
     NAMESPACES,
+    POD_SPEC_PATHS,
     RESTORED_FROM,
     BackupContents,
     JsonObject,
@@ -35,16 +36,6 @@ from holdfast.api.restore.storage import ClaimData, StoragePlanner
 _RBAC = "rbac.authorization.k8s.io"
 _ADMISSION = "admissionregistration.k8s.io"
 _OTHER, _CUSTOM = "other built-in resources", "custom resources"
-_WORKLOADS = (
-    "pods",
-    "replicationcontrollers",
-    "replicasets.apps",
-    "statefulsets.apps",
-    "daemonsets.apps",
-    "deployments.apps",
-    JOBS,
-    "cronjobs.batch",
-)
 ORDER = (
     CRD_RESOURCE,
     NAMESPACES,
@@ -58,7 +49,7 @@ ORDER = (
     _OTHER,
     claims.VOLUMES,
     claims.CLAIMS,
-    *_WORKLOADS,
+    *POD_SPEC_PATHS,
     # An operator must find the Secrets and claims of a custom resource, or it would make new ones.
     _CUSTOM,
     # These could reject or miscount the objects above, whose pods are not running yet.
@@ -133,7 +124,7 @@ class RestorePlan:
 
 def may_use_claims(resource: str) -> bool:
     """Return whether objects of a resource can start pods, or have claims created."""
-    return resource in _WORKLOADS or kinds.is_custom(resource)
+    return resource in POD_SPEC_PATHS or kinds.is_custom(resource)
 
 
 def prepare(
@@ -260,7 +251,9 @@ def _action(
     may_replace = overwrite or (item.key.resource == NAMESPACES and _is_blank_namespace(current))
     if may_replace and not is_same and item.key.resource not in _NEVER_REPLACED:
         return RestoreAction.REPLACE
-    if annotation(current, RESTORED_FROM) == backup:
+    source = annotation(item.tree, restores.SOURCE_CLAIM)
+    has_other_data = annotation(current, restores.SOURCE_CLAIM) != source
+    if annotation(current, RESTORED_FROM) == backup and not has_other_data:
         return RestoreAction.RESTORED
     return RestoreAction.SAME if is_same else RestoreAction.KEEP
 

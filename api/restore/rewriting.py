@@ -9,7 +9,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from holdfast.api.bulk.batching import BulkKey
@@ -19,6 +19,7 @@ from holdfast.api.objects.rules import configs, jobs
 from holdfast.api.restore.objects import (
     JOBS,
     NAMESPACES,
+    POD_SPEC_PATHS,
     RESTORED_FROM,
     JsonObject,
     RestoreScope,
@@ -57,6 +58,8 @@ def rewrite(
         tree["metadata"]["namespace"] = target.namespace
     discard(tree["metadata"]["annotations"], *_STATE_ANNOTATIONS)
     discard(tree["metadata"]["labels"], labels.LEAVING)
+    for template in _claim_templates(key.resource, tree):
+        replace_storage_class(template, scope)
     rule = _RULES.get(key.resource)
     note = rule(tree, scope) if rule else ""
     discard(tree, "status")
@@ -100,6 +103,15 @@ def replace_storage_class(claim: JsonObject, scope: RestoreScope) -> None:
             holder[name] = scope.storage_classes[holder[name]]
 
 
+def _claim_templates(resource: str, tree: JsonObject) -> Iterator[JsonObject]:
+    """Yield a workload's templates for claims, including those of ephemeral volumes."""
+    if path := POD_SPEC_PATHS.get(resource):
+        yield from value_at(tree, "spec", "volumeClaimTemplates") or ()
+        for volume in value_at(tree, *path, "volumes") or ():
+            if template := value_at(volume, "ephemeral", "volumeClaimTemplate"):
+                yield template
+
+
 def _namespace(tree: JsonObject, _scope: RestoreScope) -> None:
     discard(tree, "spec")
     discard(tree["metadata"]["labels"], "kubernetes.io/metadata.name")
@@ -130,11 +142,6 @@ def _job(tree: JsonObject, _scope: RestoreScope) -> str:
 def _deployment(tree: JsonObject, _scope: RestoreScope) -> str:
     is_paused = value_at(tree, "spec", "paused")
     return "it is paused, and gets no pods before `holdfast rollout resume`" if is_paused else ""
-
-
-def _stateful_set(tree: JsonObject, scope: RestoreScope) -> None:
-    for template in value_at(tree, "spec", "volumeClaimTemplates") or ():
-        replace_storage_class(template, scope)
 
 
 def _secret(tree: JsonObject, _scope: RestoreScope) -> None:
@@ -170,7 +177,6 @@ _RULES: dict[str, Callable[[JsonObject, RestoreScope], str | None]] = {
     "secrets": _secret,
     JOBS: _job,
     "deployments.apps": _deployment,
-    "statefulsets.apps": _stateful_set,
     "rolebindings.rbac.authorization.k8s.io": _role_binding,
     "clusterroles.rbac.authorization.k8s.io": _cluster_role,
     backups.SCHEDULES: _schedule,

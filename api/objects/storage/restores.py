@@ -45,6 +45,11 @@ class RestoreReason(StrEnum):
 FINAL = (RestoreReason.RESTORED, RestoreReason.ABANDONED)
 
 
+def is_helper(namespace: str, name: str) -> bool:
+    """Return whether this names a claim or a pod through which the leader fills a volume."""
+    return namespace == HELPER_NAMESPACE and name.startswith(HELPER_PREFIX)
+
+
 def backup_of(claim: core.PersistentVolumeClaim) -> str:
     """Return the name of the Backup that is the claim's data source, or ""."""
     return claims.source_name(claim, claims.FROM_BACKUP)

@@ -166,9 +166,9 @@ def test_a_claim_waits_only_for_a_pod_that_comes_back(owner, waits):
 )
 def test_an_existing_object(resource, mark, data, overwrite, action):
     scope = RestoreScope(overwrite=overwrite)
-    existing = saved(
-        resource, "data", "shop", {"annotations": {RESTORED_FROM: mark}}, spec={data: 1}
-    )
+    source = {restores.SOURCE_CLAIM: "shop/data"} if resource == claims.CLAIMS else {}
+    metadata = {"annotations": {RESTORED_FROM: mark, **source}}
+    existing = saved(resource, "data", "shop", metadata, spec={data: 1})
     prepared = prepare(saved(resource, "data", spec={"same": 1}), scope)
     assert [item.action for item in plan.decide(prepared, scope, existing, ()).items] == [action]
 
@@ -204,3 +204,38 @@ def test_the_newest_good_backup_that_covers_the_request_is_chosen():
 def test_the_choice_between_two_clusters_is_left_to_the_user():
     with pytest.raises(ApiError, match="the newest of each are ours, theirs"):
         newest(backup("ours", 1), backup("theirs", 2, cluster="b"))
+
+
+def test_a_claim_that_was_restored_from_another_claim_is_not_taken_for_this_one():
+    scope = RestoreScope({"shop": "shop"}, ("data", "copy"))
+    prepared = prepare(claim_with_volume(claims.LOCAL), scope)
+
+    def decide(source):
+        annotations = {RESTORED_FROM: "nightly", restores.SOURCE_CLAIM: source}
+        existing = saved(claims.CLAIMS, "copy", "shop", {"annotations": annotations})
+        return plan.decide(prepared, scope, existing, ()).items[0].action
+
+    assert decide("shop/data") is RestoreAction.RESTORED
+    with pytest.raises(ApiError, match="its data is never overwritten"):
+        decide("shop/logs")
+
+
+@pytest.mark.parametrize(
+    ("resource", "path"),
+    [
+        ("pods", ()),
+        ("deployments.apps", ("template",)),
+        ("cronjobs.batch", ("template", "jobTemplate")),
+    ],
+)
+def test_ephemeral_claims_get_the_new_storage_class(resource, path):
+    def spec_with(storage_class):
+        template = {"spec": {"storageClassName": storage_class}}
+        spec = {"volumes": [{"name": "a"}, {"ephemeral": {"volumeClaimTemplate": template}}]}
+        for field in path:
+            spec = {field: {"spec": spec}}
+        return spec
+
+    scope = RestoreScope(storage_classes={"fast": "slow"})
+    (item,) = prepare(saved(resource, "x", spec=spec_with("fast")), scope).items
+    assert item.tree["spec"] == spec_with("slow")
