@@ -79,10 +79,13 @@ def _last_copies(good: Sequence[Backup]) -> set[str]:
 def in_use(view: Any) -> dict[str, str]:
     """Return a claim that is still being filled from it, for each backup that has one.
 
-    `view` is a view of the control node's cache.
+    `view` is a view of the control node's cache. A claim that asks for data which the backup lacks
+    does not count, because it would keep the backup forever.
     """
     return {
         restores.backup_of(entry.message): f"{entry.key.namespace}/{entry.key.name}"
         for entry in view.list(claims.CLAIMS)
         if restores.is_incomplete(entry.message)
+        and (backup := view.get(backups.BACKUPS, "", restores.backup_of(entry.message)))
+        and backups.saved_volume(backup.message, *restores.source_claim(entry.message))
     }

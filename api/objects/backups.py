@@ -19,6 +19,7 @@ if TYPE_CHECKING:
         BackupSchedule,
         BackupSkippedClaim,
         BackupSpec,
+        BackupVolumeStatus,
     )
 
 REPOSITORIES = "backuprepositories.holdfast.dev"
@@ -31,6 +32,8 @@ BY_WORK, UNFINISHED, DELETED = "work", "unfinished", "deleted"
 """The cache index of the Backups that the leader must work on, and its two values."""
 FINALIZER = "holdfast.dev/backup-data"
 """Keeps a deleted Backup until its data has been deleted from the repository."""
+DELETE_DATA = "holdfast.dev/delete-data"
+"""With the value "true", users may delete a completed Backup, and thereby its data."""
 CLAIM_ANNOTATION = "holdfast.dev/backup"
 """With the value "false", backups leave out the claim's data."""
 
@@ -158,6 +161,14 @@ def scope_text(spec: BackupSpec) -> str:
 def size_bytes(backup: Backup) -> int:
     """Return the size of the files in a backup."""
     return sum(volume.bytes for volume in backup.status.volumes)
+
+
+def saved_volume(backup: Backup, namespace: str, claim: str) -> BackupVolumeStatus | None:
+    """Return the entry of a claim whose data is in the backup, or None."""
+    for volume in backup.status.volumes:
+        if (volume.namespace, volume.claim) == (namespace, claim) and volume.snapshot:
+            return volume
+    return None
 
 
 def unprotected(backup: Backup) -> list[BackupSkippedClaim]:

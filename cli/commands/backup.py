@@ -309,7 +309,12 @@ def delete(target: ClusterTarget, names: tuple[str, ...], wait: bool) -> None:
         for backup in selected:
             await repositories.require_writable(client, backup)
         for backup in selected:
-            await client.delete(backups.BACKUPS, backup.metadata.name, uid=backup.metadata.uid)
+            name, uid = backup.metadata.name, backup.metadata.uid
+            confirmation = {"metadata": {"uid": uid, "annotations": {backups.DELETE_DATA: "true"}}}
+            await client.patch(
+                backups.BACKUPS, name, "", "merge", json.dumps(confirmation).encode()
+            )
+            await client.delete(backups.BACKUPS, name, uid=uid)
         for backup in selected:
             if wait:
                 await following.until_gone(client, backup)

@@ -43,6 +43,20 @@ class ArchivedObject(NamedTuple):
     json: bytes
 
 
+def scope_problem(view: ClusterView, namespaces: Sequence[str]) -> str:
+    """Return why these namespaces cannot be backed up, or "".
+
+    A backup of a half-emptied namespace would make the last complete one expire.
+    """
+    for name in namespaces:
+        entry = view.get("namespaces", "", name)
+        if entry is None:
+            return f'the namespace "{name}" does not exist'
+        if entry.message.metadata.HasField("deletionTimestamp"):
+            return f'the namespace "{name}" is being deleted'
+    return ""
+
+
 def select(view: ClusterView, namespaces: Sequence[str]) -> list[tuple[Kind, Sequence[CacheEntry]]]:
     """Return the objects of some namespaces, or of the whole cluster if there are none.
 

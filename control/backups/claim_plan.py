@@ -17,7 +17,7 @@ from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.kinds.indexes import CLAIM
 from holdfast.api.objects import backups, readiness
 from holdfast.api.objects.backups import BackupSkipReason
-from holdfast.api.objects.storage import claims, directories
+from holdfast.api.objects.storage import claims, directories, restores
 from holdfast.api.objects.storage.directories import DirectoryState
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeLocation
 
@@ -55,8 +55,13 @@ class ClaimGroup(NamedTuple):
 
 
 def is_excluded(spec: BackupSpec, claim: core.PersistentVolumeClaim) -> bool:
-    """Return whether the backup's spec or the claim's annotation leaves out the claim's data."""
+    """Return whether the backup's spec or the claim's annotation leaves out the claim's data.
+
+    The helper claim of a restore is always left out, because its data is incomplete.
+    """
     meta = claim.metadata
+    if restores.is_helper(meta.namespace, meta.name):
+        return True
     is_listed = f"{meta.namespace}/{meta.name}" in spec.excludedClaims
     return is_listed or meta.annotations.get(backups.CLAIM_ANNOTATION) == "false"
 
@@ -92,7 +97,7 @@ def _locate(view: ClusterView, namespace: str, name: str) -> ClaimGroup | Backup
         return BackupSkipReason.DELETED
     claim: core.PersistentVolumeClaim = entry.message
     if not claims.is_bound(claim):
-        has_source = claim.spec.HasField("dataSource") or claim.spec.HasField("dataSourceRef")
+        has_source = claims.source_kind(claim) is not None
         return BackupSkipReason.POPULATING if has_source else BackupSkipReason.NO_DATA
     if claim.spec.volumeMode == "Block":
         return BackupSkipReason.BLOCK_DEVICE

@@ -32,7 +32,7 @@ def name_for(uid: str) -> str:
 
 def target_of(metadata: Any) -> ReconcileKey | None:
     """Return the claim that an object is a helper of, or None if it is no helper."""
-    if metadata.namespace != NAMESPACE or not metadata.name.startswith(PREFIX):
+    if not restores.is_helper(metadata.namespace, metadata.name):
         return None
     namespace, _, name = metadata.annotations.get(TARGET, "").partition("/")
     return ReconcileKey(namespace, name, metadata.name.removeprefix(PREFIX)) if name else None

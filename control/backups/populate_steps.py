@@ -12,7 +12,6 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -188,10 +187,8 @@ class _ClaimPopulation:
         if backup.message.status.phase != backups.BackupPhase.COMPLETED:
             return backups.unreadable_reason(backup.message)
         namespace, name = restores.source_claim(self._claim)
-        volumes: Sequence[BackupVolumeStatus] = backup.message.status.volumes
-        for volume in volumes:
-            if (volume.namespace, volume.claim) == (namespace, name) and volume.snapshot:
-                return volume
+        if volume := backups.saved_volume(backup.message, namespace, name):
+            return volume
         return f'backup "{self._backup}" holds no data of the claim {namespace}/{name}'
 
     def _users(self) -> list[core.Pod]:

@@ -171,9 +171,8 @@ class BackupRun:
 
     async def _save_objects(self) -> None:
         cache, backup, status = self._term.cache, self._backup, self._backup.status
-        for namespace in backup.spec.namespaces:
-            if cache.get("namespaces", "", namespace) is None:
-                raise BackupFailedError(f'the namespace "{namespace}" does not exist')
+        if problem := archive.scope_problem(cache, backup.spec.namespaces):
+            raise BackupFailedError(problem)
         selected = archive.select(cache, backup.spec.namespaces)
         by_resource = {kind.resource: entries for kind, entries in selected}
         all_claims = by_resource.get(claims.CLAIMS, ())

@@ -252,11 +252,7 @@ class Membership:
     def _is_member_as(self, name: str) -> bool:
         """Return whether this cluster is the member `name`, or False if it is free to become so."""
         if formats.in_view(self.cluster.cache) < formats.DATA_PROTECTION:
-            message = (
-                "federation is unavailable until the cluster writes data format "
-                f"{formats.DATA_PROTECTION}, ten minutes after the last control node is upgraded "
-                "to this release"
-            )
+            message = f"federation is unavailable {formats.until(formats.DATA_PROTECTION)}"
             raise ApiError(Reason.FORBIDDEN, message)
         if self.cluster.local_entry() is None:
             return False

@@ -41,7 +41,7 @@ def delete(target: WriteTarget, intent: Intent, kind: Kind, context: RequestCont
     if intent.grace_period_s is not None and intent.grace_period_s < 0:
         message = f"the grace period must not be negative, not {intent.grace_period_s} s"
         raise ApiError(Reason.BAD_REQUEST, message, kind.kind, target.key.name)
-    strategy.check_delete(target.old)
+    strategy.check_delete(target.old, context)
     budget_writes: list[StoreWrite] = []
     if intent.uses_disruption_budget:
         budget_writes = strategy.charge_budgets(target.old, context)

@@ -32,10 +32,7 @@ def admit_price(new: core.Node, old: core.Node | None, view: formats.RowLookup) 
         ):
             continue
         if formats.in_view(view) < formats.APPLICATIONS:
-            message = (
-                f"{cost.PRICE} is unavailable until the cluster writes data format "
-                f"{formats.APPLICATIONS}, ten minutes after the last control node is upgraded"
-            )
+            message = f"{cost.PRICE} is unavailable {formats.until(formats.APPLICATIONS)}"
             raise ApiError(Reason.FORBIDDEN, message, "nodes")
         try:
             cost.parse_rate(text)

@@ -54,6 +54,14 @@ def in_view(view: RowLookup) -> int:
     return from_value(entry.data if entry else None)
 
 
+def until(number: int) -> str:
+    """Return the end of a sentence that says until when a feature of a format is unavailable."""
+    return (
+        f"until the cluster writes data format {number}, ten minutes after the last control node "
+        "is upgraded to this release"
+    )
+
+
 def file_version(number: int) -> int:
     """Return the SQLite `user_version` of a database in the given format."""
     return number + _USER_VERSION_OFFSET

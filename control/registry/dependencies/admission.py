@@ -88,9 +88,7 @@ def _validate(new: Any, old: Any, *, is_supported: bool) -> str:
             if dependencies.parse(text) and not is_supported:
                 errors.forbidden(
                     changed_path,
-                    "dependencies are unavailable until the cluster writes data format "
-                    f"{formats.APPLICATIONS}, ten minutes after the last control node is upgraded "
-                    "to this release",
+                    f"dependencies are unavailable {formats.until(formats.APPLICATIONS)}",
                 )
         except ValueError as error:
             errors.invalid(changed_path, text, str(error))

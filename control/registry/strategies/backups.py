@@ -82,6 +82,24 @@ class BackupStrategy(_BackupKindStrategy):
         if not backups.is_deleted(old) and backups.FINALIZER not in new.metadata.finalizers:
             new.metadata.finalizers.append(backups.FINALIZER)  # A replaced manifest lacks it.
 
+    def check_delete(self, old: Any, context: RequestContext) -> None:
+        """Keep data from `delete backups --all`, which may be meant for another tool's Backups."""
+        name = old.metadata.name
+        repository = context.view.get(backups.REPOSITORIES, "", old.spec.repository)
+        loses_data = (
+            old.status.phase == BackupPhase.COMPLETED
+            and not backups.is_deleted(old)
+            and repository is not None
+            and not repository.message.spec.readOnly
+        )
+        is_confirmed = old.metadata.annotations.get(backups.DELETE_DATA) == "true"
+        if loses_data and not is_confirmed and not context.caller.is_controller:
+            message = (
+                f'deleting backup "{name}" also deletes its data in the repository: run `holdfast'
+                f" backup delete {name}`, or first set the annotation {backups.DELETE_DATA}=true"
+            )
+            raise ApiError(Reason.FORBIDDEN, message, backups.BACKUPS, name)
+
     def admit(self, new: Any, old: Any, context: RequestContext) -> None:
         if old is not None:
             return
@@ -101,11 +119,7 @@ class BackupStrategy(_BackupKindStrategy):
 def _admit(resource: str, name: str, namespaces: Sequence[str], context: RequestContext) -> None:
     """Raise ApiError unless the caller may back up the namespaces. None means all of them."""
     if formats.in_view(context.view) < formats.DATA_PROTECTION:
-        message = (
-            "scheduled backups are unavailable until the cluster writes data format "
-            f"{formats.DATA_PROTECTION}, ten minutes after the last control node is upgraded to "
-            "this release"
-        )
+        message = f"scheduled backups are unavailable {formats.until(formats.DATA_PROTECTION)}"
         raise ApiError(Reason.FORBIDDEN, message, resource, name)
     caller, view = context.caller, context.view
     for namespace in namespaces or ("",):

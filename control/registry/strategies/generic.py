@@ -95,7 +95,7 @@ class Strategy:
         """Return the field errors of a written status."""
         return []
 
-    def check_delete(self, old: Any) -> None:
+    def check_delete(self, old: Any, _context: RequestContext) -> None:
         """Raise ApiError if the object must not be deleted."""
 
     def grace_s(self, _intent: Intent, _old: Any) -> int:

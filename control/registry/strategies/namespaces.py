@@ -34,7 +34,7 @@ class NamespaceStrategy(Strategy):
         super().before_update(new, old)
         new.spec.finalizers[:] = old.spec.finalizers
 
-    def check_delete(self, old: Any) -> None:
+    def check_delete(self, old: Any, _context: RequestContext) -> None:
         name = old.metadata.name
         if name in PROTECTED:
             message = f'namespaces "{name}" is forbidden: this namespace may not be deleted'

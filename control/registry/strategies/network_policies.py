@@ -28,10 +28,7 @@ class NetworkPolicyStrategy(Strategy):
 
     def admit(self, _new: Any, _old: Any, context: RequestContext) -> None:
         if formats.in_view(context.view) < FORMAT_MIN:
-            message = (
-                f"NetworkPolicy is unavailable until the cluster writes data format {FORMAT_MIN}, "
-                "ten minutes after the last control node is upgraded to this release"
-            )
+            message = f"NetworkPolicy is unavailable {formats.until(FORMAT_MIN)}"
             raise ApiError(Reason.FORBIDDEN, message, network_policy.RESOURCE)
 
     def content_warnings(self, new: Any, context: RequestContext) -> tuple[str, ...]:

@@ -24,11 +24,7 @@ class ObjectiveStrategy(Strategy):
 
     def admit(self, new: Any, old: Any, context: RequestContext) -> None:
         if old is None and formats.in_view(context.view) < formats.APPLICATIONS:
-            message = (
-                f"{slo.KIND} is unavailable until the cluster writes data format "
-                f"{formats.APPLICATIONS}, ten minutes after the last control node is upgraded to "
-                "this release"
-            )
+            message = f"{slo.KIND} is unavailable {formats.until(formats.APPLICATIONS)}"
             raise ApiError(Reason.FORBIDDEN, message, slo.RESOURCE)
         if not slo.is_acting(new) or (old is not None and old.spec == new.spec):
             return

@@ -47,11 +47,7 @@ class OperationStrategy(Strategy):
         if old is not None:
             return
         if formats.in_view(context.view) < formats.APPLICATIONS:
-            message = (
-                "Operations are unavailable until the cluster writes data format "
-                f"{formats.APPLICATIONS}, ten minutes after the last control node is upgraded to "
-                "this release"
-            )
+            message = f"Operations are unavailable {formats.until(formats.APPLICATIONS)}"
             raise ApiError(Reason.FORBIDDEN, message, operations.RESOURCE)
 
         def may_exec(name: str) -> AuthorizationDecision:

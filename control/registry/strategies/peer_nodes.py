@@ -19,11 +19,7 @@ class PeerNodeStrategy(Strategy):
 
     def admit(self, _new: Any, old: Any, context: RequestContext) -> None:
         if old is None and formats.in_view(context.view) < formats.DATA_PROTECTION:
-            message = (
-                "PeerNodes are unavailable until the cluster writes data format "
-                f"{formats.DATA_PROTECTION}, ten minutes after the last control node is upgraded "
-                "to this release"
-            )
+            message = f"PeerNodes are unavailable {formats.until(formats.DATA_PROTECTION)}"
             raise ApiError(Reason.FORBIDDEN, message, peer_nodes.RESOURCE)
 
 

@@ -47,11 +47,7 @@ def admit(new: Any, old: Any, context: RequestContext) -> None:
 def _denial(claim: Any, namespace: str, name: str, context: RequestContext) -> str:
     """Return why the caller may not restore the claim `name` of `namespace`, or ""."""
     if formats.in_view(context.view) < formats.DATA_PROTECTION:
-        return (
-            "claims from backups are unavailable until the cluster writes data format "
-            f"{formats.DATA_PROTECTION}, ten minutes after the last control node is upgraded to "
-            "this release"
-        )
+        return f"claims from backups are unavailable {formats.until(formats.DATA_PROTECTION)}"
     if context.caller.is_controller:
         if namespace == claim.metadata.namespace:
             return ""

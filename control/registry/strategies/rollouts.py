@@ -28,11 +28,7 @@ def admit(new: Any, old: Any, context: RequestContext) -> None:
         raise invalid(kind, new.metadata.name, errors)
     keys = rollouts.changed_keys(new, old)
     if keys and formats.in_view(context.view) < formats.APPLICATIONS:
-        message = (
-            f"the annotation {keys[0]} is unavailable until the cluster writes data format "
-            f"{formats.APPLICATIONS}, ten minutes after the last control node is upgraded to this "
-            "release"
-        )
+        message = f"the annotation {keys[0]} is unavailable {formats.until(formats.APPLICATIONS)}"
         raise ApiError(Reason.FORBIDDEN, message, kind, new.metadata.name)
 
 

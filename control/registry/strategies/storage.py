@@ -57,11 +57,7 @@ def _check_source_format(claim: Any, context: RequestContext) -> None:
     """Refuse a data source that an older control node would mistake for a claim of that name."""
     is_known = claims.source_kind(claim) in (None, claims.FROM_CLAIM)
     if not is_known and formats.in_view(context.view) < formats.DATA_PROTECTION:
-        message = (
-            "spec.dataSource can only name a claim until the cluster writes data format "
-            f"{formats.DATA_PROTECTION}, ten minutes after the last control node is upgraded to "
-            "this release"
-        )
+        message = f"spec.dataSource can only name a claim {formats.until(formats.DATA_PROTECTION)}"
         raise ApiError(Reason.FORBIDDEN, message, "PersistentVolumeClaim", claim.metadata.name)
 
 

@@ -43,11 +43,7 @@ class VolumeMoveStrategy(Strategy):
         if old is not None:
             return
         if formats.in_view(context.view) < formats.DATA_PROTECTION:
-            message = (
-                "VolumeMoves are unavailable until the cluster writes data format "
-                f"{formats.DATA_PROTECTION}, ten minutes after the last control node is upgraded "
-                "to this release"
-            )
+            message = f"VolumeMoves are unavailable {formats.until(formats.DATA_PROTECTION)}"
             raise ApiError(Reason.FORBIDDEN, message, moves.RESOURCE)
         for verb, resource, subresource in _PERMISSIONS:
             decision = decide(

@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 
-from holdfast.api.objects.storage import claims, directories
+from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects.storage import claims, directories, restores
 from holdfast.api.restic import ResticSnapshot
 from holdfast.control.backups import archive, catalog, claim_plan, manifest, visibility
 from holdfast.control.backups.queue import BackupQueue
@@ -188,3 +189,17 @@ def test_a_tenant_sees_nothing_of_other_namespaces() -> None:
     assert reduced is not None and len(reduced.status.volumes) == 1
     assert b"payroll" not in reduced.SerializeToString()
     assert visibility.reduce(whole, lambda _: False) is None
+
+
+async def test_a_namespace_that_is_being_emptied_is_not_backed_up() -> None:
+    world = await World().boot()
+    assert archive.scope_problem(world.cache, ["shop"]) == 'the namespace "shop" does not exist'
+    await world.create("namespaces", {"metadata": {"name": "shop"}})
+    assert not archive.scope_problem(world.cache, ["shop"])
+    await world.delete("namespaces", "shop")
+    assert archive.scope_problem(world.cache, ["shop"]) == 'the namespace "shop" is being deleted'
+
+
+def test_the_helper_claim_of_a_restore_is_not_saved() -> None:
+    metadata = {"namespace": restores.HELPER_NAMESPACE, "name": f"{restores.HELPER_PREFIX}uid"}
+    assert claim_plan.is_excluded(backup("all").spec, core.PersistentVolumeClaim(metadata=metadata))

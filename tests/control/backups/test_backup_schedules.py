@@ -7,6 +7,8 @@ from typing import Any
 import pytest
 
 from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRetention
+from holdfast.api.errors import ApiError
+from holdfast.api.identity import for_controller
 from holdfast.api.objects import backup_retention, backups, conditions
 from holdfast.api.objects.backups import BACKUPS, REPOSITORIES, SCHEDULES
 from holdfast.api.objects.storage import claims
@@ -59,6 +61,7 @@ async def hourly(world: World, caller: Any = ADMIN, **spec: Any) -> World:
     """Add a repository and an hourly schedule that keeps two backups."""
     template = {"repository": "main", "namespaces": ["default"]}
     schedule = {"schedule": "@hourly", "retention": {"count": 2}, "template": template}
+    world.writer = for_controller(BackupScheduleController.name)
     await write(world, REPOSITORIES, REPOSITORY)
     await write(world, SCHEDULES, schedule | spec, caller)
     world.start(BackupScheduleController(), BackupObjectController())
@@ -121,10 +124,17 @@ async def test_a_name_that_is_taken_does_not_prevent_a_backup() -> None:
     assert [item.spec.schedule for item in world.all(BACKUPS, "")] == ["", "main"]
 
 
-async def test_expiry_waits_for_a_claim_that_is_being_filled() -> None:
+@pytest.mark.parametrize("saved_claim", ["data", "other"])
+async def test_expiry_waits_only_for_a_claim_that_can_be_filled(saved_claim: str) -> None:
     world = await hourly(await World().boot())
     await take(world, 2)
     name = world.all(BACKUPS, "")[0].metadata.name
+    await world.change(
+        BACKUPS,
+        name,
+        lambda item: item.status.volumes.add(namespace="default", claim=saved_claim, snapshot="a"),
+        "status",
+    )
     spec = {
         "accessModes": ["ReadWriteOnce"],
         "resources": {"requests": {"storage": "1Gi"}},
@@ -133,7 +143,7 @@ async def test_expiry_waits_for_a_claim_that_is_being_filled() -> None:
     metadata = {"name": "data", "namespace": "default"}
     await world.create(claims.CLAIMS, {"metadata": metadata, "spec": spec})
     await take(world)
-    assert deleted(world) == [False, False, False]
+    assert deleted(world) == [saved_claim != "data", False, False]
     await world.delete(claims.CLAIMS, "data")
     await world.wait(60)
     assert deleted(world) == [True, False, False]
@@ -180,3 +190,20 @@ async def test_a_schedule_stops_when_its_creator_loses_a_permission() -> None:
     for _ in range(3):
         await world.step()
     assert (deleted(world), health(world)) == ([False], "FailedCreate")
+
+
+async def test_deleting_a_completed_backup_needs_a_confirmation() -> None:
+    world = await hourly(await World().boot())
+    await take(world)
+    await take(world, phase="Failed")
+    completed, failed = (item.metadata.name for item in world.all(BACKUPS, ""))
+    with pytest.raises(ApiError, match=f"holdfast backup delete {completed}"):
+        await world.delete(BACKUPS, completed)
+    await world.delete(BACKUPS, failed)
+    assert deleted(world) == [False, True]
+    confirmation = {backups.DELETE_DATA: "true"}
+    await world.change(
+        BACKUPS, completed, lambda item: item.metadata.annotations.update(confirmation)
+    )
+    await world.delete(BACKUPS, completed)
+    assert deleted(world) == [True, True]
