@@ -52,6 +52,15 @@ class BackupPhase(StrEnum):
     FAILED = "Failed"
 
 
+class BackupHookState(StrEnum):
+    """The values of `status.hooks[].state`, in order. Each is stored before what it announces."""
+
+    PREPARING = "Preparing"
+    PREPARED = "Prepared"
+    FINISHING = "Finishing"
+    FINISHED = "Finished"
+
+
 class BackupSkipReason(StrEnum):
     """Why a backup does not hold a claim's data."""
 

@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.errors import Reason
 from holdfast.api.objects import backups, operations
+from holdfast.api.objects.backups import BackupHookState
 from holdfast.control.backups import hooks
-from holdfast.control.backups.hooks import AFTER, BEFORE, BackupHookState
+from holdfast.control.backups.hooks import AFTER, BEFORE
 from holdfast.control.backups.progress import BackupFailedError
 from holdfast.control.registry.intents import Intent, IntentVerb
 

@@ -9,7 +9,6 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from enum import StrEnum
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects import backups, conditions, operations
@@ -26,15 +25,6 @@ PARALLELISM = 100
 KEEP_S = 86400
 """How long the Operation of a failed hook is kept, with the command's output."""
 _SLACK_S = 120
-
-
-class BackupHookState(StrEnum):
-    """The values of `status.hooks[].state`, in order. Each is stored before what it announces."""
-
-    PREPARING = "Preparing"
-    PREPARED = "Prepared"
-    FINISHING = "Finishing"
-    FINISHED = "Finished"
 
 
 def operation_name(backup: Backup, hook: BackupHook, stage: str, attempt: int = 1) -> str:

@@ -32,6 +32,7 @@ from holdfast.node.machine.state import PodLifecycle
 from holdfast.node.prober import hooks, probes
 from holdfast.node.specs.environment import ContainerConfigError
 from holdfast.node.uplink.writer import StatusWriter
+from holdfast.node.volumedata import pause
 from holdfast.node.volumemanager import mounter
 from holdfast.node.volumes.files import VolumeError
 from holdfast.runtime.interface import ContainerRuntimeError, RuntimeEvent
@@ -288,6 +289,9 @@ class InstructionExecutor:
         ok, message = await probes.run_probe(
             runtime, instruction.id, record.spec, instruction.probe, ip
         )
+        is_fatal = ok is False and instruction.kind is not events.ProbeKind.READINESS
+        if is_fatal and pause.is_paused(self._deps.cgroups, machine.uid):
+            ok, message = None, "the pod is paused while its volumes are copied"
         return events.ProbeFinished(
             instruction.container, instruction.id, instruction.kind, ok, message
         )

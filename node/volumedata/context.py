@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -54,6 +55,14 @@ class VolumeContext:
     def work_dir(self) -> Path:
         """The private directory of the tasks' own files."""
         return self.data / "volume-tasks"
+
+    def spare_bytes(self, path: Path) -> int:
+        """Return how much more fits on a directory's disk before pods are evicted. Raises OSError.
+
+        The result is negative if the disk is already too full.
+        """
+        disk = shutil.disk_usage(path)
+        return disk.free - self.reserved_disk_bytes(disk.total)
 
     def builtin_path(self, directory: str) -> Path:
         """Return the path of a built-in volume, which need not exist. Raises ApiError."""

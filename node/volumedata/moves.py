@@ -165,9 +165,7 @@ class VolumeMover:
 
     def _check_space(self, path: Path, needed_bytes: int) -> None:
         """Raise ApiError if more data would make the node evict pods."""
-        disk = os.statvfs(path)
-        reserve_bytes = self._context.reserved_disk_bytes(disk.f_blocks * disk.f_frsize)
-        spare_bytes = disk.f_bavail * disk.f_frsize - reserve_bytes
+        spare_bytes = self._context.spare_bytes(path)
         if spare_bytes < max(0, needed_bytes):
             needed, spare = (moves.format_bytes(max(0, n)) for n in (needed_bytes, spare_bytes))
             amounts = f": it needs {needed} more, and {spare} can be spared"

@@ -68,6 +68,15 @@ async def paused(
             await guard.wait()
 
 
+def is_paused(cgroups: CgroupManager, uid: str) -> bool:
+    """Return whether a pod is paused, or is being paused."""
+    try:
+        files = _freezer_files(cgroups, [uid])
+        return any(file.read_text().strip() != _THAWED[file.name] for file in files)
+    except OSError:
+        return False
+
+
 def resume_all(work_dir: Path) -> None:
     """Resume the pods that are recorded as paused. Raises OSError."""
     record = work_dir / _RECORD

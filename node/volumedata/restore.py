@@ -51,7 +51,14 @@ async def _restore_builtin(
         await asyncio.to_thread(directories.flush, path)
         return
     async with directories.staging(path) as stage:
-        await _run_restic(context, request, stage, report)
+
+        def check_and_report(done: int, total: int) -> None:
+            if context.spare_bytes(stage) < 0:
+                raise _no_room(context, request)
+            report(done, total)
+
+        check_and_report(0, 0)
+        await _run_restic(context, request, stage, check_and_report)
         with contextlib.suppress(OSError):  # Without the attribute, `replace` only does more work.
             os.setxattr(stage, _SNAPSHOT_ATTRIBUTE, request.snapshot.encode())
         await asyncio.to_thread(directories.flush, stage)
@@ -116,10 +123,13 @@ async def _run_restic(
             await restic.restore(request.snapshot, launcher, report)
     except ResticError as error:
         if error.cause is ResticCause.FULL:
-            claim = f'claim "{request.location.claim}"'
-            message = f"node {context.node} has no room for the data of {claim}"
-            raise ApiError(Reason.INTERNAL, message) from None
+            raise _no_room(context, request) from None
         raise error.to_api_error() from None
+
+
+def _no_room(context: VolumeContext, request: VolumeRestore) -> ApiError:
+    claim = f'claim "{request.location.claim}"'
+    return ApiError(Reason.INTERNAL, f"node {context.node} has no room for the data of {claim}")
 
 
 def _snapshot_of(path: Path) -> str:

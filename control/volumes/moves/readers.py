@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects import backups
+from holdfast.api.objects.backups import BackupHookState
 from holdfast.api.objects.storage import claims, snapshots
-from holdfast.control.backups.hooks import BackupHookState
 from holdfast.control.controllers.persistentvolume import data_sources
 
 if TYPE_CHECKING:

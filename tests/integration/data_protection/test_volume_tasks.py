@@ -335,3 +335,21 @@ async def test_a_volume_is_not_removed_during_a_task_and_gets_none_meanwhile(nod
     await waiting
     with node.executor.removing("source"), pytest.raises(ApiError, match="is being removed"):
         await node.back_up()
+
+
+async def test_a_restore_leaves_the_reserve_of_the_disk(node):
+    snapshot = (await node.back_up()).snapshot
+    node.context.reserved_disk_bytes = lambda capacity: capacity
+    with pytest.raises(ApiError, match="has no room"):
+        await node.restore(snapshot)
+    assert not node.target.exists()
+
+
+async def test_a_paused_pod_is_known_so_that_its_probes_do_not_kill_it(node):
+    node.context.work_dir.mkdir()
+    cgroups = node.context.cgroups
+    with node.writing_pod():
+        async with pause.paused(node.context, [SOURCE], 60):
+            assert pause.is_paused(cgroups, "writer")
+            assert not pause.is_paused(cgroups, "other")
+        assert not pause.is_paused(cgroups, "writer")
