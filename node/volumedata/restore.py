@@ -12,6 +12,7 @@ import hashlib
 import os
 import shutil
 import time
+from functools import partial
 from pathlib import Path
 
 from holdfast.api.errors import ApiError, Reason
@@ -20,6 +21,7 @@ from holdfast.api.restic.repository import DATA
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeRestore, VolumeTask, VolumeTaskUpdate
 from holdfast.node.volumedata import directories
 from holdfast.node.volumedata.context import ReportBytes, VolumeContext
+from holdfast.node.volumedata.threads import run_to_end
 
 MARKER = ".holdfast-restoring"
 RECORD_KEEP_S = 30 * 86400
@@ -43,19 +45,27 @@ async def _restore_builtin(
     context: VolumeContext, request: VolumeRestore, report: ReportBytes
 ) -> None:
     path = context.builtin_path(request.location.directory)
+    context.expect_volumes()
     exists = await asyncio.to_thread(path.is_dir)
     if exists and (not request.replace or _snapshot_of(path) == request.snapshot):
         await asyncio.to_thread(directories.flush, path)
         return
     async with directories.staging(path) as stage:
-        await _run_restic(context, request, stage, report)
+
+        def check_and_report(done: int, total: int) -> None:
+            if context.spare_bytes(stage) < 0:
+                raise _no_room(context, request)
+            report(done, total)
+
+        check_and_report(0, 0)
+        await _run_restic(context, request, stage, check_and_report)
         with contextlib.suppress(OSError):  # Without the attribute, `replace` only does more work.
             os.setxattr(stage, _SNAPSHOT_ATTRIBUTE, request.snapshot.encode())
         await asyncio.to_thread(directories.flush, stage)
         if exists and context.pods_using([request.location]):
             message = f'claim "{request.location.claim}" is in use, so its data was not replaced'
             raise ApiError(Reason.CONFLICT, message)
-        await asyncio.to_thread(directories.publish, stage, path, replace=exists)
+        await run_to_end(partial(directories.publish, stage, path, replace=exists))
 
 
 async def _restore_in_place(context: VolumeContext, task: VolumeTask, report: ReportBytes) -> None:
@@ -63,9 +73,9 @@ async def _restore_in_place(context: VolumeContext, task: VolumeTask, report: Re
     path = await asyncio.to_thread(context.path_of, request.location)
     key = hashlib.sha256(f"{task.id} {request.snapshot}".encode()).hexdigest()
     record = context.work_dir / "restored" / key
-    if await asyncio.to_thread(_begin, request, path, record):
+    if await run_to_end(partial(_begin, request, path, record)):
         await _run_restic(context, request, path, report)
-        await asyncio.to_thread(_finish, path, record)
+        await run_to_end(partial(_finish, path, record))
 
 
 def _begin(request: VolumeRestore, path: Path, record: Path) -> bool:
@@ -113,10 +123,13 @@ async def _run_restic(
             await restic.restore(request.snapshot, launcher, report)
     except ResticError as error:
         if error.cause is ResticCause.FULL:
-            claim = f'claim "{request.location.claim}"'
-            message = f"node {context.node} has no room for the data of {claim}"
-            raise ApiError(Reason.INTERNAL, message) from None
+            raise _no_room(context, request) from None
         raise error.to_api_error() from None
+
+
+def _no_room(context: VolumeContext, request: VolumeRestore) -> ApiError:
+    claim = f'claim "{request.location.claim}"'
+    return ApiError(Reason.INTERNAL, f"node {context.node} has no room for the data of {claim}")
 
 
 def _snapshot_of(path: Path) -> str:

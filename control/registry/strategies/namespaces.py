@@ -40,7 +40,7 @@ class NamespaceStrategy(Strategy):
     def admit(self, new: Any, old: Any, context: RequestContext) -> None:
         templates.admit_namespace(new, old, context)
 
-    def check_delete(self, old: Any) -> None:
+    def check_delete(self, old: Any, _context: RequestContext) -> None:
         name = old.metadata.name
         if name in PROTECTED:
             message = f'namespaces "{name}" is forbidden: this namespace may not be deleted'
