@@ -26,8 +26,6 @@ nav:
       - guides/high-availability.md
       - guides/etcd.md
       - guides/upgrade.md
-      - guides/backup.md
-      - guides/restore.md
       - guides/node-failure.md
       - guides/troubleshooting.md
   - Running applications:
@@ -43,12 +41,14 @@ nav:
       - guides/networking.md
       - guides/services.md
       - guides/dns.md
-      - guides/multicluster-services.md
       - guides/network-policy.md
+      - guides/extending.md
+  - Storing and protecting data:
       - guides/volumes.md
       - guides/storage.md
       - guides/snapshots.md
-      - guides/extending.md
+      - guides/backup.md
+      - guides/restore.md
   - Releasing and scaling:
       - guides/apply.md
       - guides/rollouts.md
@@ -67,6 +67,7 @@ nav:
       - guides/federation.md
       - guides/federation-network.md
       - guides/placement.md
+      - guides/multicluster-services.md
   - Observing:
       - guides/dashboard.md
       - guides/logs.md
