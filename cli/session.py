@@ -253,6 +253,8 @@ def fetch_extensions() -> discovery.ApiExtensions:
             except ApiError as error:
                 if error.reason not in (Reason.NOT_BUILT, Reason.NOT_FOUND, Reason.FORBIDDEN):
                     raise  # The three ignored reasons mean that the resource is absent or hidden.
+                if resource == CRD_RESOURCE and error.reason is Reason.FORBIDDEN:
+                    extensions.are_definitions_hidden = True
 
     context = click.get_current_context(silent=True)
     target = None if context is None else target_of(context)

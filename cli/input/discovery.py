@@ -1,7 +1,8 @@
 """Resolve resource names to kinds, including the custom resources of the current cluster.
 
 A command fetches the cluster's CRDs once, when it first meets a name that is not built in.
-Manifests may also define a CRD and use its kind in the same run.
+Manifests may also define a CRD and use its kind in the same run. A user who may not list CRDs gets
+the kinds of those that are shipped with Holdfast.
 """
 
 from __future__ import annotations
@@ -25,6 +26,8 @@ class ApiExtensions:
 
     definitions: list[Any] = field(default_factory=list)
     services: list[Any] = field(default_factory=list)
+    are_definitions_hidden: bool = False
+    """Whether the user may not list CRDs, as with the roles `view`, `edit` and `admin`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +53,7 @@ class _Discovered:
     """Whether the cluster has been queried."""
     aggregated: tuple[str, ...] = ()
     """The apiVersions of aggregated APIs, which are served over REST only."""
+    are_definitions_hidden: bool = False
 
 
 def _discovery_cache() -> _Discovered:
@@ -68,6 +72,8 @@ def by_word(word: str) -> Kind:
         kind = kinds.words(fetch_custom_kinds()).get(word.lower())
         if kind is not None:
             return kind
+        if _discovery_cache().are_definitions_hidden:
+            raise _with_hidden_hint(error) from None
         if aggregated := ", ".join(_discovery_cache().aggregated):
             message = (
                 f"{error.message}; if it belongs to an aggregated API ({aggregated}), use kubectl"
@@ -85,7 +91,17 @@ def by_kind(api_version: str, kind: str) -> Kind:
         if api_version in _discovery_cache().aggregated:
             message = f"{api_version} is an aggregated API, served over REST only: use kubectl"
             raise ApiError(Reason.BAD_REQUEST, message, kind=kind)
-    return kinds.by_kind(api_version, kind)
+    try:
+        return kinds.by_kind(api_version, kind)
+    except ApiError as error:
+        if _discovery_cache().are_definitions_hidden:
+            raise _with_hidden_hint(error) from None
+        raise
+
+
+def _with_hidden_hint(error: ApiError) -> ApiError:
+    hint = "if it is a custom resource, use kubectl, because you may not list CRDs"
+    return ApiError(error.reason, f"{error.message}; {hint}")
 
 
 def by_category(category: str) -> tuple[Kind, ...]:
@@ -109,6 +125,12 @@ def fetch_custom_kinds() -> tuple[Kind, ...]:
         cache.asked = True
         extensions = _fetch_extensions()
         register_crds(extensions.definitions)
+        if extensions.are_definitions_hidden:
+            from holdfast.api.crd import bundles
+
+            cache.are_definitions_hidden = True
+            for directory in bundles.DIRECTORIES:
+                register_crds(bundles.read(directory))
         specs = [
             service.spec for service in extensions.services if service.spec.HasField("service")
         ]

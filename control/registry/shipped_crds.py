@@ -7,13 +7,11 @@ them, because definitions of two versions should not be mixed.
 
 from __future__ import annotations
 
-from importlib import resources
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-import orjson
 import structlog
 
-from holdfast.api import codec, kinds
+from holdfast.api.crd import bundles
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import gateway
@@ -47,13 +45,7 @@ VOLUME_SNAPSHOTS = CrdBundle(snapshots.GROUP, "volume_snapshots", formats.DATA_P
 
 def shipped_definitions(bundle: CrdBundle) -> list[Any]:
     """Return the definitions, read from the package's files."""
-    files = (resources.files("holdfast.api.crd") / bundle.directory).iterdir()
-    message = kinds.by_resource(CRD_RESOURCE).message
-    return [
-        codec.from_json(message, orjson.loads(file.read_bytes()))[0]
-        for file in sorted(files, key=lambda file: file.name)
-        if file.name.endswith(".json")
-    ]
+    return bundles.read(bundle.directory)
 
 
 async def install_crds(registry: Registry, cache: Cache, bundle: CrdBundle) -> None:

@@ -62,6 +62,19 @@ def test_a_role_in_a_namespace_lets_its_user_read_that_namespace(team: Cluster) 
     assert "cannot delete" in team.refused("delete", "namespace", team.namespace, EDITOR)
 
 
+def test_the_shipped_custom_kinds_need_no_permission_to_list_crds(team: Cluster) -> None:
+    snapshot = """apiVersion: snapshot.storage.k8s.io/v1
+kind: VolumeSnapshot
+metadata: {name: early}
+spec: {source: {persistentVolumeClaimName: absent}}
+"""
+    assert "created" in team.run("apply", "-f", "-", EDITOR, stdin=snapshot)
+    assert "early" in team.run("get", "volumesnapshots,httproutes", VIEWER)
+    assert "you may not list CRDs" in team.refused("get", "crontabs", EDITOR)
+    other = snapshot.replace("snapshot.storage.k8s.io", "example.com")
+    assert "you may not list CRDs" in team.refused("apply", "-f", "-", EDITOR, stdin=other)
+
+
 def test_why_needs_permission_to_get_the_object(team: Cluster) -> None:
     for name in ("hidden-0", "absent"):
         assert "cannot get" in team.refused("why", f"pod/{name}", "-n", "secret-team", EDITOR)
