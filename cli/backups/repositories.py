@@ -67,7 +67,7 @@ def secret_data(url: str, files: CredentialFiles) -> dict[str, bytes]:
     if problem := layout.url_problem(url):
         raise click.UsageError(f"the repository's URL {problem}")
     is_sftp, is_s3 = url.startswith("sftp:"), url.startswith("s3:")
-    data = {}
+    data, sources = {}, {}
     for key, flag, path, applies in (
         (layout.PASSWORD, "--password-file", files.password_file, True),
         (layout.SSH_KEY, "--ssh-key-file", files.ssh_key_file, is_sftp),
@@ -78,6 +78,7 @@ def secret_data(url: str, files: CredentialFiles) -> dict[str, bytes]:
             raise click.UsageError(f"{flag} does not apply to this kind of repository")
         if path is not None:
             data[key] = _read(path, flag)
+            sources[key] = f"{flag} {path}"
         elif applies and key != layout.CA_CERTIFICATE:
             raise click.UsageError(f"this repository needs {flag}")
     for name in layout.S3_VARIABLES if is_s3 else ():
@@ -86,7 +87,9 @@ def secret_data(url: str, files: CredentialFiles) -> dict[str, bytes]:
         elif name != layout.S3_REGION:
             raise click.UsageError(f"an S3 repository needs the environment variable {name}")
     if problem := layout.secret_problem(url, data):
-        raise click.UsageError(f"the credentials are invalid: {problem}")
+        for key, source in sources.items():
+            problem = problem.replace(f'the key "{key}"', source)
+        raise click.UsageError(problem.replace("missing or empty", "empty"))
     return data
 
 

@@ -13,7 +13,8 @@ import click
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import backups
-from holdfast.cli import completers
+from holdfast.api.objects.storage import claims
+from holdfast.cli import completers, session
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import BackupSpec
@@ -129,5 +130,28 @@ async def choose_repository(client: Client, spec: BackupSpec) -> None:
     if not spec.repository and len(writable) == 1:
         spec.repository = writable[0]
     if spec.repository not in writable:
-        message = f"--repository must be one of the writable repositories: {', '.join(writable)}"
+        message = f"give --repository with one of the writable repositories: {', '.join(writable)}"
         raise ApiError(Reason.BAD_REQUEST, message)
+
+
+async def warn_of_missing_namespaces(client: Client, spec: BackupSpec) -> None:
+    """Warn now of a misspelled namespace, which would fail the schedule's first backup."""
+    for name in spec.namespaces:
+        if await _is_missing(client, "namespaces", name, ""):
+            session.warn(f'the namespace "{name}" does not exist, so the backups will fail')
+
+
+async def warn_of_missing_claims(client: Client, spec: BackupSpec) -> None:
+    """Warn of a misspelled excluded claim, because the claim that was meant would be saved."""
+    for claim in spec.excludedClaims:
+        namespace, _, name = claim.partition("/")
+        if await _is_missing(client, claims.CLAIMS, name, namespace):
+            session.warn(f"the excluded claim {claim} does not exist")
+
+
+async def _is_missing(client: Client, resource: str, name: str, namespace: str) -> bool:
+    try:
+        await client.get(resource, name, namespace)
+    except ApiError as error:  # The write has succeeded, so no error here may fail the command.
+        return error.reason is Reason.NOT_FOUND
+    return False

@@ -213,6 +213,7 @@ def create(
             backup.metadata.generateName = f"{from_schedule or 'manual'}-{now}-"
         backup = await client.create(backups.BACKUPS, backup)
         click.echo(f"backup.holdfast.dev/{backup.metadata.name} created")
+        await specs.warn_of_missing_claims(client, spec)
         if wait:
             _print_result(await following.until_finished(client, backup))
 
@@ -224,7 +225,8 @@ def _print_result(backup: Backup) -> None:
     added = backups.size_text(sum(volume.addedBytes for volume in status.volumes))
     click.echo(
         f"saved {_count(status.objects, 'object')} and {_count(len(status.volumes), 'claim')} "
-        f"with {backups.size_text(backups.size_bytes(backup))} of files, of which {added} were new"
+        f"with {backups.size_text(backups.size_bytes(backup))} of files, "
+        f"which added {added} to the repository"
     )
     for text in backups.warnings(backup):
         session.warn(text)
@@ -263,12 +265,16 @@ def schedule(target: ClusterTarget, spec: BackupSpec, name: str, **options: Any)
             await client.create(backups.SCHEDULES, new)
             click.echo(f"backupschedule.holdfast.dev/{name} created")
         except ApiError as error:
-            if error.reason is not Reason.ALREADY_EXISTS or not options["replace"]:
+            if error.reason is not Reason.ALREADY_EXISTS:
                 raise
+            if not options["replace"]:
+                raise ApiError(error.reason, f"{error.message}; add --replace") from None
             new.metadata.CopyFrom((await client.get(backups.SCHEDULES, name)).metadata)
             new.metadata.ClearField("resourceVersion")  # Its status may change at any time.
             await client.update(backups.SCHEDULES, new)
             click.echo(f"backupschedule.holdfast.dev/{name} replaced")
+        await specs.warn_of_missing_namespaces(client, spec)
+        await specs.warn_of_missing_claims(client, spec)
 
     session.run(target, work)
 

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
+import copy
 import hashlib
+import os
 import sys
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -13,6 +16,7 @@ import click
 from holdfast.api import names
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import backups
+from holdfast.api.objects.storage import claims
 from holdfast.api.restore.objects import RestoreScope
 from holdfast.cli import session
 from holdfast.cli.backups import repositories
@@ -168,7 +172,8 @@ async def _restore(
         backup = await _find_backup(client, flags, repository, scope)
         async with StatusLine(f"reading backup {backup.metadata.name}"):
             plan = await reading.make_plan(client, backup, scope)
-        is_confirmed = _confirm(backup, plan, flags)
+            warnings = [*_backup_warnings(backup, scope), *await _class_warnings(client, plan)]
+        is_confirmed = _confirm(backup, plan, warnings, flags)
     finally:
         if is_added and not is_confirmed:
             await repositories.remove(client, repository)
@@ -207,22 +212,58 @@ async def _find_backup(
         )
     backup = next((item for item in available if repository in ("", item.spec.repository)), None)
     if backup is None:
-        message = (
-            f'backup "{flags.backup}" not found: `holdfast backup list` shows those you may read'
-        )
-        raise ApiError(Reason.NOT_FOUND, message)
+        hint = "`holdfast backup list` shows those you may read"
+        if await asyncio.to_thread(os.path.isfile, flags.backup):
+            hint = "for a file from `backup save`, use `holdfast backup restore`"
+        raise ApiError(Reason.NOT_FOUND, f'backup "{flags.backup}" not found: {hint}')
     if reason := backups.unreadable_reason(backup):
         raise ApiError(Reason.BAD_REQUEST, reason)
     return backup
 
 
-def _confirm(backup: Backup, plan: RestorePlan, flags: _Flags) -> bool:
+def _backup_warnings(backup: Backup, scope: RestoreScope) -> list[str]:
+    """Return the backup's warnings, except those about the claims of other namespaces."""
+    selected = copy.deepcopy(backup)
+    for entries in (selected.status.volumes, selected.status.skipped) if scope.namespaces else ():
+        for index in reversed(range(len(entries))):
+            if entries[index].namespace not in scope.namespaces:
+                del entries[index]
+    return list(filter(None, (backups.damage(backup), *backups.warnings(selected))))
+
+
+async def _class_warnings(client: Client, plan: RestorePlan) -> list[str]:
+    """Return a warning for each storage class that new claims need, and that nothing provides."""
+    from holdfast.api.restore.plan import RestoreAction
+
+    created = plan.with_action(RestoreAction.CREATE)
+    specs = [item.tree.get("spec", {}) for item in created if item.key.resource == claims.CLAIMS]
+    missing = {spec.get("storageClassName") for spec in specs if not spec.get("volumeName")}
+    missing -= {
+        None,
+        "",
+        *(item.key.name for item in created if item.key.resource == claims.CLASSES),
+    }
+    if missing:
+        try:
+            missing -= {item.metadata.name for item in (await client.list(claims.CLASSES)).objects}
+        except ApiError as error:
+            if error.reason is not Reason.FORBIDDEN:
+                raise
+            return []
+    return [
+        f'the storage class "{name}" does not exist, so its claims wait until you create it or'
+        " volumes for them; to use another class, give --storage-class"
+        for name in sorted(missing)
+    ]
+
+
+def _confirm(backup: Backup, plan: RestorePlan, warnings: list[str], flags: _Flags) -> bool:
     """Print the plan, and return whether to carry it out."""
     from holdfast.api.restore.plan import WRITES
     from holdfast.cli.output import restore as output
 
     click.echo("\n".join(output.plan_lines(backup, plan, verbose=flags.verbose)))
-    for warning in filter(None, (backups.damage(backup), *backups.warnings(backup))):
+    for warning in warnings:
         session.warn(warning)
     if flags.dry_run:
         return False

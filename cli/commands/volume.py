@@ -28,7 +28,10 @@ def command() -> None:
 @command.command("list")
 @session.flags
 def list_volumes(target: ClusterTarget) -> None:
-    """List the built-in volumes of all namespaces, and whether their size is enforced."""
+    """List the built-in volumes, and whether their size is enforced.
+
+    With -n, it lists only those of that namespace's claims.
+    """
     from holdfast.api.kinds.columns.storage import node_of
     from holdfast.api.objects.storage import matching, size_limits
 
@@ -42,6 +45,7 @@ def list_volumes(target: ClusterTarget) -> None:
                 size_limits.explanation(volume),
             )
             for volume in filter(claims.is_builtin, (await client.list(claims.VOLUMES)).objects)
+            if target.namespace_flag in (None, volume.spec.claimRef.namespace)
         )
         if not rows:
             click.echo("No built-in volumes found.", err=True)

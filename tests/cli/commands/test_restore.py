@@ -59,6 +59,14 @@ def test_contradictory_flags_are_refused(local_cluster, arguments, error):
 
 def test_a_missing_backup_is_named(local_cluster):
     assert '"absent" not found' in local_cluster.refused("restore", "absent")
+    assert "use `holdfast backup restore`" in local_cluster.refused("restore", __file__)
+
+
+@pytest.mark.parametrize(("content", "error"), [(b"\n", "is empty"), (b"\x80", "is not text")])
+def test_an_unusable_password_file_is_named(local_cluster, tmp_path, content, error):
+    (path := tmp_path / "password").write_bytes(content)
+    result = local_cluster.attempt("restore", "--from=/backups", f"--password-file={path}")
+    assert f"--password-file {path} {error}" in result.err
 
 
 def test_a_service_whose_addresses_are_taken_gets_new_ones(local_cluster):

@@ -130,6 +130,25 @@ def test_a_schedule_takes_and_expires_backups(lab: Cluster, tmp_path: Path) -> N
     assert "its newest good backup is often-" in lab.run("why", "backupschedule/often")
 
 
+def test_a_misspelled_schedule_gets_warnings(lab: Cluster) -> None:
+    schedule = ("backup", "schedule", "typos", "--cron=@yearly", "--namespaces=default,shpo")
+    warnings = lab.attempt(*schedule, "--exclude-claim=default/dta").err
+    assert 'namespace "shpo" does not exist' in warnings and '"default"' not in warnings
+    assert "claim default/dta does not exist" in warnings
+    assert "add --replace" in lab.refused(*schedule)
+
+
+def test_a_restore_warns_of_a_missing_storage_class(lab: Cluster) -> None:
+    tenant = lab.inside("classes")
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}}
+    tenant.run("apply", "-f", "-", stdin=json.dumps(claim | {"spec": spec}))
+    lab.run("backup", "create", "classes", "-n", "classes")
+    restore = ("restore", "classes", "-n", "classes", "--to-namespace=copy", "--dry-run")
+    assert "storage class" not in lab.attempt(*restore).err
+    assert '"fast" does not exist' in lab.attempt(*restore, "--storage-class=standard=fast").err
+
+
 def test_damage_is_found_and_reported(lab: Cluster, tmp_path: Path, metrics_port: int) -> None:
     lab.run("backup", "schedule", "rare", "--cron=@yearly")
     lab.run("backup", "create", "victim", "--from-schedule=rare")
@@ -168,6 +187,8 @@ def test_a_claim_that_cannot_be_read_fails_the_backup_unless_excluded(lab: Clust
     for name, place in (("hollow", node), ("lost", "gone")):
         tenant.run("apply", "-f", "-", stdin=CLAIM.format(name=name, node=place))
         tenant.eventually("Bound", "get", "pvc", name)
+    assert "lost" in lab.run("volume", "list", "-n", "claims")
+    assert "lost" not in lab.run("volume", "list", "-n", "default")
     create = ("backup", "create", "-n", "claims", "--exclude-claim=claims/lost")
     assert "is hollow, or its agent needs an upgrade" in tenant.refused(*create)
     spec = {"repository": "main", "namespaces": ["claims"], "retrySeconds": 1}
