@@ -49,6 +49,7 @@ nav:
       - guides/snapshots.md
       - guides/backup.md
       - guides/restore.md
+      - guides/standby.md
   - Releasing and scaling:
       - guides/apply.md
       - guides/rollouts.md
