@@ -6,12 +6,14 @@ import pytest
 import yaml
 
 from holdfast.api import codec, kinds, kubeconfig
+from holdfast.api.backups.v1.backups_pb2 import Backup
 from holdfast.api.bulk import lookups
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.client import Client
 from holdfast.api.restore import plan
 from holdfast.api.restore.objects import BackupContents, RestoreScope
 from holdfast.api.restore.runner import RestoreRunner
+from holdfast.cli.commands.restore import _backup_warnings
 
 POD_SPEC = "{restartPolicy: Never, containers: [{name: main, image: busybox}]}"
 
@@ -67,6 +69,15 @@ def test_an_unusable_password_file_is_named(local_cluster, tmp_path, content, er
     (path := tmp_path / "password").write_bytes(content)
     result = local_cluster.attempt("restore", "--from=/backups", f"--password-file={path}")
     assert f"--password-file {path} {error}" in result.err
+
+
+def test_only_the_restored_namespaces_claims_give_warnings():
+    backup = Backup()
+    for namespace in ("shop", "other"):
+        backup.status.volumes.add(namespace=namespace, claim="data", warning="files changed")
+    assert len(_backup_warnings(backup, RestoreScope())) == 2
+    (warning,) = _backup_warnings(backup, RestoreScope({"shop": "copy"}))
+    assert "shop/data" in warning
 
 
 def test_a_service_whose_addresses_are_taken_gets_new_ones(local_cluster):
