@@ -6,12 +6,14 @@ import pytest
 import yaml
 
 from holdfast.api import codec, kinds, kubeconfig
+from holdfast.api.backups.v1.backups_pb2 import Backup
 from holdfast.api.bulk import lookups
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.client import Client
 from holdfast.api.restore import plan
 from holdfast.api.restore.objects import BackupContents, RestoreScope
 from holdfast.api.restore.runner import RestoreRunner
+from holdfast.cli.commands.restore import _backup_warnings
 
 POD_SPEC = "{restartPolicy: Never, containers: [{name: main, image: busybox}]}"
 
@@ -59,6 +61,23 @@ def test_contradictory_flags_are_refused(local_cluster, arguments, error):
 
 def test_a_missing_backup_is_named(local_cluster):
     assert '"absent" not found' in local_cluster.refused("restore", "absent")
+    assert "use `holdfast backup restore`" in local_cluster.refused("restore", __file__)
+
+
+@pytest.mark.parametrize(("content", "error"), [(b"\n", "is empty"), (b"\x80", "is not text")])
+def test_an_unusable_password_file_is_named(local_cluster, tmp_path, content, error):
+    (path := tmp_path / "password").write_bytes(content)
+    result = local_cluster.attempt("restore", "--from=/backups", f"--password-file={path}")
+    assert f"--password-file {path} {error}" in result.err
+
+
+def test_only_the_restored_namespaces_claims_give_warnings():
+    backup = Backup()
+    for namespace in ("shop", "other"):
+        backup.status.volumes.add(namespace=namespace, claim="data", warning="files changed")
+    assert len(_backup_warnings(backup, RestoreScope())) == 2
+    (warning,) = _backup_warnings(backup, RestoreScope({"shop": "copy"}))
+    assert "shop/data" in warning
 
 
 def test_a_service_whose_addresses_are_taken_gets_new_ones(local_cluster):
