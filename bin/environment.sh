@@ -53,6 +53,16 @@ offer_haproxy() {
     [ "$(id -u)" != 0 ] || : >"$ROOT/.venv/haproxy-offered"
 }
 
+# Try once to install restic and rsync. Only backups of volumes and volume moves need them.
+offer_data_tools() {
+    [ ! -e "$ROOT/.venv/data-tools-offered" ] || return 0
+    packages=$(missing_packages restic:restic rsync:rsync)
+    [ -n "$packages" ] || return 0
+    # shellcheck disable=SC2086
+    (install_packages $packages) || say "continuing: only backups and volume moves need them"
+    [ "$(id -u)" != 0 ] || : >"$ROOT/.venv/data-tools-offered"
+}
+
 # For each command:package argument, print the package if the command is missing. The part before
 # the colon can also be the path of a file.
 missing_packages() {

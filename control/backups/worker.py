@@ -44,7 +44,7 @@ class RepositoryWorker:
         self._sync_at = self._delete_at = 0.0
         self._sync_retry_s = self._delete_retry_s = RETRY_S_MIN
         self._is_open = False
-        self._has_new_secret = False
+        self._has_new_secret = not repository.status.id
         """Whether the volumes' passwords, which derive from the Secret's, may have changed."""
         self._invalid_manifests: set[str] = set()
         """The snapshots that were read and commit nothing, such as truncated ones."""

@@ -105,11 +105,7 @@ def admit_namespace(new: Any, old: Any, context: RequestContext) -> None:
 
 def _check_delegation(name: str, context: RequestContext) -> None:
     if formats.in_view(context.view) < formats.DATA_PROTECTION:
-        message = (
-            "template namespaces are unavailable until the cluster writes data format "
-            f"{formats.DATA_PROTECTION}, ten minutes after the last control node is upgraded to "
-            "this release"
-        )
+        message = f"template namespaces are unavailable {formats.until(formats.DATA_PROTECTION)}"
         raise ApiError(Reason.FORBIDDEN, message, "namespaces", name)
     decision = decide(context.caller, "update", federation.RESOURCE, view=context.view)
     if not decision.allowed:

@@ -189,3 +189,11 @@ def test_the_password_can_be_changed(lab: Cluster, directory: Path) -> None:
     keys = directory / "repository/volumes/shop/keys"
     until(lambda: len(list(keys.glob("?" * 64))) == 4, "the nodes' key is added", WAIT_S)
     backup(lab, "verify", "rekeyed")
+
+    (third := directory / "third-password").write_text("a third password")
+    url = str(directory / "repository")
+    backup(lab, "repository", "remove", "main")
+    for part in ("objects", "volumes/shop"):
+        restic(directory, part, "key", "add", f"--new-password-file={third}")
+    backup(lab, "repository", "add", "main", url, f"--password-file={third}")
+    backup(lab, "verify", "rekeyed")
