@@ -28,6 +28,7 @@ nav:
       - guides/upgrade.md
       - guides/backup.md
       - guides/restore.md
+      - guides/standby.md
       - guides/node-failure.md
       - guides/troubleshooting.md
   - Running applications:

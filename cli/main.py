@@ -117,6 +117,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "rollout": ("holdfast.cli.commands.rollout", "Manage the rollout of a workload."),
     "run": ("holdfast.cli.commands.run", "Run an image in a new pod."),
     "scale": ("holdfast.cli.commands.scale", "Set the number of replicas."),
+    "standby": ("holdfast.cli.commands.standby", "Keep restoring backups, and take over."),
     "set": ("holdfast.cli.commands.set", "Change images, environment or resources."),
     "store": (
         "holdfast.cli.commands.store",

@@ -416,6 +416,9 @@ class ControlNode:
             streams=core.streams,
             planner=core.planner,
             ca=self._ca,
+            admin_endpoint=lambda: self._ca.admin(
+                members.addresses(self._group.members()), self._cluster_id()
+            ),
             account_tokens=self._accounts,
             api_endpoints=api_endpoints,
             floating_address=floating,

@@ -12,7 +12,7 @@ import json
 from collections.abc import Iterable, Mapping
 
 from holdfast.api.bulk.batching import BulkKey
-from holdfast.api.objects import backups, configuration, dns_service, gateway, readiness
+from holdfast.api.objects import backups, configuration, dns_service, gateway, readiness, standbys
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.storage import claims, restores
 from holdfast.api.restore.objects import JOBS, JsonObject, annotation, label, owners, value_at
@@ -33,6 +33,7 @@ _BY_RESOURCE = {
     "resourceslices.resource.k8s.io": OLD_CLUSTER,
     "certificatesigningrequests.certificates.k8s.io": OLD_CLUSTER,
     "servicecidrs.networking.k8s.io": OLD_CLUSTER,
+    standbys.RESOURCE: OLD_CLUSTER,
     "ipaddresses.networking.k8s.io": GENERATED,
     "leases.coordination.k8s.io": GENERATED,
     "controllerrevisions.apps": GENERATED,
@@ -60,6 +61,7 @@ _BUILT_IN = (
     BulkKey("configmaps", "kube-system", "extension-apiserver-authentication"),
     BulkKey("configmaps", "kube-public", "cluster-info"),
 )
+_LOCAL_SECRET_TYPES = ("bootstrap.kubernetes.io/token", standbys.STASH_TYPE)
 _GENERATED_BY = {
     "replicasets.apps": "Deployment",
     JOBS: "CronJob",
@@ -106,7 +108,7 @@ def reason_to_skip(key: BulkKey, objects: Mapping[BulkKey, JsonObject]) -> str:
         return GENERATED
     if key.resource == "pods" and value_at(tree, "status", "phase") in readiness.FINISHED:
         return HAPPENED
-    if key.resource == "secrets" and tree.get("type") == "bootstrap.kubernetes.io/token":
+    if key.resource == "secrets" and tree.get("type") in _LOCAL_SECRET_TYPES:
         return OLD_CLUSTER
     return ""
 

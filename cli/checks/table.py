@@ -21,6 +21,7 @@ from holdfast.cli.checks.evaluators.federation import check_federation
 from holdfast.cli.checks.evaluators.multicluster import check_services
 from holdfast.cli.checks.evaluators.peer_nodes import PeerNodesFact, check_peer_nodes
 from holdfast.cli.checks.evaluators.restores import RestoresFact, check_restores
+from holdfast.cli.checks.evaluators.standbys import StandbysFact, check_standbys
 from holdfast.cli.checks.evaluators.volume_moves import check_volume_moves
 from holdfast.cli.checks.results import HealthCheck
 
@@ -113,4 +114,5 @@ CHECKS: tuple[HealthCheck[Any], ...] = (
         "volume moves", "moves that cannot advance", facts.VolumeMovesFact, check_volume_moves
     ),
     HealthCheck("restores", "claims that are filled from backups", RestoresFact, check_restores),
+    HealthCheck("standby", "the backups that standbys hold", StandbysFact, check_standbys),
 )

@@ -9,17 +9,19 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.objects import backups
+from holdfast.api.objects import backups, standbys
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRepository, BackupSchedule
+    from holdfast.api.client import Endpoint
+    from holdfast.api.standbys.v1.standbys_pb2 import Standby
     from holdfast.control.backups.cluster_file import ClusterFile
     from holdfast.control.cache import Cache
     from holdfast.control.recorder import EventRecorder
     from holdfast.control.registry import Registry
     from holdfast.control.sessions.volume_tasks import VolumeAgents
 
-_RESOURCES = (backups.REPOSITORIES, backups.SCHEDULES, backups.BACKUPS)
+_RESOURCES = (backups.REPOSITORIES, backups.SCHEDULES, backups.BACKUPS, standbys.RESOURCE)
 
 
 class BackupInventory(NamedTuple):
@@ -29,6 +31,7 @@ class BackupInventory(NamedTuple):
     schedules: Sequence[BackupSchedule] = ()
     newest: Sequence[Backup] = ()
     """The newest good backup of each schedule that has one."""
+    standbys: Sequence[Standby] = ()
 
 
 @dataclass
@@ -43,6 +46,8 @@ class BackupComponent:
     """restic's working directory."""
     clock: Callable[[], float]
     """Returns Unix seconds."""
+    endpoint: Callable[[], Endpoint]
+    """Returns the way to this cluster's API with all permissions, for standbys."""
     inventory: BackupInventory = field(default=BackupInventory(), init=False)
 
     def __post_init__(self) -> None:
@@ -75,10 +80,17 @@ class BackupComponent:
             clock=self.clock,
         )
         with contextlib.ExitStack() as subscriptions:
-            for resource in (backups.REPOSITORIES, backups.SCHEDULES):
+            for resource in (backups.REPOSITORIES, backups.SCHEDULES, standbys.RESOURCE):
                 subscriptions.callback(self.cache.subscribe(resource, self._take_inventory))
             self._take_inventory()
-            await BackupDispatcher(shared).run()
+            subscriptions.callback(self.cache.subscribe(standbys.RESOURCE, shared.notify))
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(BackupDispatcher(shared).run())
+                while not self.cache.count(standbys.RESOURCE):
+                    await shared.next_change.wait()
+                from holdfast.control.backups.standby.worker import run_standbys
+
+                await run_standbys(shared, self.endpoint)
 
     def _take_inventory(self, _updates: object = None) -> None:
         cache = self.cache
@@ -88,4 +100,5 @@ class BackupComponent:
             [entry.message for entry in cache.list(backups.REPOSITORIES)],
             schedules,
             [entry.message for entry in newest if entry is not None],
+            [entry.message for entry in cache.list(standbys.RESOURCE)],
         )

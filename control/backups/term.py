@@ -45,6 +45,8 @@ class BackupTerm:
     clock: Callable[[], float]
     """Returns Unix seconds."""
     queue: BackupQueue = field(default_factory=BackupQueue)
+    sync_requests: dict[str, asyncio.Event] = field(default_factory=dict)
+    """The repositories to list at once, each with the event that is set afterwards."""
     next_change: asyncio.Event = field(default_factory=asyncio.Event)
     """Set by the next `notify`. Take it before you read the state, and then `wait` for it."""
 

@@ -63,8 +63,11 @@ class RepositoryWorker:
                     self._has_new_secret |= settings is not None and settings[1] != latest[1]
                     settings, self._is_open = latest, False
                     self._sync_at = self._delete_at = 0.0
-                if term.clock() >= self._sync_at:
+                request = term.sync_requests.pop(self._name, None)
+                if request or term.clock() >= self._sync_at:
                     await self._sync()
+                if request:
+                    request.set()
                 wake_at = min(self._sync_at, await self._delete() or self._sync_at)
                 await wait(change, wake_at - term.clock())
         finally:

@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     import numpy as np
     from prometheus_client.metrics_core import Metric
 
+    from holdfast.api.client import Endpoint
     from holdfast.control.access.ca import CertificateAuthority
     from holdfast.control.access.service_accounts import ServiceAccountTokens
     from holdfast.control.aggregation.catalog import DiscoveryCatalog
@@ -103,6 +104,8 @@ class LeaderDependencies:
     """Receives the scheduler's node table in each term."""
     ca: CertificateAuthority
     """The cluster CA, which is published to pods and signs CertificateSigningRequests."""
+    admin_endpoint: Callable[[], Endpoint]
+    """Returns the way to this cluster's API, with new administrator credentials."""
     account_tokens: ServiceAccountTokens
     """Signs the tokens in service account Secrets."""
     api_endpoints: ApiEndpointsReconciler
@@ -145,6 +148,7 @@ class LeaderComponents:
             cluster_file,
             config.restic_dir,
             deps.clock,
+            deps.admin_endpoint,
         )
 
     def components(self) -> list[Component]:

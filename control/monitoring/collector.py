@@ -10,7 +10,13 @@ from typing import TYPE_CHECKING
 from prometheus_client.process_collector import ProcessCollector
 
 from holdfast.control.metrics import ControlCollector, MetricDefinition
-from holdfast.control.monitoring import apiserver, backup_metrics, leader_metrics, raft_metrics
+from holdfast.control.monitoring import (
+    apiserver,
+    backup_metrics,
+    leader_metrics,
+    raft_metrics,
+    standby_metrics,
+)
 from holdfast.control.monitoring.families import gauge
 
 if TYPE_CHECKING:
@@ -87,6 +93,7 @@ def _families(sources: MetricSources) -> Iterator[Metric]:
         yield gauge("holdfast_gateway_connected", text, ("node",), connected)
     if status.leader:
         yield from backup_metrics.families(leader.backups.inventory)
+        yield from standby_metrics.families(leader.backups.inventory.standbys)
         yield from leader_metrics.workqueue_families(leader.workqueues, sources.clock())
         if leader.scheduler is not None:
             yield from leader_metrics.scheduler_families(leader.scheduler)

@@ -233,6 +233,13 @@ groups:
     annotations:
       summary: "The data of {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} cannot be restored from its backup."
 
+  - alert: HoldfastStandbyFailing
+    expr: min by (standby) (holdfast_standby_healthy) == 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A standby is failing or out of date. See `holdfast why standby/{{ $labels.standby }}`."
+
   - alert: HoldfastBackupFailing
     expr: min by (schedule) (holdfast_backup_schedule_healthy) == 0
     for: 15m

@@ -430,6 +430,20 @@ tests:
       exp_annotations:
         summary: "The data of shop/data cannot be restored from its backup."
 
+- name: HoldfastStandbyFailing
+  interval: 1m
+  input_series:
+  - series: holdfast_standby_healthy{standby="main"}
+    values: 1x30 0x30
+  alert_rule_test:
+  - {eval_time: 30m, alertname: HoldfastStandbyFailing}
+  - eval_time: 60m
+    alertname: HoldfastStandbyFailing
+    exp_alerts:
+    - exp_labels: {severity: warning, standby: main}
+      exp_annotations:
+        summary: "A standby is failing or out of date. See `holdfast why standby/main`."
+
 - name: HoldfastBackupFailing
   interval: 1m
   input_series:

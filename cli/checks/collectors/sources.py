@@ -15,8 +15,10 @@ from holdfast.cli.checks.collectors.peer_nodes import collect_peer_nodes
 from holdfast.cli.checks.collectors.restores import collect_restores
 from holdfast.cli.checks.collectors.runner import Collector, run_collectors
 from holdfast.cli.checks.collectors.scope import CheckScope
+from holdfast.cli.checks.collectors.standbys import collect_standbys
 from holdfast.cli.checks.evaluators.peer_nodes import PeerNodesFact
 from holdfast.cli.checks.evaluators.restores import RestoresFact
+from holdfast.cli.checks.evaluators.standbys import StandbysFact
 from holdfast.cli.checks.results import UnknownFact
 
 MACHINE: dict[type, Collector] = {
@@ -47,6 +49,7 @@ CLUSTER: dict[type, Collector] = {
     facts.FederationFact: collect_federation,
     facts.VolumeMovesFact: volume_moves.collect_volume_moves,
     RestoresFact: collect_restores,
+    StandbysFact: collect_standbys,
 }
 """Collectors that always run, even on a machine that is only a client of the cluster.
 

@@ -30,6 +30,7 @@ from holdfast.control.planning.diagnosis import (
     policies,
     services,
     snapshots,
+    standbys,
     storage,
     volume_moves,
 )
@@ -101,6 +102,7 @@ _BY_RESOURCE: Mapping[str, Examination] = {
     "backups.holdfast.dev": Examination(
         backups.diagnose_backup, configuration=backups.diagnose_configuration
     ),
+    "standbys.holdfast.dev": Examination(standbys.diagnose),
     "resourcequotas": Examination(policies.diagnose_quota),
     "certificatesigningrequests.certificates.k8s.io": Examination(policies.certificate_request),
 }

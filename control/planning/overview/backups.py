@@ -1,11 +1,11 @@
-"""Finds the backup repositories and schedules that do not work."""
+"""Finds the backup repositories, schedules and standbys that do not work."""
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api.objects import backups
+from holdfast.api.objects import backups, standbys
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
@@ -22,4 +22,7 @@ async def failures(scope: OverviewScope) -> AsyncIterator[tuple[CacheEntry, Any]
     async for entry in scope.entries(backups.SCHEDULES):
         condition = backups.failed_condition(entry.message)
         if condition and entry.message.spec.template.repository not in failing_repositories:
+            yield entry, condition
+    async for entry in scope.entries(standbys.RESOURCE):
+        if condition := standbys.problem(entry.message):
             yield entry, condition

@@ -11,6 +11,7 @@ from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors import sources
 from holdfast.cli.checks.evaluators.peer_nodes import PeerNodesFact
 from holdfast.cli.checks.evaluators.restores import RestoresFact
+from holdfast.cli.checks.evaluators.standbys import StandbysFact
 from holdfast.cli.checks.facts import CertificateSubject
 from holdfast.cli.checks.results import CheckResult, CheckStatus, UnknownFact, evaluate_checks
 from holdfast.cli.checks.table import CHECKS
@@ -383,6 +384,9 @@ PROBLEMS = [
         FAILURE,
         "shop/data cannot be restored: no room",
         "why pvc/data",
+    ),
+    Problem(
+        "standby", StandbysFact((("main", "", "too old"),)), FAILURE, "too old", "why standby/main"
     ),
     Problem(
         "pods",

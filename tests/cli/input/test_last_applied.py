@@ -92,6 +92,7 @@ BASES: dict[str, Tree] = {
         "spec": {"url": "/backups", "secretRef": {"namespace": "default", "name": "restic"}}
     },
     "backups.holdfast.dev": {"spec": {"repository": "main"}},
+    "standbys.holdfast.dev": {"spec": {"repository": "main"}},
     "backupschedules.holdfast.dev": {
         "spec": {"schedule": "@daily", "template": {"repository": "main"}}
     },
