@@ -39,6 +39,7 @@ class StandbyReason(StrEnum):
     NO_BACKUP = "NoBackup"
     TOO_OLD = "BackupTooOld"
     REPOSITORY = "RepositoryNotReady"
+    NODE = "NodeNotReady"
     FAILED = "RestoreFailed"
     BLOCKED = "PromotionBlocked"
     INCOMPLETE = "PromotionIncomplete"

@@ -149,6 +149,9 @@ def stop(target: ClusterTarget, name: str | None) -> None:
     async def run(client: Client) -> None:
         standby = await _select_one(client, name)
         meta = standby.metadata
+        if standby.status.phase == StandbyPhase.PROMOTING:
+            message = f"standby {meta.name} is creating its objects: stop it when it is promoted"
+            raise ApiError(Reason.CONFLICT, message)
         await client.delete(standbys.RESOURCE, meta.name, uid=meta.uid)
         click.echo(f"standby.holdfast.dev/{meta.name} deleted; what it has restored stays")
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 import copy
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError, Reason
@@ -34,10 +34,12 @@ if TYPE_CHECKING:
     from holdfast.api.standbys.v1.standbys_pb2 import Standby
 
 OWNER = "holdfast.dev/standby"
+"""The standby's UID and the object's name, so that a user's copy of the object does not count."""
 DATA = "holdfast.dev/standby-data"
 """A claim annotation: the `VolumeSource` whose files the volume has, once the claim is filled."""
 INCOMING = "holdfast.dev/standby-incoming"
 """A claim annotation: the `VolumeSource` by which a node may already have replaced those files."""
+FOREIGN = "was not restored by this standby, and keeps its own data"
 WARNINGS_MAX = 20
 
 _RBAC = "rbac.authorization.k8s.io"
@@ -145,10 +147,20 @@ def is_passive(item: RestoreItem) -> bool:
     return item.key.resource in _PASSIVE
 
 
+def owner_mark(uid: str, key: BulkKey) -> str:
+    """Return the value of `OWNER` for an object of the standby with this UID."""
+    return f"{uid} {key.namespace}/{key.name}"
+
+
+def owns(uid: str, key: BulkKey, message: Any) -> bool:
+    """Return whether the standby with this UID has restored an object."""
+    return bool(message.metadata.annotations.get(OWNER) == owner_mark(uid, key))
+
+
 def marked(item: RestoreItem, uid: str) -> RestoreItem:
     """Return a copy of the item whose object belongs to the standby with this UID."""
     tree = {**item.tree, "metadata": copy.deepcopy(item.tree["metadata"])}
-    tree["metadata"]["annotations"][OWNER] = uid
+    tree["metadata"]["annotations"][OWNER] = owner_mark(uid, item.key)
     return replace(item, tree=tree)
 
 
@@ -164,7 +176,7 @@ def following_plan(
         current = existing.get(key)
         if current is not None and exclusions.is_default_account(key, current):
             return is_own(BulkKey(NAMESPACES, "", key.namespace))
-        return current is None or annotation(current, OWNER) == uid
+        return current is None or annotation(current, OWNER) == owner_mark(uid, key)
 
     prepared = [
         replace(marked(item, uid) if is_own(item.key) else item, saved={"metadata": {}})
@@ -192,7 +204,7 @@ def promotion_plan(
         if current is None:
             action = RestoreAction.CREATE
         else:
-            is_own = annotation(current, OWNER) == uid
+            is_own = annotation(current, OWNER) == owner_mark(uid, item.key)
             action = RestoreAction.RESTORED if is_own else RestoreAction.KEEP
         items.append(replace(marked(item, uid), action=action, existing=current))
     return RestorePlan(target.contents.name, items, {}, ())
@@ -208,8 +220,8 @@ def mismatch(claim: core.PersistentVolumeClaim | None, source: VolumeSource, uid
     """Return how a claim differs from one that has exactly these files, or ""."""
     if claim is None or claim.metadata.HasField("deletionTimestamp"):
         return "has no data"
-    if claim.metadata.annotations.get(OWNER) != uid:
-        return "was not restored by this standby, and keeps its own data"
+    if not owns(uid, BulkKey(claims.CLAIMS, claim.metadata.namespace, claim.metadata.name), claim):
+        return FOREIGN
     data = recorded_source(claim, DATA)
     if data is None or restores.state(claim) != restores.RestoreReason.RESTORED:
         return "has no data"

@@ -131,7 +131,7 @@ class StandbyObjects:
     async def _delete(self, key: BulkKey) -> None:
         """Delete an object if it belongs to the standby."""
         entry = self._term.cache.get(*key)
-        if entry is None or entry.message.metadata.annotations.get(decisions.OWNER) != self._uid:
+        if entry is None or not decisions.owns(self._uid, key, entry.message):
             return
         intent = Intent(IntentVerb.DELETE, *key, expect_revision=entry.revision)
         error = await self._term.commit(intent)

@@ -25,7 +25,7 @@ from holdfast.api.objects.storage.restores import RestoreReason
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeLocation, VolumeRestore, VolumeTask
 from holdfast.control.backups import access, populate_steps
 from holdfast.control.backups.standby import decisions, placement
-from holdfast.control.backups.standby.decisions import DATA, INCOMING, OWNER, claim_text
+from holdfast.control.backups.standby.decisions import DATA, INCOMING, claim_text
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.persistentvolume import local_provisioner
 from holdfast.control.registry.intents import Intent, IntentVerb
@@ -58,7 +58,7 @@ class StandbyVolumes:
         return {
             BulkKey(*entry.key): entry.message
             for entry in self._cache.list(claims.CLAIMS)
-            if entry.message.metadata.annotations.get(OWNER) == self._uid
+            if decisions.owns(self._uid, BulkKey(*entry.key), entry.message)
         }
 
     def local_classes(self, target: StandbyTarget) -> dict[BulkKey, Any]:
@@ -83,12 +83,24 @@ class StandbyVolumes:
             and (text := decisions.mismatch(claim, source, self._uid))
         ]
 
+    def unready_node(self, keys: Iterable[BulkKey]) -> str:
+        """Return a sentence about the first of these claims whose node is not ready, or ""."""
+        for key in keys:
+            if claim := self._claim(key):
+                node = self._cache.get("nodes", "", name := self._node(claim))
+                if node is None or not readiness.node_ready(node.message):
+                    return f'{claim_text(key)}: its node "{name}" is not ready'
+        return ""
+
     async def refresh(self, target: StandbyTarget, backup: Backup) -> list[str]:
         """Give all built-in volumes the backup's files, and return warnings.
 
         New claims come first, and all nodes must be ready, so that a failure rarely leaves the
         existing volumes with the files of different backups.
         """
+        for key in target.sources:
+            if (claim := self._claim(key)) and not decisions.owns(self._uid, key, claim):
+                raise _failure(key, f"it {decisions.FOREIGN}")
         await self.remove_unfilled(target)
         classes, own = self.local_classes(target), self.own_claims()
         nodes = {key: self._node(own[key]) for key in classes if key in own}
@@ -97,18 +109,14 @@ class StandbyVolumes:
         for item in items:
             if self._claim(item.key) is None:
                 await self._create(item, target.sources[item.key], nodes[item.key])
-        own = self.own_claims()
-        items = [item for item in items if item.key in own]
         await self._wait_until_filled(item.key for item in items)
         outdated = [
             item.key
             for item in items
             if decisions.mismatch(self._claim(item.key), target.sources[item.key], self._uid)
         ]
-        for key in outdated:
-            node = self._cache.get("nodes", "", nodes[key])
-            if node is None or not readiness.node_ready(node.message):
-                raise _failure(key, f'its node "{nodes[key]}" is not ready')
+        if problem := self.unready_node(outdated):
+            raise ApiError(Reason.NOT_READY, problem)
         for item in items:
             warnings += await self._update_settings(item)
         slots = asyncio.Semaphore(REFRESHES_MAX)
@@ -164,7 +172,7 @@ class StandbyVolumes:
     async def _choose_nodes(
         self, target: StandbyTarget, classes: Mapping[BulkKey, Any], nodes: dict[BulkKey, str]
     ) -> list[str]:
-        """Add a node for each new claim to `nodes`. Return a warning for each pod that fits none."""
+        """Add each new claim's node to `nodes`. Return a warning for each pod that fits none."""
         if not classes:
             return []
         view, rng, slices = await self._cluster_model(), np.random.default_rng(0), Slices()
@@ -210,10 +218,12 @@ class StandbyVolumes:
     async def _create(self, item: RestoreItem, source: VolumeSource, node: str) -> None:
         if not node:
             raise _failure(item.key, "no node can take its volume")
-        claim, _ = codec.from_json(core.PersistentVolumeClaim, item.tree)
+        claim, _ = codec.from_json(
+            core.PersistentVolumeClaim, decisions.marked(item, self._uid).tree
+        )
         annotations = claim.metadata.annotations
         annotations.pop(restores.WAIT_FOR_POD, None)
-        annotations.update({OWNER: self._uid, DATA: source.text, claims.SELECTED_NODE: node})
+        annotations.update({DATA: source.text, claims.SELECTED_NODE: node})
         if error := await self._term.commit(Intent(IntentVerb.CREATE, *item.key, claim)):
             raise _failure(item.key, error.message)
 
@@ -279,8 +289,7 @@ class StandbyVolumes:
                 break
             except ApiError as error:
                 if error.reason is not Reason.UNAVAILABLE:  # The task has changed nothing.
-                    is_uncertain = earlier is not None and earlier != source
-                    text = earlier.text if earlier and is_uncertain else ""
+                    text = earlier.text if earlier and earlier != source else ""
                     await self._annotate(key, {INCOMING: text})
                 elif self._term.clock() < deadline:
                     await asyncio.sleep(POLL_S)
@@ -302,7 +311,7 @@ class StandbyVolumes:
     async def _change(self, key: BulkKey, change: Callable[[Any], None]) -> None:
         while True:
             entry = self._cache.get(*key)
-            if entry is None or entry.message.metadata.annotations.get(OWNER) != self._uid:
+            if entry is None or not decisions.owns(self._uid, key, entry.message):
                 raise _failure(key, "it has been deleted or replaced")
             intents = updates.update_object(entry, change).intents
             error = await self._term.commit(intents[0]) if intents else None

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import TYPE_CHECKING
 
 import structlog
@@ -31,11 +31,14 @@ from holdfast.control.backups.term import wait
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup
+    from holdfast.api.bulk.batching import BulkKey
     from holdfast.api.client import Endpoint
     from holdfast.control.backups.term import BackupTerm
 
 RETRY_S_MIN, RETRY_S_MAX = 5.0, 300.0
 """The limits of the wait after a failed attempt, which doubles each time."""
+RECHECK_S = 30.0
+"""How often the restored claims and their nodes are checked between two backups."""
 ANSWER_S = 60.0
 """How long a promotion waits for the repository's list of backups."""
 CATCH_UP_ATTEMPTS = 2
@@ -64,7 +67,7 @@ async def run_standbys(term: BackupTerm, endpoint: Callable[[], Endpoint]) -> No
             for key in workers.keys() - wanted.keys():
                 worker = workers.pop(key)
                 worker.cancel()
-                await asyncio.wait([worker])
+                await asyncio.gather(worker, return_exceptions=True)
                 if all(uid != key[0] for uid, _ in wanted):
                     tasks.create_task(StandbyVolumes(term, key[0]).cancel_replacements())
             for key in wanted.keys() - workers.keys():
@@ -85,6 +88,8 @@ class StandbyWorker:
         self._volumes = StandbyVolumes(term, standby.metadata.uid)
         self._restored_id = ""
         """The backup that this worker has restored without a failure."""
+        self._local_claims: Collection[BulkKey] = ()
+        """That backup's claims with built-in volumes."""
 
     @property
     def _standby(self) -> Standby:
@@ -116,6 +121,8 @@ class StandbyWorker:
     async def _follow(self) -> None:
         """Restore the newest backup if that is needed, and wait for a change."""
         change, absence = self._term.next_change, ""
+        if not all(self._term.cache.get(*key) for key in self._local_claims):
+            self._restored_id = ""
         try:
             backup = self._newest()
         except ApiError as error:
@@ -125,7 +132,9 @@ class StandbyWorker:
                 await self._restore(backup)
         standby, now = self._standby, self._term.clock()
         too_old_at = standby.status.backup.startTime.seconds + standby.spec.maxAgeSeconds
-        if problem := self._repository_problem():
+        if problem := self._volumes.unready_node(self._local_claims):
+            await self._report(StandbyReason.NODE, problem)
+        elif problem := self._repository_problem():
             await self._report(StandbyReason.REPOSITORY, problem)
         elif absence:
             await self._report(StandbyReason.NO_BACKUP, absence)
@@ -134,7 +143,7 @@ class StandbyWorker:
             await self._report(StandbyReason.TOO_OLD, f"{text}: check the other cluster's schedule")
         else:
             await self._report(StandbyReason.UP_TO_DATE, "")
-        await wait(change, too_old_at - now if now < too_old_at else None)
+        await wait(change, min(too_old_at - now, RECHECK_S) if now < too_old_at else RECHECK_S)
 
     def _newest(self) -> Backup:
         standby, cache = self._standby, self._term.cache
@@ -161,14 +170,13 @@ class StandbyWorker:
             await self._set_status(lambda status: status.nextBackup.CopyFrom(reference))
             await self._objects().update(target, decisions.FOUNDATIONS)
             warnings = await self._volumes.refresh(target, backup)
-            problems = self._volumes.mismatches(target)
-            if not problems:
-                problems = await self._settle(target, backup, warnings)
+            problems = await self._settle(target, backup, warnings)
         except (ApiError, ResticError) as error:
             problems = [error.message]
         if problems:
             raise ApiError(Reason.NOT_READY, f"{text} failed: {_first(problems)}")
         self._restored_id = backup.status.id
+        self._local_claims = list(self._volumes.local_classes(target))
 
     async def _settle(
         self, target: StandbyTarget, backup: Backup, warnings: Sequence[str], *, final: bool = False
@@ -226,8 +234,7 @@ class StandbyWorker:
                 candidates.append((self._volumes.mismatches(target), target, stashed[0]))
         if not candidates:
             raise ApiError(Reason.NOT_READY, f"no backup has been restored, and {obstacle}")
-        complete = (candidate for candidate in candidates if not candidate[0])
-        mismatches, target, backup = next(complete, candidates[-1])
+        mismatches, target, backup = min(candidates, key=lambda candidate: len(candidate[0]))
         name = backup.metadata.name
         if mismatches and not force:
             message = (

@@ -33,10 +33,10 @@ def backup(name: str, taken_at: int, cluster: str = "east") -> Backup:
     return message
 
 
-def settings(color: str, owner: str = "") -> dict[str, Any]:
+def settings(color: str, owner: str = "", key: BulkKey = SETTINGS) -> dict[str, Any]:
     metadata = {"name": "settings", "namespace": "shop", "annotations": {}, "labels": {}}
     if owner:
-        metadata["annotations"] = {OWNER: owner}
+        metadata["annotations"] = {OWNER: decisions.owner_mark(owner, key)}
     return {"metadata": metadata, "data": {"color": color}}
 
 
@@ -82,6 +82,7 @@ def test_only_passive_objects_precede_the_promotion(resource, spec, is_passive) 
         (settings("blue", "uid"), RestoreAction.SAME, RestoreAction.RESTORED),
         (settings("red"), RestoreAction.KEEP, RestoreAction.KEEP),
         (settings("blue"), RestoreAction.SAME, RestoreAction.KEEP),
+        (settings("red", "uid", CLAIM), RestoreAction.KEEP, RestoreAction.KEEP),  # a copy
         (settings("red", "earlier-standby"), RestoreAction.KEEP, RestoreAction.KEEP),
     ],
 )
@@ -108,7 +109,8 @@ def test_it_replaces_only_its_own_objects_and_only_before_the_promotion(
     ],
 )
 def test_a_claim_matches_only_if_its_files_are_certain(annotations, reason, text) -> None:
-    claim = core.PersistentVolumeClaim(metadata={"annotations": {OWNER: "uid", **annotations}})
+    claim = core.PersistentVolumeClaim(metadata={"namespace": "shop", "name": "data"})
+    claim.metadata.annotations.update({OWNER: decisions.owner_mark("uid", CLAIM), **annotations})
     claim.status.conditions.add(type=restores.CONDITION, reason=reason)
     mismatch = decisions.mismatch(claim, VolumeSource("new", "2"), "uid")
     assert mismatch.startswith(text)

@@ -263,7 +263,7 @@ def test_the_alerts_use_metrics_that_exist(shipped: Prometheus) -> None:
     )
     names.remove("kube_persistentvolumeclaim_status_condition")  # No claim here has a condition.
     # This cluster uses none of these features.
-    unused = "gateway|tls_secret|volumemove|federationmember|volumesnapshot|backup"
+    unused = "gateway|tls_secret|volumemove|federationmember|volumesnapshot|backup|standby"
     shipped.wait_for_data([name for name in names if not re.search(unused, name)])
     shipped.wait_for_data(['ALERTS{alertname="HoldfastPodsUnschedulable"}'])
 
