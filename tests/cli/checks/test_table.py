@@ -60,6 +60,7 @@ HEALTHY: dict[type, Any] = {
         facts.CertificatesFact(NOW, (ADMIN, AGENT, CA_CERTIFICATE)),
         CLUSTER,
         RestoresFact(1, ()),
+        StandbysFact((("main", "it holds the backup nightly", ""),)),
         facts.SharedServicesFact({"serviceexport web -n shop": []}),
         PeerNodesFact(2),
         facts.TokensFact((TOKEN,)),

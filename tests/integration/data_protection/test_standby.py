@@ -144,7 +144,8 @@ def test_a_standby_follows_and_takes_over(tmp_path, case):
             until(
                 lambda: standby.attempt(HOLDFAST, "standby", "status").returncode, "a block", WAIT_S
             )
-            mixture = "shop/files has the data of the backup second"
+            # An interrupted attempt leaves it open whether the files were replaced.
+            mixture = "of the backup third, but claim shop/files has the data of"
             assert mixture in standby.refused("standby", "promote")
             assert not names(standby, "statefulsets")
             assert mixture in run(standby, "standby promote --yes --force")
