@@ -22,6 +22,7 @@ from holdfast.cli.checks.evaluators.multicluster import check_services
 from holdfast.cli.checks.evaluators.peer_nodes import PeerNodesFact, check_peer_nodes
 from holdfast.cli.checks.evaluators.placements import check_placements
 from holdfast.cli.checks.evaluators.restores import RestoresFact, check_restores
+from holdfast.cli.checks.evaluators.standbys import StandbysFact, check_standbys
 from holdfast.cli.checks.evaluators.volume_moves import check_volume_moves
 from holdfast.cli.checks.results import HealthCheck
 
@@ -115,4 +116,5 @@ CHECKS: tuple[HealthCheck[Any], ...] = (
     ),
     HealthCheck("restores", "claims that are filled from backups", RestoresFact, check_restores),
     HealthCheck("placements", "stalled Placements", facts.PlacementsFact, check_placements),
+    HealthCheck("standby", "the backups that standbys hold", StandbysFact, check_standbys),
 )

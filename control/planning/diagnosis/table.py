@@ -30,6 +30,7 @@ from holdfast.control.planning.diagnosis import (
     policies,
     services,
     snapshots,
+    standbys,
     storage,
     volume_moves,
 )
@@ -103,6 +104,7 @@ _BY_RESOURCE: Mapping[str, Examination] = {
         backups.diagnose_backup, configuration=backups.diagnose_configuration
     ),
     placements.RESOURCE: Examination(placement_diagnosis.diagnose),
+    "standbys.holdfast.dev": Examination(standbys.diagnose),
     "resourcequotas": Examination(policies.diagnose_quota),
     "certificatesigningrequests.certificates.k8s.io": Examination(policies.certificate_request),
 }

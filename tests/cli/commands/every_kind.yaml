@@ -39,6 +39,7 @@
 - {kind: Backup, spec: {repository: missing, retrySeconds: 0}}
 - {kind: PlacedObject, spec: {name: web}}
 - {kind: PlacementReport, report: {phase: Ready}}
+- {kind: Standby, spec: {repository: missing}}
 - {kind: PriorityClass, value: 5}
 - {kind: PodGroup, spec: {schedulingPolicy: {gang: {minCount: 2}}}}
 - {kind: EndpointSlice, addressType: IPv4, endpoints: [{addresses: [192.0.2.1]}]}
