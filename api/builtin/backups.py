@@ -82,9 +82,7 @@ def _scope(backup: Backup, _now: float) -> str:
 def _phase(backup: Backup, _now: float) -> str:
     from holdfast.api.objects import backups
 
-    if backups.is_deleted(backup):
-        return "Deleting"
-    return "Damaged" if backups.damage(backup) else backup.status.phase
+    return backups.shown_phase(backup)
 
 
 def _claims(backup: Backup, _now: float) -> str:

@@ -93,6 +93,13 @@ def is_good(backup: Backup) -> bool:
     return is_completed and not is_deleted(backup) and not damage(backup)
 
 
+def shown_phase(backup: Backup) -> str:
+    """Return the phase for a table, which can also be Deleting or Damaged."""
+    if is_deleted(backup):
+        return "Deleting"
+    return "Damaged" if damage(backup) else backup.status.phase
+
+
 def unreadable_reason(backup: Backup) -> str:
     """Return why nothing can be restored from the backup, or ""."""
     name, status = backup.metadata.name, backup.status

@@ -1,4 +1,4 @@
-"""Run the code of `rollout restart`, `undo`, `history` and `drain` for the page, as the user."""
+"""Run the code of `rollout`, `drain` and `backup list` for the page, as the user."""
 
 from __future__ import annotations
 
@@ -8,11 +8,13 @@ from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.api import drain
+from holdfast.api.client import Client
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
 from holdfast.api.rollout import history
 from holdfast.api.rollout.status import CHANGE_CAUSE
 from holdfast.control.cache.served_kinds import by_resource
+from holdfast.control.dashboard.backups import list_backups
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.viewer import DashboardViewer, Send
 
@@ -92,6 +94,8 @@ async def _drain(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
     if fields.flag("dryRun"):
         for pod in pods:
             await send({"line": f"would evict pod {pod.metadata.namespace}/{pod.metadata.name}"})
+        if claims := await _stranded_claims(client, name, pods):
+            await send({"claims": claims})
         return
     if await drain.set_unschedulable(client, node, True):
         await send({"line": f"node/{name} cordoned"})
@@ -106,6 +110,17 @@ async def _drain(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
     finally:
         eviction.cancel()
     await send({"line": f"node/{name} drained"})
+
+
+async def _stranded_claims(client: Client, node: str, pods: list[Any]) -> list[str]:
+    """Return the claims of these pods whose data stays on the node, as NAMESPACE/NAME."""
+    from holdfast.api import volume_moves
+
+    try:
+        claims = await volume_moves.claims_to_move(client, node, pods, include_unused=False)
+    except ApiError:  # A drain needs no permission to list volumes.
+        return []
+    return ["/".join(claim) for claim in claims]
 
 
 class _DrainProgress:
@@ -125,4 +140,10 @@ class _DrainProgress:
             self.lines.put_nowait(f"pods that are not deleted yet: {remaining}")
 
 
-_ACTIONS = {"restart": _restart, "undo": _undo, "revisions": _revisions, "drain": _drain}
+_ACTIONS = {
+    "restart": _restart,
+    "undo": _undo,
+    "revisions": _revisions,
+    "drain": _drain,
+    "backups": list_backups,
+}

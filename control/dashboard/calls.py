@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
 from typing import Any
 
 import grpc
@@ -45,12 +47,17 @@ async def call_method(viewer: DashboardViewer, fields: JsonFields, send: Send) -
     path = f"/{method.containing_service.full_name}/{method.name}"
     read = message_factory.GetMessageClass(method.output_type).FromString
     if method.server_streaming:
-        await _stream(viewer.client, path, request, read, send)
+        async with aclosing(stream_replies(viewer.client, path, request, read)) as replies:
+            async for reply in replies:
+                await _send_message(reply, send)
     else:
         await _send_message(await viewer.client.unary(path, request, read), send)
 
 
-async def _stream(client: Client, path: str, request: Any, read: Any, send: Send) -> None:
+async def stream_replies(
+    client: Client, path: str, request: Any, read: Any
+) -> AsyncGenerator[Any, None]:
+    """Yield the replies of a streaming method of the leader. Raises ApiError."""
     await client.find_leader()
     address = client.address
     call = client.channel.unary_stream(path, decoding.serialize, read)(
@@ -58,7 +65,7 @@ async def _stream(client: Client, path: str, request: Any, read: Any, send: Send
     )
     try:
         async for reply in call:
-            await _send_message(reply, send)
+            yield reply
     except grpc.aio.AioRpcError as error:
         raise client.refusal(error, address) from None
     finally:

@@ -51,6 +51,26 @@ interface WorkloadRevision {
   current: boolean;
 }
 
+interface BackupRow {
+  name: string;
+  phase: string;
+  message: string;
+  time: number;
+  repository: string;
+  schedule: string;
+  namespaces: string[];
+  bytes: number;
+  savedClaims: number;
+  warningCount: number;
+  warnings: string[];
+  skippedCount: number;
+  skipped: { claim: string; message: string }[];
+}
+interface BackupRows {
+  backups: BackupRow[];
+  total: number;
+}
+
 interface Proposal {
   text: string;
   lines: string[];

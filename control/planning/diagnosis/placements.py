@@ -56,6 +56,9 @@ def diagnose(
         diagnosis.add("the coordinator has not seen its latest change yet")
     elif ready.status != "True" and not status.unready:
         diagnosis.add(ready.message)
+        if not status.clusters:
+            hint = "compare spec.clusters with the members' names and labels"
+            diagnosis.suggest(hint, "holdfast federation list")
     for unready in status.unready[:TEMPLATES_MAX]:
         diagnosis.add(placements.unready_text(unready))
         _suggest_member(context, entry, unready, diagnosis)

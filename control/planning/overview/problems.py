@@ -220,12 +220,22 @@ async def _claim_problems(scope: OverviewScope) -> list[_ListedProblem]:
         if cause := claim_fault(scope, entry):
             phase, since = entry.message.status.phase, entry.message.metadata.creationTimestamp
             known_since = 0 if phase == "Lost" else since.seconds
-            problems.append(_ListedProblem(_Severity.CLAIM, entry, phase, known_since, cause))
+            summary = _claim_summary(entry)
+            problems.append(_ListedProblem(_Severity.CLAIM, entry, summary, known_since, cause))
     async for entry in scope.entries(moves.RESOURCE):
         if cause := volume_moves.fault(entry.message, scope.caller.now):
             phase, ended = entry.message.status.phase, entry.message.status.completionTime
             problems.append(_ListedProblem(_Severity.PARTIAL, entry, phase, ended.seconds, cause))
     return problems
+
+
+def _claim_summary(entry: CacheEntry) -> str:
+    """Return the state of a faulty claim. One that waits for its data can already be Bound."""
+    claim = entry.message
+    if claim.status.phase != "Lost" and restores.is_incomplete(claim):
+        has_failed = restores.state(claim) == restores.RestoreReason.FAILED
+        return "Restore failed" if has_failed else "Not restored yet"
+    return "Not copied yet" if claim.status.phase == "Bound" else str(claim.status.phase)
 
 
 async def _snapshot_problems(scope: OverviewScope) -> list[_ListedProblem]:

@@ -42,8 +42,9 @@ def axe_source() -> str:
 class BrowserTab:
     """A tab with its own storage. `errors` collects its exceptions and console errors."""
 
-    def __init__(self, page: Page) -> None:
+    def __init__(self, page: Page, origin: str = ORIGIN) -> None:
         self.page = page
+        self.origin = origin
         self.errors: list[str] = []
         page.on("pageerror", lambda error: self.errors.append(f"{error}\n{error.stack}"))
         page.on("console", self._record)
@@ -56,7 +57,7 @@ class BrowserTab:
 
     def open(self, fragment: str) -> None:
         """Go to a page, such as "/nodes"."""
-        self.page.goto(f"{ORIGIN}/dashboard/#{fragment}")
+        self.page.goto(f"{self.origin}/dashboard/#{fragment}")
 
     def sign_in(self, token: str) -> None:
         """Paste a token into the login page."""
@@ -86,10 +87,10 @@ class BrowserTab:
 
 
 @contextlib.contextmanager
-def chromium(lab: Cluster) -> Iterator[Browser]:
-    """Yield a browser that runs in the cluster's network namespace."""
+def chromium(lab: Cluster | None = None) -> Iterator[Browser]:
+    """Yield a browser that runs in the cluster's network namespace, or else in the test's."""
     expect.set_options(timeout=TIMEOUT_MS)
-    with lab.home.entered():
+    with lab.home.entered() if lab else contextlib.nullcontext():
         playwright = sync_playwright().start()
     try:
         browser = playwright.chromium.launch(executable_path=CHROMIUM, args=["--no-proxy-server"])
@@ -100,12 +101,12 @@ def chromium(lab: Cluster) -> Iterator[Browser]:
 
 
 @contextlib.contextmanager
-def browser_tab(browser: Browser) -> Iterator[BrowserTab]:
+def browser_tab(browser: Browser, origin: str = ORIGIN) -> Iterator[BrowserTab]:
     """Yield a new tab, and assert afterwards that it logged no error."""
     with browser.new_context(
         ignore_https_errors=True, viewport={"width": 1440, "height": 900}, reduced_motion="reduce"
     ) as context:
         context.set_default_timeout(TIMEOUT_MS)
-        tab = BrowserTab(context.new_page())
+        tab = BrowserTab(context.new_page(), origin)
         yield tab
         assert not tab.errors, "\n".join(tab.errors)

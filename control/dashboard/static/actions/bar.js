@@ -27,6 +27,7 @@ const LOSSES = new Map([
     "PersistentVolumeClaim",
     "The volume's data is deleted too, unless its reclaim policy is Retain.",
   ],
+  ["Backup", "The backup's data is deleted from its repository, unless that is read-only."],
   ["Node", "The node's pods are deleted without regard to disruption budgets. Drain it first."],
 ]);
 

@@ -1,5 +1,6 @@
 // The dialog that drains a node. It shows a dry run for the chosen options, and then the progress.
 import { subscribe } from "../client/socket.js";
+import { Snippet } from "../panels/diagnosis.js";
 import { Button } from "../ui/controls.js";
 import { Dialog } from "../ui/dialog.js";
 import { plural, sentence } from "../ui/format.js";
@@ -13,7 +14,7 @@ const OPTIONS = /** @type {const} */ ([
   ["deleteEmptyDirData", "--delete-emptydir-data", "Also evict pods that lose emptyDir data"],
 ]);
 
-/** @typedef {{lines: string[], done?: boolean, error?: Failure}} Progress */
+/** @typedef {{lines: string[], claims?: string[], done?: boolean, error?: Failure}} Progress */
 
 /**
  * Run a drain for as long as the component exists, and again if `action` changes.
@@ -35,7 +36,8 @@ function useDrain(action, isStopped) {
       { action },
       {
         once: true,
-        onData: ({ line }) => update({ lines: [...progress.lines, line].slice(-LINES_MAX) }),
+        onData: ({ line, claims }) =>
+          update(claims ? { claims } : { lines: [...progress.lines, line].slice(-LINES_MAX) }),
         onDone: () => update({ done: true }),
         onError: (error) => update({ error }),
       },
@@ -50,6 +52,7 @@ export function DrainDialog({ target, onClose }) {
   const [stage, setStage] = useState(/** @type {"dryRun" | "started" | "stopped"} */ ("dryRun"));
   const dryRun = stage === "dryRun";
   const progress = useDrain({ verb: "drain", ...target, ...options, dryRun }, stage === "stopped");
+  const flags = OPTIONS.filter(([name]) => options[name]).map(([, flag]) => flag);
   const isRunning = stage === "started" && !progress.done && !progress.error;
   // This button takes the place of "Drain", so the second half of a double click lands on it.
   /** @param {MouseEvent} event */
@@ -77,7 +80,7 @@ export function DrainDialog({ target, onClose }) {
           `,
           )}
         </div>
-        <${DryRun} ...${progress} />
+        <${DryRun} ...${progress} command=${["holdfast drain", target.name, "--move-volumes --ignore-daemonsets", ...flags].join(" ")} />
       `
           : html`<${DrainProgress} ...${progress} isRunning=${isRunning} />`
       }
@@ -85,8 +88,8 @@ export function DrainDialog({ target, onClose }) {
   `;
 }
 
-/** @param {Progress} props */
-function DryRun({ lines, done, error }) {
+/** @param {Progress & {command: string}} props */
+function DryRun({ lines, claims, done, error, command }) {
   if (error) return html`<${Notice} tone="bad">${sentence(error.message)}<//>`;
   if (!done) return html`<${Loading} />`;
   const warnings = lines.filter((line) => line.startsWith(WARNING));
@@ -94,6 +97,15 @@ function DryRun({ lines, done, error }) {
   return html`
     <h3>Dry run: ${pods.length ? plural(pods.length, "pod") : "no pods"} would be evicted</h3>
     ${pods.length > 0 && html`<pre class="code output" tabindex="0" role="region" aria-label="Pods to evict">${pods.map((line) => line.split(" ").at(-1)).join("\n")}</pre>`}
+    ${
+      claims &&
+      html`
+      <h3>${plural(claims.length, "volume")} would stay on this node</h3>
+      <pre class="code output" tabindex="0" role="region" aria-label="Volumes that stay">${claims.join("\n")}</pre>
+      <p>Their pods cannot run on other nodes. To move the data first, run this instead:</p>
+      <${Snippet} text=${command} />
+    `
+    }
     <${Warnings} warnings=${warnings.map((line) => line.slice(WARNING.length))} />
   `;
 }

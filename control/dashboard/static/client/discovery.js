@@ -17,6 +17,14 @@ export const WORKLOADS = [
   "replicasets.apps",
 ];
 
+export const BACKUPS = "backups.holdfast.dev";
+export const SCHEDULES = "backupschedules.holdfast.dev";
+export const REPOSITORIES = "backuprepositories.holdfast.dev";
+export const STANDBYS = "standbys.holdfast.dev";
+export const MEMBERS = "federationmembers.holdfast.dev";
+export const PLACEMENTS = "placements.holdfast.dev";
+export const SERVICE_IMPORTS = "serviceimports.multicluster.x-k8s.io";
+
 /**
  * @typedef {object} Kind
  * @property {string} resource Such as "pods" or "deployments.apps".

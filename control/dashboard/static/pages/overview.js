@@ -4,11 +4,12 @@ import { may } from "../client/rights.js";
 import { RecentChanges } from "../panels/changes.js";
 import { Diagnosis } from "../panels/diagnosis.js";
 import { ClusterLoad } from "../panels/load.js";
-import { href, namespace, objectHref, route, setQuery } from "../shell/router.js";
+import { href, namespace, objectHref } from "../shell/router.js";
 import { Button } from "../ui/controls.js";
 import { count, plural, sentence } from "../ui/format.js";
 import { Icon } from "../ui/icons.js";
 import { Bar, Card, PageHeader } from "../ui/layout.js";
+import { Pager, currentPage } from "../ui/pager.js";
 import { EmptyState, whenLoaded } from "../ui/states.js";
 import { Age, healthStyle } from "../ui/text.js";
 import { html, useState } from "../vendor/core.js";
@@ -25,7 +26,7 @@ const GROUPS = {
 };
 
 export function OverviewPage() {
-  const page = Math.max(Math.floor(Number(route.value.query.page)) || 1, 1);
+  const page = currentPage();
   const request = { namespace: namespace.value, offset: (page - 1) * PAGE_SIZE, limit: PAGE_SIZE };
   /** @type {import("../client/hooks.js").Loaded<ProblemsReply>} */
   const problems = useCall("Overview/Problems", request, { identity: request.namespace });
@@ -87,17 +88,6 @@ function Problem({ problem: { object, cause, sinceTime, why }, startsOpen }) {
       </div>
       ${isOpen && why && html`<div class="problem-body"><${Diagnosis} reply=${why} /></div>`}
     </article>
-  `;
-}
-
-/** @param {{page: number, pages: number}} props */
-function Pager({ page, pages }) {
-  return html`
-    <div class="row">
-      <span class="muted spacer">Page ${page} of ${Math.max(pages, page)}</span>
-      <${Button} disabled=${page <= 1} onClick=${() => setQuery({ page: String(page - 1) })}>Previous<//>
-      <${Button} disabled=${page >= pages} onClick=${() => setQuery({ page: String(page + 1) })}>Next<//>
-    </div>
   `;
 }
 

@@ -11,8 +11,10 @@ const OTHERS_AFTER_MS = 1_500;
 const PAGES = {
   application: async () => (await import("./application.js")).ApplicationPage,
   applications: async () => (await import("./applications.js")).ApplicationsPage,
+  backups: async () => (await import("./backups.js")).BackupsPage,
   changes: async () => (await import("./changes.js")).ChangesPage,
   create: async () => (await import("./create.js")).CreatePage,
+  federation: async () => (await import("./federation.js")).FederationPage,
   list: async () => (await import("./list.js")).ListPage,
   logs: async () => (await import("./logs.js")).LogsPage,
   nodes: async () => (await import("./nodes.js")).NodesPage,
@@ -21,7 +23,16 @@ const PAGES = {
   resources: async () => (await import("./kinds.js")).KindsPage,
 };
 /** The pages whose path is their name. */
-const SECTIONS = ["applications", "changes", "create", "logs", "nodes", "resources"];
+const SECTIONS = [
+  "applications",
+  "backups",
+  "changes",
+  "create",
+  "federation",
+  "logs",
+  "nodes",
+  "resources",
+];
 
 /** @type {Map<string, {value: unknown}>} Each page's component, as a signal. */
 const components = new Map();

@@ -1,5 +1,6 @@
 // A live table of the objects of one kind. The control node searches and sorts them, and sends
 // only the rows in view.
+import { BACKUPS } from "../client/discovery.js";
 import { useLive } from "../client/hooks.js";
 import { objectHref, route, setQuery } from "../shell/router.js";
 import { SearchField, Switch } from "../ui/controls.js";
@@ -92,7 +93,9 @@ function columnsOf({ kind, query, widths }, { columns, rows }) {
     return {
       title,
       width,
-      render: (/** @type {TableRow} */ row) => cell(title, text(row), row),
+      // A backup's age is that of its data, which can be older than the object.
+      render: (/** @type {TableRow} */ row) =>
+        title === "Age" && kind.resource === BACKUPS ? text(row) : cell(title, text(row), row),
       sorted: isSorted
         ? /** @type {"ascending" | "descending"} */ (query.descending ? "descending" : "ascending")
         : undefined,
@@ -118,7 +121,7 @@ function columnsOf({ kind, query, widths }, { columns, rows }) {
 }
 
 /** @param {string} title @param {string} text @param {TableRow} row */
-function cell(title, text, row) {
+export function cell(title, text, row) {
   if (title === "Age") return html`<${Age} time=${row.created} />`;
   if (text === "<none>" || text === "<unset>") return html`<span class="muted">–</span>`;
   if (text && (title === "Status" || text === "Warning")) return html`<${Status} status=${text} />`;

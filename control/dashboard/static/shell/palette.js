@@ -60,11 +60,13 @@ function matchingCommands(search) {
       run: () => selectNamespace(title),
     });
   }
+  // Spaces do not count, so "volume snap" finds VolumeSnapshots.
+  const wanted = search.replaceAll(" ", "");
   /** @param {Command} command */
-  const rank = ({ title, aliases }) =>
-    title.toLowerCase() === search || aliases?.includes(search)
-      ? 0
-      : title.toLowerCase().indexOf(search) + 1 || Infinity;
+  function rank({ title, aliases }) {
+    const text = title.toLowerCase().replaceAll(" ", "");
+    return text === wanted || aliases?.includes(wanted) ? 0 : text.indexOf(wanted) + 1 || Infinity;
+  }
   return commands
     .filter((command) => rank(command) < Infinity)
     .sort((a, b) => rank(a) - rank(b))

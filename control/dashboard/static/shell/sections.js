@@ -1,5 +1,13 @@
 // The sections of the dashboard that the user may open, for the sidebar and the command palette.
-import { WORKLOADS, kindOf } from "../client/discovery.js";
+import {
+  BACKUPS,
+  MEMBERS,
+  PLACEMENTS,
+  SCHEDULES,
+  SERVICE_IMPORTS,
+  WORKLOADS,
+  kindOf,
+} from "../client/discovery.js";
 import { may } from "../client/rights.js";
 import { hello } from "../client/socket.js";
 import { namespace } from "./router.js";
@@ -21,6 +29,7 @@ const COMMON_KINDS = [
 /** @returns {Section[]} `key` opens a section when it is pressed after "g". */
 export function mainSections() {
   const selected = namespace.value;
+  const mayList = (/** @type {string} */ resource) => may("list", resource, selected);
   const mayReadLogs = may("get", "pods/log", selected) || (!selected && hello.value?.allNamespaces);
   return [
     { title: "Overview", icon: "overview", path: [], key: "o", shown: true },
@@ -29,11 +38,26 @@ export function mainSections() {
       icon: "applications",
       path: ["applications"],
       key: "a",
-      shown: WORKLOADS.some((resource) => may("list", resource, selected)),
+      shown: WORKLOADS.some(mayList),
     },
     { title: "Nodes", icon: "nodes", path: ["nodes"], key: "n", shown: may("list", "nodes") },
     { title: "Logs", icon: "logs", path: ["logs"], key: "l", shown: mayReadLogs },
     { title: "Changes", icon: "history", path: ["changes"], key: "c", shown: true },
+    {
+      title: "Backups",
+      icon: "backups",
+      path: ["backups"],
+      key: "b",
+      // Whoever may list a namespace's claims sees that part of each backup.
+      shown: [BACKUPS, SCHEDULES, "persistentvolumeclaims"].some(mayList),
+    },
+    {
+      title: "Federation",
+      icon: "federation",
+      path: ["federation"],
+      key: "f",
+      shown: [MEMBERS, PLACEMENTS, SERVICE_IMPORTS].some(mayList),
+    },
   ].filter((section) => section.shown);
 }
 

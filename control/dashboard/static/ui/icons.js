@@ -7,6 +7,9 @@ const GLOBE = `${CIRCLE}M3 12h18M12 3c-5 5-5 13 0 18 5-5 5-13 0-18`;
 const DISK = "M4 6c0-4 16-4 16 0s-16 4-16 0v12c0 4 16 4 16 0V6M4 12c0 4 16 4 16 0";
 const CLOCK = `${CIRCLE}M12 7v5l3 2`;
 const COPY = "M9 9h12v12H9zM5 15H3V3h12v2";
+const ARCHIVE = "M3 4h18v5H3zM5 9v11h14V9M10 13h4";
+const CLUSTERS =
+  "M9 5.5a3 3 0 1 0 6 0 3 3 0 1 0-6 0M2 18a3 3 0 1 0 6 0 3 3 0 1 0-6 0M16 18a3 3 0 1 0 6 0 3 3 0 1 0-6 0M10.5 8.2l-4 7.1M13.5 8.2l4 7.1M8 18h8";
 const SCALE = "M14 4h6v6M20 4l-6 6M10 20H4v-6M4 20l6-6";
 
 /** @type {Record<string, string>} */
@@ -29,6 +32,17 @@ const PATHS = {
   secrets: "M5 11h14v10H5zM8 11V7a4 4 0 0 1 8 0v4",
   persistentvolumeclaims: DISK,
   persistentvolumes: DISK,
+  volumesnapshots: "M3 7h4l2-3h6l2 3h4v13H3zM8.5 13a3.5 3.5 0 1 0 7 0 3.5 3.5 0 1 0-7 0",
+  volumemoves: "M4 8h15M15 4l4 4-4 4M20 16H5M9 12l-4 4 4 4",
+  backups: ARCHIVE,
+  backupschedules: CLOCK,
+  backuprepositories: DISK,
+  standbys: COPY,
+  federation: CLUSTERS,
+  federationmembers: CLUSTERS,
+  placements: "M12 21c-9-8-7-18 0-18s9 10 0 18zM10 10a2 2 0 1 0 4 0 2 2 0 1 0-4 0",
+  serviceexports: GLOBE,
+  serviceimports: GLOBE,
   namespaces: "M3 5h6l2 3h10v11H3z",
   events: "M6 16v-6a6 6 0 0 1 12 0v6l2 2H4zM10 21h4",
   nodes: "M3 4h18v7H3zM3 13h18v7H3zM7 7.5h.01M7 16.5h.01",

@@ -29,7 +29,7 @@ export function HealthBadge({ health }) {
 }
 
 const STATUS_TONES = Object.entries({
-  bad: /Err|BackOff|Fail|OOM|NotReady|Evicted|Lost|Invalid|Unknown|ExitCode/,
+  bad: /Err|BackOff|Fail|OOM|NotReady|Evicted|Lost|Damaged|Invalid|Unknown|ExitCode/,
   warning: /Pending|Creating|Init|Terminating|Disabled|Warning|Gated|Released/,
   good: /^(Running|Ready|Active|Bound|Available)$/,
 });
