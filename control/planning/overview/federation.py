@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects import federation
-from holdfast.control.planning.diagnosis.federation import diagnose
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
@@ -19,6 +18,5 @@ def member_faults(scope: OverviewScope) -> Iterator[tuple[CacheEntry, str, float
         return
     for entry in scope.caller.list(federation.RESOURCE):
         if (trouble := federation.trouble_of(entry.message)) is not None:
-            cause = diagnose(scope.caller, entry, ()).problems[0]
             summary = "Silent" if trouble.status == "False" else "Out of step"
-            yield entry, summary, trouble.lastTransitionTime.seconds, cause
+            yield entry, summary, trouble.lastTransitionTime.seconds, trouble.message

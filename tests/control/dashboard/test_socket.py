@@ -210,6 +210,7 @@ async def test_a_blocked_drain_changes_nothing_and_a_forced_one_evicts(page, run
         ({"call": {"method": "Access/CreateToken"}}, "method must be one of"),
         ({"call": {"method": "Planning/Why", "request": {"name": 1}}}, "name"),
         ({"action": {"verb": "undo", "resource": "pods"}}, "resource must be one of"),
+        ({"action": {"verb": "backups", "limit": 51}}, "limit"),
         ({"edit": {"yaml": "a: ["}}, "line"),
         ({"edit": {"yaml": ""}}, "1 to 100 objects"),
     ],

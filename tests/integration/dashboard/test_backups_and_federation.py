@@ -89,7 +89,7 @@ def test_an_administrator_takes_a_backup_and_a_tenant_finds_it(clusters):
             dialog.get_by_label("Contents").select_option("kube-public")
             admin.inspect("backup-now")
             click(dialog, "Back up")
-            expect(row(admin, "Backups", "manual-")).to_contain_text("kube-public in main")
+            expect(row(admin, "Backups", "manual-")).to_contain_text("kube-public · main")
             for text in ("Completed", "0 saved, 1 skipped", "1 warning"):
                 expect(row(admin, "Backups", "yearly-")).to_contain_text(text)
             expect(row(admin, "Schedules", "yearly")).to_contain_text(" ago")
@@ -155,8 +155,10 @@ def test_a_drain_names_the_volumes_that_stay_and_the_palette_finds_the_kinds(clu
         click(page, "Drain")
         page.get_by_label("--force").check()
         expect(page.get_by_label("Volumes that stay")).to_have_text("default/data")
+        admin.shows("holdfast drain node-0 --move-volumes --ignore-daemonsets --force")
         admin.inspect("drain-volumes")
         click(page, "Cancel")
+        expect(page.get_by_role("dialog")).to_have_count(0)
         for title in ("Backup Schedules", "Volume Snapshots", "Volume Moves", "Service Exports"):
             page.keyboard.press("Control+k")
             page.get_by_role("combobox", name="Go to").fill(title)

@@ -36,6 +36,8 @@ PAGES = {
     "kinds": ("/resources", "NetworkPolicies"),
     "changes": ("/changes?ns=shop", "dana"),
     "logs": ("/logs?ns=shop", "200 OK"),
+    "no-backups": ("/backups", "No backup"),
+    "no-federation": ("/federation", "No Placements"),
     "empty": ("/resources/cronjobs?ns=shop", "No CronJobs"),
     "missing": ("/resources/pods/shop/nobody", "This Pod does not exist"),
     "unknown": ("/resources/nonsense", "There is no such page"),

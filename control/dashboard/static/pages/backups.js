@@ -11,7 +11,7 @@ import {
   conditionOf,
   useObjectList,
 } from "../panels/kind-card.js";
-import { namespace, route, setQuery } from "../shell/router.js";
+import { route, setQuery } from "../shell/router.js";
 import { Button, SearchField } from "../ui/controls.js";
 import { dateAndTime, unixTime } from "../ui/format.js";
 import { PageHeader } from "../ui/layout.js";
@@ -25,7 +25,7 @@ export function BackupsPage() {
   const mayCreate = may("create", BACKUPS);
   const onBackUp = mayCreate ? (/** @type {any} */ schedule) => setAsked({ schedule }) : undefined;
   return html`
-    <${PageHeader} title="Backups" subtitle=${namespace.value && `Those that include namespace ${namespace.value}`}>
+    <${PageHeader} title="Backups">
       <${SearchField} label="Search backups" value=${route.value.query.q ?? ""} onChange=${(/** @type {string} */ q) => setQuery({ q, page: "" })} />
       ${mayCreate && may("list", REPOSITORIES) && html`<${Button} variant="primary" icon="backups" onClick=${() => setAsked({})}>Back up now<//>`}
     <//>
@@ -54,7 +54,7 @@ function Schedules({ onBackUp }) {
       status.nextScheduleTime &&
       `next at ${dateAndTime(unixTime(status.nextScheduleTime))}`;
     return [
-      html`<${ObjectLink} resource=${SCHEDULES} metadata=${metadata} detail="${scopeText(spec.template.namespaces)} to ${spec.template.repository}" />`,
+      html`<${ObjectLink} resource=${SCHEDULES} metadata=${metadata} detail=${scopeText(spec.template)} />`,
       status.lastSuccessfulTime
         ? html`<span class="two-lines"><strong><${Age} time=${unixTime(status.lastSuccessfulTime)} suffix=" ago" /></strong><span class="muted">${status.lastSuccessfulBackup}</span></span>`
         : html`<span class="badge warning">None yet</span>`,
@@ -77,7 +77,7 @@ function Schedules({ onBackUp }) {
   return html`
     <${KindCard} title="Schedules" resource=${SCHEDULES} loaded=${useObjectList(SCHEDULES)} titles=${titles} row=${row}>
       <${EmptyState} icon="clock" title="Nothing is backed up regularly">
-        Once you have a repository, run <code>holdfast backup schedule nightly --cron "0 3 * * *"</code>.
+        Once you have a repository, run <code class="unbroken">holdfast backup schedule nightly --cron "0 3 * * *"</code>.
       <//>
     <//>
   `;

@@ -16,15 +16,15 @@ import { Snippet } from "./diagnosis.js";
 import { REFRESH_MS } from "./kind-card.js";
 
 const PAGE_SIZE = 10;
-const NAMESPACES_MAX = 3;
-const TITLES = ["Name", "Phase", "Age", "Size", "Claims", "Warnings", "Details"];
+const TITLES = ["Name", "Phase", "Age", "Size", "Claims", "Warnings", "Action"];
 /** @type {Record<string, string>} */
 const TONES = { Completed: "good", Running: "info", Failed: "bad", Damaged: "bad" };
 
-/** Say what a backup covers. @param {string[]} [namespaces] */
-export function scopeText(namespaces = []) {
-  if (namespaces.length > NAMESPACES_MAX) return plural(namespaces.length, "namespace");
-  return namespaces.join(", ") || "Whole cluster";
+/** Say what a backup covers, and where it is. @param {{namespaces?: string[], repository: string}} spec */
+export function scopeText({ namespaces = [], repository }) {
+  let scope = namespaces.length ? plural(namespaces.length, "namespace") : "Whole cluster";
+  if (namespaces.length === 1) scope = `Namespace ${namespaces[0]}`;
+  return `${scope} · ${repository}`;
 }
 
 export function BackupList() {
@@ -40,7 +40,7 @@ export function BackupList() {
   let content = html`<${PlainTable} label="Backups" titles=${TITLES} rows=${backups.map((backup) => cells(backup, () => setOpened(backup)))} />`;
   if (!total) content = search ? html`<${NoMatches} search=${search} />` : html`<${NoBackups} />`;
   return html`
-    <${Card} title="Backups" aside=${total > 0 && html`<span class="badge">${count(total)}</span>`} flush>
+    <${Card} title=${namespace.value ? `Backups of namespace ${namespace.value}` : "Backups"} aside=${total > 0 && html`<span class="badge">${count(total)}</span>`} flush>
       ${whenLoaded(loaded, () => content)}
     <//>
     ${(total > PAGE_SIZE || page > 1) && html`<${Pager} page=${page} pages=${Math.ceil(total / PAGE_SIZE)} />`}
@@ -64,7 +64,7 @@ function cells(backup, onOpen) {
     html`
       <span class="two-lines">
         ${may("get", BACKUPS, "", name) ? html`<a data-item href=${objectHref({ resource: BACKUPS, namespace: "", name })}>${title}</a>` : title}
-        <span class="muted">${scopeText(backup.namespaces)} in ${backup.repository}</span>
+        <span class="muted">${scopeText(backup)}</span>
       </span>
     `,
     html`<span class="badge ${TONES[phase] ?? ""}">${phase}</span>${message && html`<p class="muted cell-note">${sentence(message)}</p>`}`,
@@ -88,6 +88,7 @@ function BackupDetails({ backup, onClose }) {
     ["Phase", phase],
     ["Data from", dateAndTime(backup.time)],
     ["Namespaces", backup.namespaces.join(", ") || "Whole cluster"],
+    ["Repository", backup.repository],
     ["Schedule", backup.schedule],
     ["Files", `${bytes(backup.bytes)} in ${plural(backup.savedClaims, "claim")}`],
   ];

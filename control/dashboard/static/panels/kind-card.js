@@ -37,7 +37,7 @@ export function useObjectList(resource, namespace = "") {
 
 /**
  * @param {{title: string, resource: string, loaded: import("../client/hooks.js").Loaded<ObjectList>,
- *   titles: string[], row: (item: any) => Markup[], children: Markup}} props The children are shown
+ *   titles: string[], row: (item: any) => Markup[], children?: Markup}} props The children are shown
  *   if there are no objects.
  */
 export function KindCard({ title, resource, loaded, titles, row, children }) {
@@ -50,13 +50,13 @@ export function KindCard({ title, resource, loaded, titles, row, children }) {
 }
 
 /**
- * A KindCard with the columns of `holdfast get`. Without children, it is left out while it is empty.
- * @param {{title: string, resource: string, children?: Markup}} props
+ * A KindCard with the columns of `holdfast get`. It is left out while it is empty.
+ * @param {{title: string, resource: string}} props
  */
-export function KindColumnsCard({ title, resource, children }) {
+export function KindColumnsCard({ title, resource }) {
   /** @type {import("../client/hooks.js").Loaded<TableWindow>} */
   const { data, error } = useLive({ table: { resource, limit: OBJECTS_MAX } });
-  if (!children && !error && !data?.total) return null;
+  if (!error && !data?.total) return null;
   const columns = (data?.columns ?? [])
     .map((column, index) => ({ ...column, index }))
     .filter(({ wide }) => !wide);
@@ -71,7 +71,7 @@ export function KindColumnsCard({ title, resource, children }) {
     error,
     data: data && { items: data.rows, hasMore: data.total > data.rows.length },
   };
-  return html`<${KindCard} title=${title} resource=${resource} loaded=${loaded} titles=${columns.map(({ name }) => name)} row=${row}>${children}<//>`;
+  return html`<${KindCard} title=${title} resource=${resource} loaded=${loaded} titles=${columns.map(({ name }) => name)} row=${row} />`;
 }
 
 /** @param {{resource: string, metadata: {namespace?: string, name: string}, detail?: string}} props */
