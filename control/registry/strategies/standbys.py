@@ -38,11 +38,7 @@ class StandbyStrategy(Strategy):
         if old is not None and new.spec == old.spec:
             return
         if formats.in_view(context.view) < formats.DATA_PROTECTION:
-            message = (
-                "standbys are unavailable until the cluster writes data format "
-                f"{formats.DATA_PROTECTION}, ten minutes after the last control node is upgraded "
-                "to this release"
-            )
+            message = f"standbys are unavailable {formats.until(formats.DATA_PROTECTION)}"
         elif not decide(context.caller, "*", "*.*", view=context.view).allowed:
             message = "a standby can write any object, so only a cluster administrator may write it"
         else:
