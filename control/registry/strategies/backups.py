@@ -59,6 +59,7 @@ class BackupScheduleStrategy(_BackupKindStrategy):
         _admit(backups.SCHEDULES, new.metadata.name, new.spec.template.namespaces, context)
         if old is not None:  # The new retention also applies to the existing backups.
             _admit(backups.SCHEDULES, new.metadata.name, old.spec.template.namespaces, context)
+        _admit_history(new.metadata.name, context)
 
 
 class BackupStrategy(_BackupKindStrategy):
@@ -83,6 +84,7 @@ class BackupStrategy(_BackupKindStrategy):
             new.metadata.finalizers.append(backups.FINALIZER)  # A replaced manifest lacks it.
 
     def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+        _admit_owners(new, old, context)
         if old is not None:
             return
         _admit(backups.BACKUPS, new.metadata.name, new.spec.namespaces, context)
@@ -96,6 +98,32 @@ class BackupStrategy(_BackupKindStrategy):
             if not decision.allowed:
                 message = f"spec.schedule needs the permission to change it: {decision.reason}"
                 raise ApiError(Reason.FORBIDDEN, message, backups.BACKUPS, new.metadata.name)
+
+
+def _admit_history(schedule: str, context: RequestContext) -> None:
+    """Raise ApiError unless the caller could have made the backups that the schedule can expire.
+
+    They may come from an earlier schedule of the same name, with other namespaces.
+    """
+    entries = context.view.by_index(backups.BACKUPS, backups.BY_SCHEDULE, schedule)
+    examples = {tuple(entry.message.spec.namespaces): entry.key.name for entry in entries}
+    for namespaces, name in examples.items():
+        try:
+            _admit(backups.SCHEDULES, schedule, namespaces, context)
+        except ApiError as error:
+            message = f'a schedule of this name could expire the backup "{name}": {error.message}'
+            raise ApiError(Reason.FORBIDDEN, message, backups.SCHEDULES, schedule) from None
+
+
+def _admit_owners(new: Any, old: Any, context: RequestContext) -> None:
+    """Raise ApiError if the caller may not delete a Backup, but has the garbage collector do so."""
+    owners, name = new.metadata.ownerReferences, new.metadata.name
+    if old is None or not owners or owners == old.metadata.ownerReferences:
+        return
+    decision = decide(context.caller, "delete", backups.BACKUPS, name=name, view=context.view)
+    if not decision.allowed:
+        message = f"metadata.ownerReferences needs the permission to delete it: {decision.reason}"
+        raise ApiError(Reason.FORBIDDEN, message, backups.BACKUPS, name)
 
 
 def _admit(resource: str, name: str, namespaces: Sequence[str], context: RequestContext) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.backups import BACKUPS, FINALIZER, REPOSITORIES, SCHEDULES
-from holdfast.control.registry import IntentVerb
+from holdfast.control.registry import Intent, IntentVerb
 from tests.control.backups.backup_objects import JANE, REPOSITORY, grant, write
 from tests.control.controllers.world import World
 
@@ -92,3 +92,25 @@ async def test_replacing_a_backup_keeps_its_spec_and_its_finalizer() -> None:
     assert list(world.get(BACKUPS, "main").metadata.finalizers) == [FINALIZER]
     with pytest.raises(ApiError, match="immutable"):
         await write(world, BACKUPS, {"repository": "main"}, verb=IntentVerb.UPDATE)
+
+
+async def test_a_tenants_schedule_cannot_inherit_the_backups_of_other_namespaces() -> None:
+    world = await World().boot()
+    await grant(world, "secrets", "list")
+    await grant(world, "pods/exec", "create")
+    await write(world, BACKUPS, {"repository": "main", "schedule": "main"})
+    with pytest.raises(ApiError, match='expire the backup "main"'):
+        await write(world, SCHEDULES, VALID[SCHEDULES], JANE)
+    await write(world, SCHEDULES, VALID[SCHEDULES], JANE, name="own")
+
+
+async def test_giving_a_backup_an_owner_needs_the_permission_to_delete_it() -> None:
+    world = await World().boot()
+    await write(world, BACKUPS, BACKUP)
+    owned = world.copy(BACKUPS, "main")
+    owned.metadata.ownerReferences.add(apiVersion="v1", kind="Namespace", name="gone", uid="1")
+    intent = Intent(IntentVerb.UPDATE, BACKUPS, "", "main", owned)
+    (result,) = await world.registry.commit([intent], JANE)
+    assert isinstance(result, ApiError)
+    assert 'cannot delete resource "backups"' in result.message
+    await world.do(intent)
