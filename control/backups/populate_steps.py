@@ -23,6 +23,7 @@ from holdfast.api.objects.storage.directories import DirectoryState
 from holdfast.api.objects.storage.restores import RestoreReason
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeLocation
 from holdfast.control.backups import populate_helpers as helpers
+from holdfast.control.backups import visibility
 from holdfast.control.cache.indexes import CLAIM, FREE
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.persistentvolume import local_provisioner
@@ -185,6 +186,9 @@ class _ClaimPopulation:
         if backup is None:
             return f'backup "{self._backup}" does not exist'
         # The deletion of a backup waits for the claims that are being filled from it.
+        if backup.message.status.phase == backups.BackupPhase.FAILED:
+            # Its message can name the objects of other namespaces.
+            return f'backup "{self._backup}" failed: {visibility.HIDDEN}'
         if backup.message.status.phase != backups.BackupPhase.COMPLETED:
             return backups.unreadable_reason(backup.message)
         namespace, name = restores.source_claim(self._claim)

@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import Any
 
 from holdfast.api import names
-from holdfast.api.errors import ApiError, Reason, invalid
+from holdfast.api.errors import ApiError, Cause, Reason, invalid
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.storage import claims, restores
 from holdfast.control.access.authorization import decide
@@ -28,8 +28,7 @@ def admit(new: Any, old: Any, context: RequestContext) -> None:
     namespace, name = restores.source_claim(new)
     errors = FieldErrors()
     if old is not None:
-        if restores.source_claim(old) != (namespace, name):
-            errors.forbidden(_PATH, "the source of a claim is immutable")
+        errors += source_changes(new, old)
     elif names.label(namespace) or names.subdomain(name):
         text = new.metadata.annotations.get(restores.SOURCE_CLAIM, "")
         errors.invalid(_PATH, text, "must be NAMESPACE/NAME of a claim in the backup")
@@ -42,6 +41,14 @@ def admit(new: Any, old: Any, context: RequestContext) -> None:
         raise invalid("PersistentVolumeClaim", new.metadata.name, errors)
     if old is None and (denial := _denial(new, namespace, name, context)):
         raise ApiError(Reason.FORBIDDEN, denial, claims.CLAIMS, new.metadata.name)
+
+
+def source_changes(new: Any, old: Any) -> list[Cause]:
+    """Return the error for a changed source. A status update can change annotations too."""
+    errors = FieldErrors()
+    if restores.backup_of(old) and restores.source_claim(old) != restores.source_claim(new):
+        errors.forbidden(_PATH, "the source of a claim is immutable")
+    return errors
 
 
 def _denial(claim: Any, namespace: str, name: str, context: RequestContext) -> str:

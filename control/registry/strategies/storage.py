@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Cause, Reason
 from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects.storage import claims, matching
 from holdfast.control.registry.drafts import RequestContext
@@ -51,6 +51,9 @@ class ClaimStrategy(Strategy):
         limit_ranges.check_claim(
             new, limit_ranges.in_namespace(new.metadata.namespace, context.view)
         )
+
+    def validate_status(self, new: Any, old: Any, _context: RequestContext) -> list[Cause]:
+        return restores.source_changes(new, old)
 
 
 def _check_source_format(claim: Any, context: RequestContext) -> None:

@@ -203,7 +203,8 @@ async def test_who_may_restore_a_claim(caller, role, source, error):
     assert error in result.message if error else not isinstance(result, ApiError)
 
 
-async def test_the_source_of_a_claim_cannot_change():
+@pytest.mark.parametrize("subresource", ["", "status"])
+async def test_the_source_of_a_claim_cannot_change(subresource):
     world = await World().boot()
     await world.create(claims.CLAIMS, claim_tree())
 
@@ -211,7 +212,18 @@ async def test_the_source_of_a_claim_cannot_change():
         claim.metadata.annotations[restores.SOURCE_CLAIM] = "kube-system/data"
 
     with pytest.raises(ApiError, match="the source of a claim is immutable"):
-        await world.change(claims.CLAIMS, "data", redirect)
+        await world.change(claims.CLAIMS, "data", redirect, subresource)
+
+
+async def test_a_claim_does_not_repeat_why_its_backup_failed(population):
+    def fail(backup):
+        backup.status.phase, backup.status.message = "Failed", "cannot save claim bank/ledger"
+
+    await population.world.change(backups.BACKUPS, "nightly", fail, "status")
+    await population.create()
+    assert population.condition.message == (
+        'backup "nightly" failed: ask an administrator for the reason'
+    )
 
 
 @pytest.mark.parametrize("mode", ["Immediate", claims.WAIT])
