@@ -9,9 +9,11 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import hashlib
 import hmac
 import re
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import NamedTuple
 
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess
@@ -99,8 +101,19 @@ def volumes_access(url: str, secret_data: Mapping[str, bytes], namespace: str) -
     access = objects_access(url, secret_data)
     path = f"volumes/{namespace}"
     access.url = f"{url.rstrip('/')}/{path}"
-    access.password = hmac.new(access.password.encode(), path.encode(), "sha256").hexdigest()
+    access.password = hmac.new(_stretch(access.password), path.encode(), "sha256").hexdigest()
     return access
+
+
+@lru_cache(maxsize=64)
+def _stretch(password: str) -> bytes:
+    """Return the key for a password. This takes about 40 ms and 16 MiB.
+
+    A node can test guesses of the user's password against the one that it gets, so each guess must
+    be costly. The salt is fixed, because a repository can move to another URL.
+    """
+    salt = b"holdfast volumes"
+    return hashlib.scrypt(password.encode(), salt=salt, n=1 << 14, r=8, p=1, dklen=32)
 
 
 def _credential_keys(url: str) -> tuple[str, ...]:

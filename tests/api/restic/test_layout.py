@@ -1,5 +1,8 @@
 """The URLs, Secrets and derived passwords of backup repositories."""
 
+import hashlib
+import hmac
+
 import pytest
 
 from holdfast.api.restic import layout
@@ -81,5 +84,10 @@ def test_a_node_gets_neither_the_password_nor_unrelated_keys():
     assert shop.url == "s3:host/b/volumes/shop"
     assert dict(shop.credentials) == {"AWS_ACCESS_KEY_ID": b"id"}
     assert bank.password != shop.password
+
+
+def test_a_node_cannot_test_guesses_of_the_password_with_a_fast_hash():
+    derived = layout.volumes_access("/srv", {"password": b"secret"}, "shop").password
     # Existing repositories depend on this derivation.
-    assert shop.password == "9b3a67b1fba2a431b1c7ada879a6f83d9ad28f0a741ebb50f44ac534d19d1d60"
+    key = hashlib.scrypt(b"secret", salt=b"holdfast volumes", n=1 << 14, r=8, p=1, dklen=32)
+    assert derived == hmac.new(key, b"volumes/shop", "sha256").hexdigest()
