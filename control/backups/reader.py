@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from holdfast.control.registry import Registry
 
 READS_MAX = 4
-"""The most calls that run restic at once."""
+"""The most calls that run restic at once. The last is kept for those who may read the Backup."""
 USER_READS_MAX = 2
 REPLY_BYTES = 256 << 10
 """The size at which a reply with objects is sent."""
@@ -163,8 +163,8 @@ class RepositoryReader:
 
     @contextlib.contextmanager
     def _reading(self, backup: Backup, caller: Identity) -> Iterator[OpenedRepository]:
-        users = self._reading_users
-        if len(users) >= READS_MAX or users.count(caller.name) >= USER_READS_MAX:
+        users, is_tenant = self._reading_users, self._visibility(caller)(backup) is not backup
+        if len(users) >= READS_MAX - is_tenant or users.count(caller.name) >= USER_READS_MAX:
             message = "too many backups are being read: wait until one has ended"
             raise ApiError(Reason.TOO_MANY_REQUESTS, message)
         settings = access.settings(self._cache, backup.spec.repository)

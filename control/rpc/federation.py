@@ -29,6 +29,7 @@ from holdfast.control.rpc.interceptors import (
     Authenticate,
     Context,
     credentials_from_context,
+    flow_controlled,
     leader_only,
     unary,
 )
@@ -37,6 +38,7 @@ from holdfast.control.store.engine import Engine, StoreError
 if TYPE_CHECKING:
     from holdfast.control.federation.membership import Membership
     from holdfast.control.rpc.leader_gate import LeaderView
+    from holdfast.control.verbs.flowcontrol.controller import FlowController
     from holdfast.control.verbs.verbs import RequireLeader
 
 NAME = "holdfast.api.rpc.v1.Federation"
@@ -63,32 +65,32 @@ class FederationService:
         self._revisions: list[int] = []  # of the members from which `_reports` were built
         self._reports: dict[bool, tuple[wire.FederationReport, bytes]] = {}
 
-    def handler(self, authenticate: Authenticate, require: RequireLeader) -> grpc.GenericRpcHandler:
+    def handler(
+        self, authenticate: Authenticate, require: RequireLeader, flow_control: FlowController
+    ) -> grpc.GenericRpcHandler:
         """Return the handler to register with the gRPC server."""
         membership, authorized = self._membership, self._authorized
-        methods: tuple[tuple[str, Any, Any, Any], ...] = (
-            ("Init", wire.FederationInitRequest, authenticate, authorized(membership.init)),
-            ("Join", wire.FederationJoinRequest, authenticate, authorized(membership.join)),
-            ("Leave", wire.FederationLeaveRequest, authenticate, authorized(membership.leave)),
-            (
-                "Takeover",
-                wire.FederationTakeoverRequest,
-                authenticate,
-                authorized(membership.takeover),
-            ),
-            (
-                "CreateToken",
-                wire.FederationTokenRequest,
-                authenticate,
-                authorized(membership.create_token),
-            ),
-            ("Admit", wire.FederationAdmitRequest, _network_address, self._admit),
-            ("Depart", wire.FederationDepartRequest, authenticate, self._depart),
+        methods: tuple[tuple[str, Any, Any], ...] = (
+            ("Init", wire.FederationInitRequest, authorized(membership.init)),
+            ("Join", wire.FederationJoinRequest, authorized(membership.join)),
+            ("Leave", wire.FederationLeaveRequest, authorized(membership.leave)),
+            ("Takeover", wire.FederationTakeoverRequest, authorized(membership.takeover)),
+            ("CreateToken", wire.FederationTokenRequest, authorized(membership.create_token)),
+            ("Depart", wire.FederationDepartRequest, self._depart),
         )
         handlers = {
-            name: unary(f"Federation/{name}", identify, request, leader_only(require, method))
-            for name, request, identify, method in methods
+            name: unary(
+                f"Federation/{name}",
+                authenticate,
+                request,
+                leader_only(require, flow_controlled(flow_control, method)),
+            )
+            for name, request, method in methods
         }
+        admit = leader_only(require, self._admit)  # It limits failed attempts by itself.
+        handlers["Admit"] = unary(
+            "Federation/Admit", _network_address, wire.FederationAdmitRequest, admit
+        )
         handlers["Heartbeat"] = unary(
             "Federation/Heartbeat", _token, wire.FederationHeartbeatRequest, self._heartbeat
         )

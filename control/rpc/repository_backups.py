@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from holdfast.control.backups.reader import RepositoryReader
     from holdfast.control.cache import Cache
     from holdfast.control.registry import Registry
+    from holdfast.control.verbs.flowcontrol.controller import FlowController
     from holdfast.control.verbs.verbs import RequireLeader
 
 NAME = "holdfast.api.rpc.v1.Backups"
@@ -39,8 +40,13 @@ class RepositoryBackupsService:
 
         return RepositoryReader(*self._arguments)
 
-    def handler(self, authenticate: Authenticate, require: RequireLeader) -> grpc.GenericRpcHandler:
-        """Return the handler to register with the gRPC server."""
+    def handler(
+        self, authenticate: Authenticate, require: RequireLeader, flow_control: FlowController
+    ) -> grpc.GenericRpcHandler:
+        """Return the handler to register with the gRPC server.
+
+        A call holds its seat only until its first reply, so a slow reader holds none.
+        """
 
         def method(
             name: str,
@@ -49,9 +55,14 @@ class RepositoryBackupsService:
         ) -> grpc.RpcMethodHandler[Any, Any]:
             async def stream(request: Any, caller: Identity, _: object) -> AsyncIterator[bytes]:
                 await require()
-                async with aclosing(replies(request, caller)) as messages:
-                    async for message in messages:
-                        yield message.SerializeToString()
+                with (
+                    flow_control.acquire_long_running(caller),
+                    await flow_control.acquire(caller) as seat,
+                ):
+                    async with aclosing(replies(request, caller)) as messages:
+                        async for message in messages:
+                            seat.release()
+                            yield message.SerializeToString()
 
             return streaming_handler(f"Backups/{name}", authenticate, request_type, stream)
 

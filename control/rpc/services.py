@@ -180,7 +180,7 @@ def build_handlers(
             parts.sessions, parts.streams, authenticate, verbs.batch, require, parts.policies.check
         ).handler(),
         ChangeHistoryService(changes, cache, clock).handler(authenticate, require, flow_control),
-        parts.federation.handler(authenticate, require),
+        parts.federation.handler(authenticate, require, flow_control),
         PoliciesService(parts.policies, authenticate, require).handler(),
         GatewaysService(parts.routing, authenticate, require).handler(),
         *TrafficServices(
@@ -212,5 +212,5 @@ def _backup_handlers(
     repositories = RepositoryBackupsService(parts.cache, parts.registry, parts.restic_dir, clock)
     return [
         backups.BackupService(stored, parts.cache, parts.ca, parts.authenticate, clock).handler(),
-        repositories.handler(parts.authenticate, parts.require),
+        repositories.handler(parts.authenticate, parts.require, parts.verbs.flow_control),
     ]
