@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import names
-from holdfast.api.errors import ApiError, Reason, invalid
+from holdfast.api.errors import ApiError, Cause, Reason, invalid
 from holdfast.api.objects import federation, placements
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.access.authorization import decide
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from holdfast.control.registry.strategies import Strategy
     from holdfast.control.store.commands import StoreWrite
 
+_LABEL_PATH = f"metadata.labels[{placements.TEMPLATES_FOR}]"
 _LOCAL_RESOURCES = (
     placements.RESOURCE,
     "events",
@@ -88,10 +89,9 @@ def require_coordinator(resource: str, new: Any, context: RequestContext) -> Non
 def admit_namespace(new: Any, old: Any, context: RequestContext) -> None:
     """Raise ApiError unless a namespace's label as a template namespace is valid and allowed."""
     target, name = new.metadata.labels.get(placements.TEMPLATES_FOR), new.metadata.name
-    errors, path = FieldErrors(), f"metadata.labels[{placements.TEMPLATES_FOR}]"
+    errors, path = FieldErrors(), _LABEL_PATH
     if old is not None:
-        if target != old.metadata.labels.get(placements.TEMPLATES_FOR):
-            errors.forbidden(path, "can be set only when the namespace is created, and not changed")
+        errors += label_changes(new, old)
     elif target is not None:
         errors.rule(path, target, names.label(target))
         if target == name:
@@ -101,6 +101,15 @@ def admit_namespace(new: Any, old: Any, context: RequestContext) -> None:
         _check_delegation(name, context)
     if errors:
         raise invalid("Namespace", name, errors)
+
+
+def label_changes(new: Any, old: Any) -> list[Cause]:
+    """Return the error for a namespace whose label as a template namespace has changed."""
+    errors, label = FieldErrors(), placements.TEMPLATES_FOR
+    if new.metadata.labels.get(label) != old.metadata.labels.get(label):
+        detail = "can be set only when the namespace is created, and not changed"
+        errors.forbidden(_LABEL_PATH, detail)
+    return errors
 
 
 def _check_delegation(name: str, context: RequestContext) -> None:

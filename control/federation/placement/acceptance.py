@@ -11,8 +11,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from holdfast.api.identity import ACCOUNT_PREFIX, ACCOUNTS
 from holdfast.api.kinds.table import declaration_of
-from holdfast.api.objects import placements
+from holdfast.api.objects import placements, rbac_subjects
 from holdfast.control.admission.podsecurity.checks import evaluate, format_violations
 from holdfast.control.admission.podsecurity.levels import BASELINE, PREFIX, PodSecurityLevel
 from holdfast.control.admission.podsecurity.violations import PodUnderCheck
@@ -20,6 +21,7 @@ from holdfast.control.admission.podsecurity.violations import PodUnderCheck
 if TYPE_CHECKING:
     from holdfast.api.placements.v1.placements_pb2 import PlacedObjectSpec
     from holdfast.control.cache import CacheEntry
+    from holdfast.control.controllers.reconcile import ClusterView
 
 _ENFORCE = PREFIX + "enforce"
 _STANDARD_SOURCES = ("", "snapshot.storage.k8s.io")
@@ -48,6 +50,24 @@ def location_problem(
         return f'the namespace "{spec.namespace}" exists; label it {label} to accept placed objects'
     if existing is not None and not is_accepted_by(existing, spec):
         return f"an object of this name exists; label it {label} to let the template replace it"
+    return ""
+
+
+def creation_problem(view: ClusterView, namespace: str) -> str:
+    """Return why a missing namespace is not created for the coordinator, or "".
+
+    A binding outlives the namespace of its subjects, and a placed pod could run as one of them.
+    """
+    accounts, group = f"/user/{ACCOUNT_PREFIX}{namespace}:", f"/group/{ACCOUNTS}:{namespace}"
+    for resource in (rbac_subjects.CLUSTER_BINDINGS, rbac_subjects.BINDINGS):
+        for entry in view.list(resource):
+            keys = rbac_subjects.binding_keys(entry.message)
+            if any(accounts in key or key.endswith(group) for key in keys):
+                return (
+                    f'the {entry.message.DESCRIPTOR.name} "{entry.key.name}" gives permissions to '
+                    f'service accounts of "{namespace}"; delete it, or create the namespace with '
+                    f"the label {placements.PLACED_FROM}"
+                )
     return ""
 
 

@@ -156,6 +156,8 @@ class PlacementApplier:
             return self._attempt(subject, _scaling(existing, replicas))
         is_released = not (own.held or own.leaving)
         if is_released and subject.namespace is None:
+            if problem := acceptance.creation_problem(subject.view, spec.namespace):
+                raise ApiError(Reason.FORBIDDEN, problem)
             return self._attempt(subject, _namespace_creation(spec), requeue_at=subject.now)
         if spec.resource == placements.JOBS and is_released:
             return self._place_job(subject)

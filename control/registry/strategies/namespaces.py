@@ -40,6 +40,9 @@ class NamespaceStrategy(Strategy):
     def admit(self, new: Any, old: Any, context: RequestContext) -> None:
         templates.admit_namespace(new, old, context)
 
+    def validate_status(self, new: Any, old: Any, _context: RequestContext) -> list[Cause]:
+        return templates.label_changes(new, old)
+
     def check_delete(self, old: Any) -> None:
         name = old.metadata.name
         if name in PROTECTED:

@@ -1,5 +1,8 @@
 """Admits a Placement only where it has an effect: in a template namespace of the coordinator.
 
+PlacedObjects and PlacementReports make controllers create and delete objects with their own rights,
+so users cannot write them.
+
 Pure module: no I/O, clock or randomness.
 """
 
@@ -28,4 +31,22 @@ class PlacementStrategy(Strategy):
         templates.require_coordinator(placements.RESOURCE, new, context)
 
 
-STRATEGIES = {placements.RESOURCE: PlacementStrategy()}
+class PlacementRecordStrategy(Strategy):
+    """Lets only controllers write the PlacedObjects or the PlacementReports."""
+
+    checks_permissions = True
+
+    def __init__(self, resource: str) -> None:
+        self._resource = resource
+
+    def admit(self, new: Any, _old: Any, context: RequestContext) -> None:
+        if not context.caller.is_controller:
+            message = f"only Holdfast writes {self._resource}; change a template or its Placement"
+            raise ApiError(Reason.FORBIDDEN, message, self._resource, new.metadata.name)
+
+
+STRATEGIES = {
+    placements.RESOURCE: PlacementStrategy(),
+    placements.PLACED: PlacementRecordStrategy(placements.PLACED),
+    placements.REPORTS: PlacementRecordStrategy(placements.REPORTS),
+}

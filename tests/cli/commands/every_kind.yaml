@@ -37,8 +37,6 @@
 - {kind: BackupRepository, spec: {url: /missing, readOnly: true, secretRef: {namespace: default, name: missing}}}
 - {kind: BackupSchedule, spec: {schedule: "@yearly", template: {repository: missing}}}
 - {kind: Backup, spec: {repository: missing, retrySeconds: 0}}
-- {kind: PlacedObject, spec: {name: web}}
-- {kind: PlacementReport, report: {phase: Ready}}
 - {kind: PriorityClass, value: 5}
 - {kind: PodGroup, spec: {schedulingPolicy: {gang: {minCount: 2}}}}
 - {kind: EndpointSlice, addressType: IPv4, endpoints: [{addresses: [192.0.2.1]}]}

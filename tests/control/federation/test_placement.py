@@ -193,6 +193,55 @@ async def test_local_namespaces_and_objects_are_used_only_with_their_label(
     assert clusters.images()["za"] == "web:1"
 
 
+@pytest.mark.parametrize(
+    ("kind", "subject"),
+    [
+        ("ClusterRoleBinding", {"kind": "ServiceAccount", "namespace": TARGET, "name": "old"}),
+        ("ClusterRoleBinding", {"kind": "User", "name": f"system:serviceaccount:{TARGET}:old"}),
+        ("RoleBinding", {"kind": "Group", "name": f"system:serviceaccounts:{TARGET}"}),
+    ],
+)
+async def test_a_namespace_whose_accounts_have_permissions_is_not_created(
+    clusters: SimulatedFederation, kind: str, subject: dict[str, str]
+) -> None:
+    binding = {
+        "apiVersion": "rbac.authorization.k8s.io/v1",
+        "kind": kind,
+        "metadata": {"name": "leftover"},
+        "roleRef": {"kind": "ClusterRole", "name": "cluster-admin"},
+        "subjects": [subject],
+    }
+    await clusters["za"].apply(manifest("namespaces", "bank"), binding, namespace="bank")
+    await _apply(clusters, deployment(), placement())
+    assert set(clusters.replicas()) == {"eu", "us"}
+    assert f'in za: the {kind} "leftover" ' in _condition(clusters, "Stalled").message
+
+
+async def test_a_status_update_cannot_make_a_template_namespace(
+    clusters: SimulatedFederation,
+) -> None:
+    def redirect(namespace: Any) -> None:
+        namespace.metadata.labels[placements.TEMPLATES_FOR] = "bank"
+
+    await clusters["eu"].apply(manifest("namespaces", "plain"))
+    for name in ("plain", TEMPLATES):
+        with pytest.raises(ApiError, match="only when the namespace is created"):
+            await clusters["eu"].change("namespaces", name, redirect, "status")
+
+
+async def test_users_cannot_write_records_or_reports(clusters: SimulatedFederation) -> None:
+    def redirect(record: Any) -> None:
+        record.spec.namespace = "bank"
+
+    await _apply(clusters, deployment(), placement())
+    name = placements.placed_name(DEPLOYMENTS, TEMPLATES, "web")
+    with pytest.raises(ApiError, match="only Holdfast writes"):
+        await clusters["eu"].change(placements.PLACED, name, redirect)
+    for resource in (placements.PLACED, placements.REPORTS):
+        with pytest.raises(ApiError, match="only Holdfast writes"):
+            await clusters["eu"].create(resource, {"metadata": {"name": "forged"}})
+
+
 def _privileged() -> dict[str, Any]:
     tree = deployment()
     tree["spec"]["template"]["spec"]["hostPID"] = True

@@ -13,6 +13,7 @@ from typing import Any
 
 from holdfast.api import codec, kinds
 from holdfast.api.errors import ApiError
+from holdfast.api.identity import for_controller
 from holdfast.api.objects import conditions, placements
 from holdfast.control.cache import CacheEntry
 from holdfast.control.controllers.reconcile import Controller, ReconcileKey
@@ -58,6 +59,7 @@ class SimulatedMember(World):
         super().__init__(seed)
         self.name = name
         self.field_manager = "placement-controller"
+        self.writer = for_controller(self.field_manager)
         self.following = (1, coordinator)
         """The epoch and the coordinator."""
         self.states: dict[str, PeerState] = {}
