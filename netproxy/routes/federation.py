@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Collection, Iterable
-from functools import lru_cache
+from functools import cache, lru_cache, partial
 from typing import NamedTuple
 
 from holdfast.api import ip_families
@@ -68,9 +68,14 @@ def federation_network(
     """
     ranges: set[str] = set()
     nodes, problems = [], {}
+    # The cache compares all addresses, so it is asked once for each cluster, not for each node.
+    find_overlap = cache(partial(_overlap, own_ranges=(*own_ranges, *sorted(own_addresses))))
     for cluster_ranges, node in peers:
-        if overlap := _overlap(cluster_ranges, own_ranges):
-            problems[overlap] = f"the range {overlap} of another cluster overlaps this cluster's"
+        if overlap := find_overlap(cluster_ranges):
+            problems[overlap] = (
+                f"the range {overlap} of another cluster overlaps this cluster's pods, Services "
+                "or nodes"
+            )
             continue
         ranges.update(cluster_ranges)
         if node is None:
@@ -89,10 +94,15 @@ def federation_network(
 def _overlap(ranges: tuple[str, ...], own_ranges: tuple[str, ...]) -> str:
     """Return the first of `ranges` that overlaps one of `own_ranges`, or ""."""
     for cidr in map(ipaddress.ip_network, ranges):
-        for own in map(ipaddress.ip_network, own_ranges):
+        for own in _parse_ranges(own_ranges):
             if is_subrange(cidr, own) or is_subrange(own, cidr):
                 return str(cidr)
     return ""
+
+
+@lru_cache(maxsize=1)
+def _parse_ranges(ranges: tuple[str, ...]) -> tuple[ip_families.IpRange, ...]:
+    return tuple(map(ipaddress.ip_network, ranges))
 
 
 def _outermost(ranges: Iterable[str]) -> tuple[str, ...]:

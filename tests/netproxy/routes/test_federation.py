@@ -82,6 +82,12 @@ def test_conflicts_with_this_cluster_are_reported() -> None:
     assert "same address, 192.168.7.1" in same_address.problems[0]
 
 
+def test_a_range_that_holds_a_node_of_this_cluster_is_not_routed() -> None:
+    capturing = network({"podCIDRs": ["192.168.7.0/25"], "clusterCIDRs": ["192.168.7.0/24"]})
+    assert capturing[:2] == ((), ())
+    assert "192.168.7.0/24" in capturing.problems[0]
+
+
 def test_nested_ranges_are_merged() -> None:
     assert network({}, {"clusterCIDRs": ["10.242.0.0/17"]}).ranges == ("10.242.0.0/16",)
 
