@@ -9,6 +9,7 @@ that its receiver cannot use it elsewhere:
 
 from __future__ import annotations
 
+import contextlib
 import hmac
 from collections.abc import Callable, Mapping
 from functools import lru_cache
@@ -35,6 +36,22 @@ VERIFIED_MAX = 256
 def signing_key(ca: CertificateAuthority) -> keys.PrivateKey:
     """Return the cluster's key, which all its control nodes and its restored copies derive."""
     return ca.derive("federation").key
+
+
+def sign_join(key: keys.PrivateKey, name: str, token_id: str) -> str:
+    """Return the proof that the cluster which joins as `name` with a join token holds its key."""
+    return jwt.TokenSigner(key).sign({"iss": name, "join": token_id})
+
+
+def verify_join(proof: str, public_key: str, name: str, token_id: str) -> None:
+    """Raise ApiError (Unauthorized) unless the owner of a valid `public_key` made the proof.
+
+    Every member knows the others' public keys, so naming one must not suffice to replace a member.
+    """
+    with contextlib.suppress(ApiError):
+        if _verify(proof, public_key) == {"iss": name, "join": token_id}:
+            return
+    raise _unauthorized_error(f'the cluster has not proved that it holds the key of "{name}"')
 
 
 class MemberTokenSource:

@@ -13,7 +13,7 @@ from holdfast.api.federation.v1.federation_pb2 import FederationMember
 from holdfast.api.objects import federation
 from holdfast.api.objects.rules.addresses import CIDRS
 from holdfast.api.tls import keys, tokens
-from holdfast.control.access.federation_tokens import MemberTokenSource, signing_key
+from holdfast.control.access.federation_tokens import MemberTokenSource, sign_join, signing_key
 from holdfast.control.federation import reports, writes
 from holdfast.control.registry.addresses import cidrs
 
@@ -90,6 +90,10 @@ class LocalCluster:
         if applicant.grace_period_s:
             spec.gracePeriodSeconds = applicant.grace_period_s
         return member
+
+    def join_proof(self, name: str, token_id: str) -> str:
+        """Return the proof that this cluster holds the key with which it joins."""
+        return sign_join(self._key, name, token_id)
 
     def authorization_for(self, audience: str) -> Callable[[], str]:
         """Return the source of the `authorization` header for calls to another member."""

@@ -17,6 +17,7 @@ from holdfast.api.federation.v1.federation_pb2 import FederationMember
 from holdfast.api.objects import federation
 from holdfast.api.rpc.v1 import federation_pb2 as wire
 from holdfast.api.tls import tokens
+from holdfast.control.access.federation_tokens import verify_join
 from holdfast.control.federation import reports, writes
 from holdfast.control.federation.links import SERVICE, endpoint_of, printable
 from holdfast.control.federation.runner import MembershipRunner
@@ -114,7 +115,10 @@ class Membership:
             # What this cluster would reject must not use up the token.
             await self._commit(writes.create(member), dry_run=True)
             admission = wire.FederationAdmitRequest(
-                token_id=target.token.id, token_secret=target.token.secret, member=member
+                token_id=target.token.id,
+                token_secret=target.token.secret,
+                member=member,
+                proof=self.cluster.join_proof(member.metadata.name, target.token.id),
             )
             try:
                 async with Client.connect(Endpoint((target.address,), target.token.ca_pem)) as peer:
@@ -147,6 +151,7 @@ class Membership:
             member.spec.gracePeriodSeconds = local.spec.gracePeriodSeconds
         if problem := reports.member_problem(member):
             raise ApiError(Reason.BAD_REQUEST, problem)
+        verify_join(request.proof, member.spec.publicKey, name, request.token_id)
         self._check_conflicts(member)
         await _probe(member)
         async with self._changing:

@@ -10,6 +10,7 @@ from google.protobuf.message import Message
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import MEMBERS, Identity
+from holdfast.api.objects import federation
 from holdfast.api.rpc.v1 import dashboard_pb2 as wire
 from holdfast.control.access import RequestCredentials
 from holdfast.control.access.authentication import bearer_token
@@ -84,7 +85,8 @@ class DashboardService:
         if credentials.impersonation:
             message = "a login link cannot impersonate: run the command with that user's kubeconfig"
             raise ApiError(Reason.FORBIDDEN, message)
-        if identity.node or identity.gateway or MEMBERS in identity.groups:
+        is_cluster = MEMBERS in identity.groups or federation.member_name(identity)
+        if identity.node or identity.gateway or is_cluster:
             raise ApiError(Reason.FORBIDDEN, f'"{identity.name}" cannot sign in to the dashboard')
         credential = bearer_token(credentials) or self._access.certified_user(credentials)
         code = await self._access.sessions.create_login(identity.name, credential)

@@ -10,6 +10,7 @@ from typing import Any
 
 from holdfast.api.errors import invalid
 from holdfast.api.ip_families import SPECIAL_IPV6, IpRange, family_of
+from holdfast.api.objects import federation
 from holdfast.api.objects.conditions import set_condition
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.rules.addresses import IN_USE_FINALIZER, is_managed
@@ -62,8 +63,24 @@ def _rejection(name: str, network: IpRange, context: RequestContext) -> str:
         return ""
     if name == DEFAULT_NAME:
         return f'"{DEFAULT_NAME}" must be within {" or ".join(map(str, configured))}'
-    overlap = _find_overlap(network, context)
-    return overlap and f"overlaps {overlap}"
+    if overlap := _find_overlap(network, context):
+        return f"overlaps {overlap}"
+    return _federation_rejection(network, context)
+
+
+def _federation_rejection(network: IpRange, context: RequestContext) -> str:
+    """Return why a member of a federation may not add a range, or "" if it may.
+
+    Only a join checks a cluster's ranges against the other members', and tells them.
+    """
+    for entry in context.view.by_index(federation.RESOURCE, federation.LOCAL_INDEX, "true"):
+        published = entry.message.spec.serviceCIDRs
+        if not is_within(network, tuple(map(ip_network, published))):
+            return (
+                f"must be within the ranges with which this cluster joined its federation "
+                f"({', '.join(published)}): leave the federation, add the range, and join again"
+            )
+    return ""
 
 
 def _find_overlap(network: IpRange, context: RequestContext) -> str:

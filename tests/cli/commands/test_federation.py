@@ -2,16 +2,31 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
+import time
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
+from random import Random
+from typing import Any
 
 import pytest
 
+from holdfast.api import kubeconfig
+from holdfast.api.client import Client
+from holdfast.api.errors import ApiError
+from holdfast.api.objects import federation
+from holdfast.api.rpc.v1 import dashboard_pb2, federation_pb2
+from holdfast.api.tls import tokens
+from holdfast.control.access.ca import open_ca
+from holdfast.control.access.federation_tokens import MemberTokenSource, signing_key
+from holdfast.control.federation.links import SERVICE, endpoint_of
 from tests.cli.federated import FederatedClusters, federated_clusters
 from tests.cli.harness import Cluster
+
+pytestmark = pytest.mark.timeout(600)  # The first test starts two clusters.
 
 
 @pytest.fixture(scope="module")
@@ -74,6 +89,60 @@ def test_a_cluster_that_cannot_join_is_told_why_and_unchanged(
     assert "not a join token" in outsider.refused(*join, "asia", stdin="hf1.cut@host")
     assert "in no federation" in outsider.refused("get", "pods", "--all-clusters")
     assert "asia" not in eu.run("federation", "list")
+
+
+async def _members(cluster: Cluster) -> list[Any]:
+    async with Client.connect(kubeconfig.load((cluster.kubeconfig,))) as admin:
+        return list((await admin.list(federation.RESOURCE)).objects)
+
+
+def test_a_token_does_not_let_its_holder_replace_a_member(clusters: FederatedClusters) -> None:
+    token = tokens.parse_target(clusters["eu"].run("federation", "token").strip()).token
+
+    async def join_as_us() -> None:
+        eu, us = await _members(clusters["eu"])
+        request = federation_pb2.FederationAdmitRequest(
+            token_id=token.id, token_secret=token.secret, member=us
+        )
+        async with Client.connect(endpoint_of(eu)) as client:
+            await client.unary(SERVICE + "Admit", request, bytes, timeout_s=60)
+
+    with pytest.raises(ApiError, match="has not proved that it holds the key"):
+        asyncio.run(join_as_us())
+
+
+def test_a_member_cannot_sign_in_to_the_dashboard(clusters: FederatedClusters) -> None:
+    ca = open_ca(clusters["us"].kubeconfig.with_name("control"), time.time, Random())
+
+    async def sign_in_as_us() -> None:
+        eu, us = await _members(clusters["eu"])
+        source = MemberTokenSource(
+            signing_key(ca),
+            time.time,
+            federation_id=eu.spec.membership.federationID,
+            name="us",
+            cluster_id=us.spec.clusterID,
+            audience="eu",
+        )
+        method = "/holdfast.api.rpc.v1.Dashboard/CreateLogin"
+        async with Client.connect(endpoint_of(eu)) as client:
+            peer = client.acting_as(source.authorization)
+            await peer.unary(method, dashboard_pb2.CreateLoginRequest(), bytes, timeout_s=60)
+
+    with pytest.raises(ApiError, match="cannot sign in"):
+        asyncio.run(sign_in_as_us())
+
+
+def test_a_member_gets_no_service_range_that_the_others_do_not_know(
+    clusters: FederatedClusters,
+) -> None:
+    def creation(cidr: str) -> str:
+        tree = {"apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR"}
+        return json.dumps(tree | {"metadata": {"name": "more"}, "spec": {"cidrs": [cidr]}})
+
+    us, create = clusters["us"], ("create", "-f", "-")
+    assert "leave the federation" in us.refused(*create, stdin=creation("10.200.0.0/24"))
+    us.run(*create, stdin=creation("10.201.7.0/24"))
 
 
 def test_get_reads_all_clusters_with_the_users_contexts(clusters: FederatedClusters) -> None:
