@@ -39,17 +39,17 @@ def signing_key(ca: CertificateAuthority) -> keys.PrivateKey:
 
 
 def sign_join(key: keys.PrivateKey, name: str, token_id: str) -> str:
-    """Return the proof that the cluster which joins as `name` with a join token holds its key."""
+    """Return the signature by which a cluster that joins as `name` shows that it has its key."""
     return jwt.TokenSigner(key).sign({"iss": name, "join": token_id})
 
 
-def verify_join(proof: str, public_key: str, name: str, token_id: str) -> None:
-    """Raise ApiError (Unauthorized) unless the owner of a valid `public_key` made the proof.
+def verify_join(signature: str, public_key: str, name: str, token_id: str) -> None:
+    """Raise ApiError (Unauthorized) unless the owner of a valid `public_key` made the signature.
 
     Every member knows the others' public keys, so naming one must not suffice to replace a member.
     """
     with contextlib.suppress(ApiError):
-        if _verify(proof, public_key) == {"iss": name, "join": token_id}:
+        if _verify(signature, public_key) == {"iss": name, "join": token_id}:
             return
     raise _unauthorized_error(f'the cluster has not proved that it holds the key of "{name}"')
 

@@ -91,8 +91,8 @@ class LocalCluster:
             spec.gracePeriodSeconds = applicant.grace_period_s
         return member
 
-    def join_proof(self, name: str, token_id: str) -> str:
-        """Return the proof that this cluster holds the key with which it joins."""
+    def join_signature(self, name: str, token_id: str) -> str:
+        """Return the signature that shows that this cluster holds the key with which it joins."""
         return sign_join(self._key, name, token_id)
 
     def authorization_for(self, audience: str) -> Callable[[], str]:

@@ -118,7 +118,7 @@ class Membership:
                 token_id=target.token.id,
                 token_secret=target.token.secret,
                 member=member,
-                proof=self.cluster.join_proof(member.metadata.name, target.token.id),
+                signature=self.cluster.join_signature(member.metadata.name, target.token.id),
             )
             try:
                 async with Client.connect(Endpoint((target.address,), target.token.ca_pem)) as peer:
@@ -151,7 +151,7 @@ class Membership:
             member.spec.gracePeriodSeconds = local.spec.gracePeriodSeconds
         if problem := reports.member_problem(member):
             raise ApiError(Reason.BAD_REQUEST, problem)
-        verify_join(request.proof, member.spec.publicKey, name, request.token_id)
+        verify_join(request.signature, member.spec.publicKey, name, request.token_id)
         self._check_conflicts(member)
         await _probe(member)
         async with self._changing:
