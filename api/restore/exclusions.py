@@ -12,7 +12,7 @@ import json
 from collections.abc import Iterable, Mapping
 
 from holdfast.api.bulk.batching import BulkKey
-from holdfast.api.objects import backups, configuration, dns_service, gateway, readiness
+from holdfast.api.objects import backups, configuration, dns_service, gateway, placements, readiness
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.storage import claims, restores
 from holdfast.api.restore.objects import JOBS, JsonObject, annotation, label, owners, value_at
@@ -49,6 +49,7 @@ _OWN_RESOURCES = (
     "servicelevelobjectives.holdfast.dev",
     backups.REPOSITORIES,
     backups.SCHEDULES,
+    placements.RESOURCE,
 )
 """The resources of the group holdfast.dev that are restored."""
 _BUILT_IN = (

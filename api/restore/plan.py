@@ -16,7 +16,7 @@ from enum import StrEnum
 from holdfast.api import kinds
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import backups, labels
+from holdfast.api.objects import backups, labels, placements
 from holdfast.api.objects.storage import claims
 from holdfast.api.restore import exclusions, rewriting
 from holdfast.api.restore.objects import (
@@ -28,6 +28,7 @@ from holdfast.api.restore.objects import (
     RestoreScope,
     annotation,
     describe,
+    label,
     value_at,
 )
 from holdfast.api.restore.storage import ClaimData, StoragePlanner
@@ -190,6 +191,8 @@ def decide(
         if value_at(current, "metadata", "deletionTimestamp"):
             message = f"{describe(item.key)} is being deleted: restore when it is gone"
             raise ApiError(Reason.CONFLICT, message)
+        if item.key.resource == NAMESPACES and current is not None:
+            _check_template_namespace(item, current)
         items.append(replace(item, action=action, existing=current))
     decided = replace(plan, items=items)
     denied = decided.with_action(RestoreAction.FORBIDDEN)
@@ -205,6 +208,16 @@ def decide(
         )
         raise ApiError(Reason.ALREADY_EXISTS, message)
     return decided
+
+
+def _check_template_namespace(item: RestoreItem, current: JsonObject) -> None:
+    """Raise ApiError if templates would run here, or objects would be placed elsewhere."""
+    if label(item.tree, placements.TEMPLATES_FOR) != label(current, placements.TEMPLATES_FOR):
+        message = (
+            f'the label {placements.TEMPLATES_FOR} of the namespace "{item.key.name}" differs from'
+            " the backup's, and cannot be changed: restore under another name"
+        )
+        raise ApiError(Reason.CONFLICT, message)
 
 
 def _check_scope(contents: BackupContents, scope: RestoreScope) -> None:

@@ -14,7 +14,7 @@ from typing import Any
 
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.kinds.columns.storage import LEGACY_CLASS_ANNOTATION
-from holdfast.api.objects import backups, configuration, dependencies, labels, rollouts
+from holdfast.api.objects import backups, configuration, dependencies, labels, placements, rollouts
 from holdfast.api.objects.rules import configs, jobs
 from holdfast.api.restore.objects import (
     JOBS,
@@ -164,6 +164,10 @@ def _repository(tree: JsonObject, _scope: RestoreScope) -> str:
     return "it comes back read-only"
 
 
+def _placement(_tree: JsonObject, _scope: RestoreScope) -> str:
+    return "it places its templates whenever this cluster coordinates a federation"
+
+
 _RULES: dict[str, Callable[[JsonObject, RestoreScope], str | None]] = {
     NAMESPACES: _namespace,
     "pods": _pod,
@@ -175,5 +179,6 @@ _RULES: dict[str, Callable[[JsonObject, RestoreScope], str | None]] = {
     "clusterroles.rbac.authorization.k8s.io": _cluster_role,
     backups.SCHEDULES: _schedule,
     backups.REPOSITORIES: _repository,
+    placements.RESOURCE: _placement,
 }
 """Changes an object in place, and returns a note for the user, if there is one."""

@@ -5,6 +5,7 @@ import pytest
 from holdfast.api.backups.v1.backups_pb2 import Backup
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError
+from holdfast.api.objects import placements
 from holdfast.api.objects.storage import claims, restores
 from holdfast.api.restore import choice, exclusions, plan
 from holdfast.api.restore.objects import RESTORED_FROM, BackupContents, RestoreScope
@@ -62,6 +63,31 @@ def test_an_object_is_left_out_with_a_reason(objects, reason):
     prepared = prepare(objects)
     assert not prepared.items
     assert [text for text, _ in prepared.skipped] == [reason]
+
+
+def _shop(target):
+    return saved("namespaces", "shop", "", {"labels": {placements.TEMPLATES_FOR: target}})
+
+
+def test_a_placement_comes_back_without_its_status_and_records():
+    objects = _shop("live") | saved(placements.RESOURCE, "web", spec={}, status={"objects": 1})
+    objects |= saved(placements.PLACED, "web", "") | saved(placements.REPORTS, "web", "")
+    namespace, placement = prepare(objects).items
+    assert namespace.tree["metadata"]["labels"] == {placements.TEMPLATES_FOR: "live"}
+    assert placement.tree.keys() == {"metadata", "spec"}
+
+
+@pytest.mark.parametrize(
+    ("in_backup", "in_cluster"),
+    [
+        (_shop("live"), saved("namespaces", "shop", "")),
+        (saved("namespaces", "shop", ""), _shop("live")),
+        (_shop("live"), _shop("staging")),
+    ],
+)
+def test_templates_and_ordinary_objects_do_not_change_places(in_backup, in_cluster):
+    with pytest.raises(ApiError, match="templates-for"):
+        plan.decide(prepare(in_backup), WHOLE, in_cluster, ())
 
 
 def test_data_and_secrets_precede_workloads_and_webhooks_come_last():
