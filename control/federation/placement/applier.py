@@ -217,6 +217,8 @@ class PlacementApplier:
             # After a takeover, a Job that the new coordinator did not know can be applied again.
             has_run = existing is not None or bool(report.startedJobs)
             is_new_run = not has_run or spec.replacement or bool(subject.previous.removal)
+            if subject.local_revision == spec.revision:  # Only the report of its start is lost.
+                is_new_run = False
             if is_new_run and existing is not None:
                 return self._attempt(subject, _deletion(existing))
             report.startedJobs[:] = [*report.startedJobs[1 - STARTED_JOBS_MAX :], spec.instance]
@@ -381,10 +383,12 @@ def _job_update(existing: CacheEntry, wanted: Any) -> Intent:
 
 def _is_autoscaled(view: ClusterView, workload: Any) -> bool:
     autoscalers = view.list(placements.AUTOSCALERS, workload.metadata.namespace)
-    targets = (entry.message.spec.scaleTargetRef for entry in autoscalers)
     wanted = (workload.DESCRIPTOR.name, workload.metadata.name)
+    # An autoscaler does not act on a workload without replicas, unless it may scale to zero.
     return slo.scaling(view, workload) is not None or any(
-        (target.kind, target.name) == wanted for target in targets
+        (spec.scaleTargetRef.kind, spec.scaleTargetRef.name) == wanted
+        and (workload.spec.replicas or not spec.minReplicas)
+        for spec in (entry.message.spec for entry in autoscalers)
     )
 
 

@@ -158,9 +158,12 @@ class PlacementStatusController(_TemplateFollower):
             if entry := view.get(placements.RESOURCE, namespace, name):
                 totals = self._totals.get((namespace, name), _Totals())
                 actions += _placement_write(entry, self._status(entry.message, totals, now))
+        requeue_at = now if unwritten else None
+        # A write can fail, so its Placement is compared again in the next reconcile.
+        unwritten.update(dict.fromkeys(action.intent.name for action in actions))
         if not unwritten:
             self._unwritten.pop(namespace, None)
-        return Decision(actions, now if unwritten else None)
+        return Decision(actions, requeue_at)
 
     def _count(self, view: ClusterView, key: ReconcileKey) -> None:
         """Replace a template's part of the totals."""

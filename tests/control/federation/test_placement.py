@@ -10,6 +10,9 @@ from holdfast.api.errors import ApiError
 from holdfast.api.objects import conditions, placements
 from holdfast.api.objects.placements import CLAIMS, CRON_JOBS, DEPLOYMENTS, JOBS, STATEFUL_SETS
 from holdfast.api.rollout.status import deployment_status
+from holdfast.control.federation.members import FederationView, MemberCluster, PeerState
+from holdfast.control.federation.placement.state import PeerKnowledge
+from holdfast.control.federation.placement.status import PlacementStatusController
 from tests.sim.federation.clusters import (
     TARGET,
     TEMPLATES,
@@ -260,6 +263,43 @@ async def test_a_job_runs_once_until_its_template_is_replaced(
     await clusters["us"].remove(JOBS, "migrate")
     await _apply(clusters, job("migrate"), at="us")
     assert list(clusters.placed("migrate", JOBS)) == ["za"]
+
+
+async def test_a_replaced_job_does_not_run_again_when_its_report_is_lost(
+    clusters: SimulatedFederation,
+) -> None:
+    await _apply(clusters, job("migrate"), _only("za"))
+    await clusters["eu"].remove(JOBS, "migrate")
+    await _apply(clusters, job("migrate"))
+    uid = clusters["za"].find(JOBS, "migrate").metadata.uid
+    name = placements.placed_name(JOBS, TEMPLATES, "migrate")
+    await clusters["za"].remove(placements.REPORTS, name, "")
+    await clusters.run()
+    assert clusters["za"].find(JOBS, "migrate").metadata.uid == uid
+
+
+async def test_a_spare_with_an_autoscaler_takes_over_the_replicas(
+    clusters: SimulatedFederation,
+) -> None:
+    target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
+    autoscaler = manifest(
+        placements.AUTOSCALERS, "web", spec={"scaleTargetRef": target, "maxReplicas": 9}
+    )
+    choices = [{"name": "eu"}, {"name": "za", "weight": 0}]
+    await _apply(clusters, deployment(), autoscaler, placement(clusters=choices))
+    assert clusters.replicas() == {"eu": 6, "za": 0}
+    clusters.isolate("eu")
+    await clusters.run()
+    assert clusters.replicas()["za"] == 6
+
+
+async def test_a_status_whose_write_failed_is_written_again(clusters: SimulatedFederation) -> None:
+    await _apply(clusters, deployment(), placement())
+    view, members = clusters["eu"].cache, {"eu": MemberCluster("eu", {}, PeerState.REACHABLE)}
+    controller = PlacementStatusController(PeerKnowledge(FederationView("eu", "eu", 1, members)))
+    [key] = controller.members_changed(view)
+    for _attempt in range(2):
+        assert len(controller.reconcile(view, key, clusters.now).actions) == 1
 
 
 async def test_a_cron_job_stays_in_its_cluster(clusters: SimulatedFederation) -> None:
