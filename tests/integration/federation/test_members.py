@@ -23,6 +23,8 @@ from tests.cli.federated import federated_clusters, range_flags
 from tests.cli.harness import Cluster, cluster
 from tests.machines.light.waiting import until
 
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
+
 WAIT_S = 120
 
 
