@@ -18,6 +18,7 @@ from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.objects import events, intorstring, owners, rollouts
 from holdfast.control.controllers.deployment import progress, revisions, sizes
+from holdfast.control.controllers.ownership import OrphanIndex
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     WRITES_MAX,
@@ -79,9 +80,10 @@ class DeploymentController:
             ReconcileKey, str
         ] = {}  # why the last ReplicaSet creation failed, for the next reconcile
         self._supervisor = RolloutSupervisor(SOURCE)
+        self._orphans = OrphanIndex(SETS)
         self.event_handlers: Mapping[str, EventHandler] = {
             RESOURCE: own_key,
-            SETS: _replica_set_changed,
+            SETS: self._set_changed,
             "pods": self._supervisor.with_pod_changes(_pod_gone),
         }
 
@@ -105,7 +107,8 @@ class DeploymentController:
         if deployment is None:
             return NOTHING
         rollout = _load_rollout(view, deployment)
-        ownership_writes = _claim_replica_sets(view, entry.message)
+        orphans = self._orphans.in_namespace(view, key.namespace)
+        ownership_writes = _claim_replica_sets(entry.message, [*rollout.all_sets, *orphans])
         if ownership_writes:
             return Decision(ownership_writes)
         workload = RevisionedWorkload(entry, rollout.new, rollout.olds, rollout.desired.replicas)
@@ -122,6 +125,10 @@ class DeploymentController:
             prunable = [old for old in rollout.olds if old is not supervision.stable]
             actions += map(_delete_old_set, revisions.beyond_history_limit(deployment, prunable))
         return Decision((actions + status)[:WRITES_MAX], supervision.earliest(computed.requeue_at))
+
+    def _set_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+        self._orphans.observe(update)
+        return _replica_set_changed(view, update)
 
     def _track_rejection(self, key: ReconcileKey, action: WriteAction) -> WriteAction:
         """Make a creation save its error for the next reconcile. Other actions are unchanged."""
@@ -327,12 +334,14 @@ def _count_collision(deployment: apps.Deployment) -> WriteAction:
     )
 
 
-def _claim_replica_sets(view: ClusterView, deployment: apps.Deployment) -> list[WriteAction]:
+def _claim_replica_sets(
+    deployment: apps.Deployment, candidates: Iterable[CacheEntry]
+) -> list[WriteAction]:
     """Adopt orphaned ReplicaSets that match the selector, and release those that do not."""
     selector = selectors.from_message(deployment.spec.selector)
     reference = owners.controller_reference(kinds.by_resource(RESOURCE), deployment)
     actions = []
-    for entry in view.list(SETS, deployment.metadata.namespace):
+    for entry in candidates:
         meta = entry.message.metadata
         owner = owners.controller_of(meta)
         matches = selector.matches(meta.labels) and not meta.HasField("deletionTimestamp")
