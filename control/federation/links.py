@@ -10,7 +10,7 @@ from holdfast.api.client.channels import Channels
 from holdfast.api.errors import ApiError
 from holdfast.api.federation.v1.federation_pb2 import FederationMember
 from holdfast.api.rpc.v1 import federation_pb2 as wire
-from holdfast.control.federation.liveness import CONNECT_S, HEARTBEAT_S, PeerLiveness
+from holdfast.control.federation.liveness import CONNECT_S, PeerLiveness
 from holdfast.control.federation.members import PeerState
 
 SERVICE = "/holdfast.api.rpc.v1.Federation/"
@@ -88,7 +88,8 @@ class PeerLink:
                     await self._send_heartbeat(own_endpoints())
                 except ApiError as error:
                     self.liveness.on_failure(printable(error.message))
-                await asyncio.sleep(HEARTBEAT_S)
+                grace_period_s = self.member.spec.gracePeriodSeconds
+                await asyncio.sleep(self.liveness.heartbeat_interval_s(grace_period_s))
         finally:
             await self.client.close()
 

@@ -13,7 +13,8 @@ from dataclasses import dataclass
 
 from holdfast.control.federation.members import PeerState
 
-HEARTBEAT_S = 0.5
+HEARTBEAT_S_MIN, HEARTBEAT_S_MAX = 0.5, 2.0
+HEARTBEATS_PER_GRACE_PERIOD = 20
 TICK_S = 0.25
 """How often `PeerLiveness.tick` is called."""
 TICK_S_MAX = 2 * TICK_S
@@ -48,6 +49,13 @@ class PeerLiveness:
         self._leaderless_s, self._problem = 0.0, NO_ANSWER
         self.state = PeerState.REACHABLE if is_listed else PeerState.UNKNOWN
         self.message = "" if is_listed else UNLISTED
+
+    def heartbeat_interval_s(self, grace_period_s: float) -> float:
+        """Return the pause before the next heartbeat. A long grace period needs fewer."""
+        if self.state is not PeerState.REACHABLE:
+            return HEARTBEAT_S_MIN
+        interval_s = grace_period_s / HEARTBEATS_PER_GRACE_PERIOD
+        return max(HEARTBEAT_S_MIN, min(interval_s, HEARTBEAT_S_MAX))
 
     def on_failure(self, problem: str) -> None:
         """Record why a heartbeat failed."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from holdfast.control.federation import liveness
 from holdfast.control.federation.liveness import TICK_S, PeerLiveness
 from holdfast.control.federation.members import PeerState
@@ -55,3 +57,13 @@ def test_a_member_that_does_not_list_this_cluster_is_not_silent() -> None:
     peer = _reachable()
     peer.on_answer(has_leader=True, is_listed=False)
     assert (_wait(peer, 2), peer.message) == (PeerState.UNKNOWN, liveness.UNLISTED)
+
+
+@pytest.mark.parametrize(("grace_period_s", "interval_s"), [(3, 0.5), (20, 1.0), (3600, 2.0)])
+def test_a_reachable_member_with_a_long_grace_period_gets_fewer_heartbeats(
+    grace_period_s: int, interval_s: float
+) -> None:
+    liveness = PeerLiveness()
+    assert liveness.heartbeat_interval_s(grace_period_s) == 0.5
+    liveness.on_answer(has_leader=True, is_listed=True)
+    assert liveness.heartbeat_interval_s(grace_period_s) == interval_s
