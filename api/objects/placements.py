@@ -32,6 +32,9 @@ REVISION = "holdfast.dev/placed-revision"
 """The label that holds the revision of the template from which an object was last written."""
 READER_PREFIX = "reader.placement.holdfast.dev/"
 """Followed by a member's name, the label that lets that member read a PlacedObject."""
+AVAILABLE = "holdfast.dev/has-available-replicas"
+"""The label of the PlacementReports that can affect another member's share. Only the coordinator
+watches the others."""
 
 DIVIDED, DUPLICATED = "Divided", "Duplicated"
 CLUSTER_BY_CLUSTER, ALL_AT_ONCE = "ClusterByCluster", "AllAtOnce"

@@ -341,6 +341,8 @@ def _forget(view: ClusterView, stored: CacheEntry, now: float) -> Decision:
 
 def _report_write(name: str, stored: CacheEntry | None, report: PlacedState) -> list[WriteAction]:
     message = PlacementReport(report=report)
+    if report.availableReplicas > 0:
+        message.metadata.labels[placements.AVAILABLE] = ""
     codec.normalize(message)
     if stored is None:
         return [WriteAction(Intent(IntentVerb.CREATE, placements.REPORTS, "", name, message))]

@@ -92,10 +92,11 @@ async def _follow(
     def is_reachable(view: FederationView) -> bool:
         return member in view.members and view.members[member].state is PeerState.REACHABLE
 
+    labels = "" if first.coordinates else placements.AVAILABLE
     while True:
         await _until(peers, is_reachable)
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(_watch_reports(controllers, member, client))]
+            tasks = [group.create_task(_watch_reports(controllers, member, client, labels))]
             if member == first.coordinator:
                 tasks.append(group.create_task(_watch_records(controllers, first.name, client)))
             await _until(peers, lambda view: not is_reachable(view))
@@ -103,12 +104,16 @@ async def _follow(
                 task.cancel()
 
 
-async def _watch_reports(controllers: PlacementControllers, member: str, client: Client) -> None:
+async def _watch_reports(
+    controllers: PlacementControllers, member: str, client: Client, labels: str
+) -> None:
     def on_batch(batch: list[Event]) -> None:
         controllers.update_reports(member, _changes(batch))
 
     try:
-        await Reflector(client, placements.REPORTS, on_batch=on_batch, latest_only=True).run()
+        await Reflector(
+            client, placements.REPORTS, on_batch=on_batch, labels=labels, latest_only=True
+        ).run()
     finally:
         controllers.forget_reports(member)
 

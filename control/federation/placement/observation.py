@@ -69,7 +69,7 @@ def set_readiness(report: PlacedState, view: ClusterView, entry: CacheEntry, now
         readiness = rollouts.evaluate_job(context, entry)
     elif entry.key.resource in CONFIGURATION:
         readiness = rollouts.evaluate_configuration(context, entry)
-    subject = f"pod/{readiness.pod}: " if readiness.pod else ""
+    subject = "" if readiness.pod in readiness.reason else f"pod {readiness.pod}: "
     set_phase(report, _PHASES[readiness.state], subject + readiness.reason)
 
 

@@ -214,7 +214,12 @@ class SimulatedFederation:
             member.restart(self._view(member))
         if self.is_erratic and self.rng.random() < 0.3:
             return
-        reports = peer.cache.list(placements.REPORTS)
+        reports = [
+            entry
+            for entry in peer.cache.list(placements.REPORTS)
+            if member.following[1] == member.name
+            or placements.AVAILABLE in entry.message.metadata.labels
+        ]
         member.controllers.update_reports(
             peer.name, _undelivered(member, peer, placements.REPORTS, reports)
         )
