@@ -9,8 +9,10 @@ import pytest
 from holdfast.api.errors import ApiError
 from holdfast.api.objects import conditions, placements
 from holdfast.api.objects.placements import CLAIMS, CRON_JOBS, DEPLOYMENTS, JOBS, STATEFUL_SETS
+from holdfast.api.placements.v1.placements_pb2 import PlacedObjectSpec, PlacedState
 from holdfast.api.rollout.status import deployment_status
 from holdfast.control.federation.members import FederationView, MemberCluster, PeerState
+from holdfast.control.federation.placement import shares
 from holdfast.control.federation.placement.state import PeerKnowledge
 from holdfast.control.federation.placement.status import PlacementStatusController
 from tests.sim.federation.clusters import (
@@ -124,6 +126,22 @@ async def test_a_silent_cluster_is_replaced_and_gets_its_share_back_once_it_is_a
     clusters["za"].starts_pods = True
     await clusters.run()
     assert clusters.replicas() == {"eu": 3, "za": 3}
+
+
+@pytest.mark.parametrize(("peer_weights", "replicas"), [((0, 1), 0), ((1, 0), 6)])
+def test_replicas_of_a_peer_that_divides_differently_do_not_count(
+    peer_weights: tuple[int, int], replicas: int
+) -> None:
+    def record(weights: tuple[int, int]) -> PlacedObjectSpec:
+        spec = PlacedObjectSpec(replicas=6, divided=True)
+        for name, weight in zip(("eu", "us"), weights, strict=True):
+            spec.clusters.add(name=name, weight=weight)
+        return spec
+
+    division = shares.division_of(record(peer_weights))
+    report = PlacedState(division=division, desiredReplicas=6, availableReplicas=6)
+    share = shares.share_of(record((0, 1)), "eu", 6, lambda _: False, lambda _: report)
+    assert share.replicas == replicas
 
 
 async def test_a_rollout_passes_over_a_silent_cluster(clusters: SimulatedFederation) -> None:

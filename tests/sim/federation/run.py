@@ -7,6 +7,7 @@ everything again, as a GitOps tool would. The checkers are:
 - S: no cluster scales down so far that fewer replicas are left than the template asks for.
 - J: a Job starts at most once for each time that the user has asked for it.
 - K: a Secret reaches no cluster that neither runs it nor may coordinate.
+- F: while one cluster is cut off, the others together run all replicas.
 - L: once the faults have ended, every cluster has its share of the latest templates.
 """
 
@@ -79,6 +80,8 @@ class _Simulation:
         coordinator = federation[federation[NAMES[0]].following[1]]
         await self._apply_all(coordinator)
         await federation.run(30)
+        self._check_convergence(coordinator)
+        await self._check_failover()
         self._check_convergence(coordinator)
         digest = hashlib.sha256("\n".join(self._lines).encode()).hexdigest()[:16]
         return Report(self._seed, digest, self._violations, dict(self._counts), lines=self._lines)
@@ -182,6 +185,19 @@ class _Simulation:
             self._record("scale-down", replicas)
             if sum(replicas.values()) < REPLICAS:
                 self._violations.append(("S", f"{member.name} scaled down to {replicas}"))
+
+    async def _check_failover(self) -> None:
+        """Cut off the cluster with the most replicas for a while."""
+        federation = self._federation
+        before = federation.replicas()
+        lost = max(self._weights, key=lambda name: before.get(name, 0))
+        federation.isolate(lost)
+        await federation.run(clusters.GRACE_S + 2)
+        replicas = federation.replicas()
+        if sum(replicas.get(name, 0) for name in self._weights if name != lost) != REPLICAS:
+            self._violations.append(("F", f"without {lost}, the clusters run {replicas}"))
+        federation.cut = set()
+        await federation.run(10)
 
     def _check_convergence(self, coordinator: SimulatedMember) -> None:
         seed = placements.placed_name(placements.DEPLOYMENTS, TEMPLATES, "web")
