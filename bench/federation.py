@@ -116,7 +116,9 @@ def main() -> None:
     names = [f"site-{index}" for index in range(CLUSTERS)]
     with (
         tempfile.TemporaryDirectory(prefix="hf-bench-") as directory,
-        federated_clusters(Path(directory), *names, grace_period_s=GRACE_PERIOD_S) as clusters,
+        federated_clusters(
+            Path(directory), *names, grace_period_s=GRACE_PERIOD_S, has_relays=False
+        ) as clusters,
     ):
         asyncio.run(_measure(clusters))
 

@@ -113,7 +113,8 @@ class FederatedClusters:
 
     def flags(self, name: str) -> list[str]:
         """Return the arguments with which a cluster runs `federation init` or `join`."""
-        return [name, "--label", f"site={name}", "--endpoint", self.relays[name].address]
+        endpoint = ["--endpoint", self.relays[name].address] if self.relays else []
+        return [name, "--label", f"site={name}", *endpoint]
 
     def wait_for_state(self, observer: str, member: str, state: str) -> None:
         """Wait until one cluster reports another as "Reachable" or "Silent"."""
@@ -127,24 +128,30 @@ def range_flags(index: int) -> list[str]:
 
 
 @contextlib.contextmanager
-def separate_clusters(directory: Path, *names: str) -> Iterator[FederatedClusters]:
+def separate_clusters(
+    directory: Path, *names: str, has_relays: bool = True
+) -> Iterator[FederatedClusters]:
     """Run clusters that could form a federation, but have not."""
     with contextlib.ExitStack() as stack:
         clusters, relays = {}, {}
         for index, name in enumerate(names):
             (directory / name).mkdir()
             clusters[name] = stack.enter_context(cluster(directory / name, *range_flags(index)))
-            relays[name] = TcpRelay(clusters[name].port + 1)
-            stack.callback(relays[name].close)
+            if has_relays:
+                relays[name] = TcpRelay(clusters[name].port + 1)
+                stack.callback(relays[name].close)
         yield FederatedClusters(clusters, relays)
 
 
 @contextlib.contextmanager
 def federated_clusters(
-    directory: Path, *names: str, grace_period_s: int = GRACE_PERIOD_S
+    directory: Path, *names: str, grace_period_s: int = GRACE_PERIOD_S, has_relays: bool = True
 ) -> Iterator[FederatedClusters]:
-    """Run a federation, and yield it once every member reaches every other."""
-    with separate_clusters(directory, *names) as clusters:
+    """Run a federation, and yield it once every member reaches every other.
+
+    Without relays, the members connect directly, and cannot be cut off.
+    """
+    with separate_clusters(directory, *names, has_relays=has_relays) as clusters:
         first = clusters[names[0]]
         grace_period = f"--grace-period={grace_period_s}"
         first.run("federation", "init", *clusters.flags(names[0]), grace_period)
