@@ -6,6 +6,7 @@ import asyncio
 import base64
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from random import Random
 
@@ -20,6 +21,8 @@ from holdfast.control.access.federation_tokens import MemberTokenSource, signing
 from holdfast.control.federation.links import endpoint_of
 from tests.cli.federated import FederatedClusters, federated_clusters
 from tests.cli.harness import Cluster
+from tests.clients.test_http import Http
+from tests.clients.test_metrics import scrape, total
 from tests.machines.light.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
@@ -100,6 +103,10 @@ def test_rollout_failover_and_takeover(clusters: FederatedClusters, tmp_path: Pa
     assert "Available Pods" in eu.run("describe", *templates, "placement/shop")
     why = ("why", *templates, "deployment/web")
     until(lambda: "it is a template" in eu.attempt(*why).out, "the diagnosis", WAIT_S)
+    with closing((web := Http(eu)).connection):
+        state = scrape(web, "/metrics/state")
+    assert total(state, "holdfast_placement_objects", namespace="shop-templates") == 2 * 4
+    assert total(state, "holdfast_federationmember_coordinator", member="eu") == 1
     stored = b"".join(path.read_bytes() for path in tmp_path.glob("us/control/**/*.db*"))
     assert b"shop.example.com" in stored
     assert base64.b64encode(b"correct-horse-battery") not in stored
