@@ -76,11 +76,12 @@ class GcScheduler:
         # `map` counts each list in C, so no other thread runs while the list exists. The list may
         # reference a tuple that another thread is still building, and that thread would get a
         # SystemError when it resized the tuple.
-        young, middle, older = map(len, map(gc.get_objects, range(3)))
-        count = young + middle + older
+        sizes = map(len, map(gc.get_objects, range(3)))
+        young, middle = next(sizes), next(sizes)
         self._ahead = max(0, self._ahead - SCAN_RATE)
         if young + middle < YOUNG_MIN or (self._ahead and young < YOUNG_MAX):
             return
+        count = young + middle + next(sizes)  # Listing the oldest takes longest, so it comes last.
         if count <= SCAN_MAX:
             gc.collect()  # scans everything that is not frozen
         elif young <= SCAN_MAX:
