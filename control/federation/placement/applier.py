@@ -219,6 +219,8 @@ class PlacementApplier:
             # After a takeover, a Job that the new coordinator did not know can be applied again.
             has_run = existing is not None or bool(report.startedJobs)
             is_new_run = not has_run or spec.replacement or bool(subject.previous.removal)
+            if subject.local_revision == spec.revision:  # Only the report of its start is lost.
+                is_new_run = False
             if is_new_run and existing is not None:
                 return self._attempt(subject, _deletion(existing))
             report.startedJobs[:] = [*report.startedJobs[1 - STARTED_JOBS_MAX :], spec.instance]
@@ -341,6 +343,8 @@ def _forget(view: ClusterView, stored: CacheEntry, now: float) -> Decision:
 
 def _report_write(name: str, stored: CacheEntry | None, report: PlacedState) -> list[WriteAction]:
     message = PlacementReport(report=report)
+    if report.availableReplicas > 0:
+        message.metadata.labels[placements.AVAILABLE] = ""
     codec.normalize(message)
     if stored is None:
         return [WriteAction(Intent(IntentVerb.CREATE, placements.REPORTS, "", name, message))]
@@ -383,10 +387,12 @@ def _job_update(existing: CacheEntry, wanted: Any) -> Intent:
 
 def _is_autoscaled(view: ClusterView, workload: Any) -> bool:
     autoscalers = view.list(placements.AUTOSCALERS, workload.metadata.namespace)
-    targets = (entry.message.spec.scaleTargetRef for entry in autoscalers)
     wanted = (workload.DESCRIPTOR.name, workload.metadata.name)
+    # An autoscaler does not act on a workload without replicas, unless it may scale to zero.
     return slo.scaling(view, workload) is not None or any(
-        (target.kind, target.name) == wanted for target in targets
+        (spec.scaleTargetRef.kind, spec.scaleTargetRef.name) == wanted
+        and (workload.spec.replicas or not spec.minReplicas)
+        for spec in (entry.message.spec for entry in autoscalers)
     )
 
 

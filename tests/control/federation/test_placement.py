@@ -9,7 +9,12 @@ import pytest
 from holdfast.api.errors import ApiError
 from holdfast.api.objects import conditions, placements
 from holdfast.api.objects.placements import CLAIMS, CRON_JOBS, DEPLOYMENTS, JOBS, STATEFUL_SETS
+from holdfast.api.placements.v1.placements_pb2 import PlacedObjectSpec, PlacedState
 from holdfast.api.rollout.status import deployment_status
+from holdfast.control.federation.members import FederationView, MemberCluster, PeerState
+from holdfast.control.federation.placement import shares
+from holdfast.control.federation.placement.state import PeerKnowledge
+from holdfast.control.federation.placement.status import PlacementStatusController
 from tests.sim.federation.clusters import (
     TARGET,
     TEMPLATES,
@@ -121,6 +126,22 @@ async def test_a_silent_cluster_is_replaced_and_gets_its_share_back_once_it_is_a
     clusters["za"].starts_pods = True
     await clusters.run()
     assert clusters.replicas() == {"eu": 3, "za": 3}
+
+
+@pytest.mark.parametrize(("peer_weights", "replicas"), [((0, 1), 0), ((1, 0), 6)])
+def test_replicas_of_a_peer_that_divides_differently_do_not_count(
+    peer_weights: tuple[int, int], replicas: int
+) -> None:
+    def record(weights: tuple[int, int]) -> PlacedObjectSpec:
+        spec = PlacedObjectSpec(replicas=6, divided=True)
+        for name, weight in zip(("eu", "us"), weights, strict=True):
+            spec.clusters.add(name=name, weight=weight)
+        return spec
+
+    division = shares.division_of(record(peer_weights))
+    report = PlacedState(division=division, desiredReplicas=6, availableReplicas=6)
+    share = shares.share_of(record((0, 1)), "eu", 6, lambda _: False, lambda _: report)
+    assert share.replicas == replicas
 
 
 async def test_a_rollout_passes_over_a_silent_cluster(clusters: SimulatedFederation) -> None:
@@ -309,6 +330,43 @@ async def test_a_job_runs_once_until_its_template_is_replaced(
     await clusters["us"].remove(JOBS, "migrate")
     await _apply(clusters, job("migrate"), at="us")
     assert list(clusters.placed("migrate", JOBS)) == ["za"]
+
+
+async def test_a_replaced_job_does_not_run_again_when_its_report_is_lost(
+    clusters: SimulatedFederation,
+) -> None:
+    await _apply(clusters, job("migrate"), _only("za"))
+    await clusters["eu"].remove(JOBS, "migrate")
+    await _apply(clusters, job("migrate"))
+    uid = clusters["za"].find(JOBS, "migrate").metadata.uid
+    name = placements.placed_name(JOBS, TEMPLATES, "migrate")
+    await clusters["za"].remove(placements.REPORTS, name, "")
+    await clusters.run()
+    assert clusters["za"].find(JOBS, "migrate").metadata.uid == uid
+
+
+async def test_a_spare_with_an_autoscaler_takes_over_the_replicas(
+    clusters: SimulatedFederation,
+) -> None:
+    target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
+    autoscaler = manifest(
+        placements.AUTOSCALERS, "web", spec={"scaleTargetRef": target, "maxReplicas": 9}
+    )
+    choices = [{"name": "eu"}, {"name": "za", "weight": 0}]
+    await _apply(clusters, deployment(), autoscaler, placement(clusters=choices))
+    assert clusters.replicas() == {"eu": 6, "za": 0}
+    clusters.isolate("eu")
+    await clusters.run()
+    assert clusters.replicas()["za"] == 6
+
+
+async def test_a_status_whose_write_failed_is_written_again(clusters: SimulatedFederation) -> None:
+    await _apply(clusters, deployment(), placement())
+    view, members = clusters["eu"].cache, {"eu": MemberCluster("eu", {}, PeerState.REACHABLE)}
+    controller = PlacementStatusController(PeerKnowledge(FederationView("eu", "eu", 1, members)))
+    [key] = controller.members_changed(view)
+    for _attempt in range(2):
+        assert len(controller.reconcile(view, key, clusters.now).actions) == 1
 
 
 async def test_a_cron_job_stays_in_its_cluster(clusters: SimulatedFederation) -> None:
