@@ -140,6 +140,14 @@ SUITES = (
         needs_go=True,
     ),
     LongSuite(
+        "wider",
+        45,
+        "the other e2e tests that Kubernetes runs on each pull request",
+        commands=(f"{E2E_GROUP} wider",),
+        packages=MACHINE_PACKAGES,
+        needs_go=True,
+    ),
+    LongSuite(
         "dual-stack",
         10,
         "Kubernetes' dual-stack tests",

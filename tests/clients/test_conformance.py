@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.clients.conformance.batches import distribute
-from tests.clients.conformance.classes import RACY
+from tests.clients.conformance.classes import RACY, enters_host
 from tests.clients.conformance.groups import (
     CONFORMANCE,
-    GROUPS,
-    E2eGroup,
-    by_node_count,
+    FOLDER,
+    WIDER,
+    add_passing,
+    by_cluster,
     exceptions,
     group_of,
+    passing_path,
+    passing_paths,
 )
 from tests.clients.conformance.results import compare, outcomes
 
@@ -25,11 +30,11 @@ def spec(name: str, state: str, **extra: Any) -> dict[str, Any]:
     return {"LeafNodeType": "It", "State": state, **texts, **extra}
 
 
-@pytest.mark.parametrize("group", GROUPS, ids=lambda group: group.name)
-def test_the_passing_list_is_sorted_and_valid(group: E2eGroup) -> None:
-    names = group.passing_path.read_text().splitlines()
+@pytest.mark.parametrize("path", passing_paths(), ids=lambda path: path.name)
+def test_the_passing_list_is_sorted_and_valid(path: Path) -> None:
+    names = path.read_text().splitlines()
     assert names == sorted(set(names))
-    assert all(group_of(name) is group for name in names)
+    assert all(passing_path(name) == path for name in names)
     assert not set(names) & {*RACY, *dict(exceptions())}
 
 
@@ -45,12 +50,42 @@ def test_only_the_tests_that_need_six_nodes_get_them() -> None:
     large = "[sig-network] Traffic Distribution between pods on multiple nodes when using X"
     group = group_of(small)
     assert group
-    assert by_node_count(group, [small, large], None) == {3: [small], 6: [large]}
-    assert by_node_count(group, [small, large], 2) == {2: [small, large]}
+    assert by_cluster([small, large], None) == {(group, 3): [small], (group, 6): [large]}
+    assert by_cluster([small, large], 2) == {(group, 2): [small, large]}
+
+
+@pytest.mark.parametrize(
+    ("name", "file"),
+    [
+        ("[sig-apps] Job runs [FeatureGate:Jobs] [Beta]", "wider/passing-sig-apps.txt"),
+        ("[sig-node] Pods run [NodeConformance]", "wider/passing-sig-node.txt"),
+        ("[sig-network] Services work", "passing-network.txt"),
+        ("[sig-apps] Job runs [Conformance]", None),
+        ("[sig-apps] Job runs [Feature:Jobs]", None),
+        ("[sig-apps] Job [Slow] runs", None),
+        ("[sig-storage] In-tree Volumes [Driver: nfs] work", None),
+    ],
+)
+def test_the_wider_group_selects_what_kubernetes_runs(name: str, file: str | None) -> None:
+    assert WIDER.selects(name) == bool(file)
+    assert not file or passing_path(name) == FOLDER / file
+
+
+def test_tests_that_enter_the_host_are_recognized() -> None:
+    assert enters_host("[sig-node] Mount propagation should propagate mounts within defined scopes")
+    assert enters_host("[sig-storage] PersistentVolumes-local [Volume type: dir] Two pods")
+    assert not enters_host("[sig-storage] PersistentVolumes CSI Conformance should run")
+
+
+def test_concurrent_runs_lose_no_passing_test(tmp_path: Path) -> None:
+    path, names = tmp_path / "passing.txt", [f"test {number:02}" for number in range(40)]
+    with ThreadPoolExecutor(8) as threads:
+        list(threads.map(add_passing, [path] * len(names), reversed(names)))
+    assert path.read_text().splitlines() == names
 
 
 def test_each_test_runs_once_and_serial_ones_alone() -> None:
-    names = CONFORMANCE.passing_path.read_text().splitlines()
+    names = (FOLDER / CONFORMANCE.passing_file).read_text().splitlines()
     clusters = distribute(names, 12)
     assert (
         sorted(name for cluster in clusters for batch in cluster for name in batch.names) == names

@@ -7,11 +7,11 @@ import re
 import shlex
 import sys
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
 from tests.clients.conformance import batches, groups, programs, targets
-from tests.clients.conformance.classes import RACY, Needs, dials_pods, is_quick, needs
+from tests.clients.conformance.classes import RACY, Needs, dials_pods, enters_host, is_quick, needs
 from tests.clients.conformance.groups import CONFORMANCE, GROUPS, E2eGroup
 from tests.clients.conformance.results import compare
 from tests.clients.conformance.runs import Runner
@@ -27,6 +27,8 @@ def parse_arguments() -> argparse.Namespace:
     add = parser.add_argument
     add("focus", nargs="?", help="run tests whose names match (default: those known to pass)")
     add("--group", choices=by_name, default=CONFORMANCE.name, help="the tests to choose from")
+    add("--skip", help="leave out tests whose names match")
+    add("--list", action="store_true", help="print the selected tests instead of running them")
     add("--new", action="store_true", help="run only tests that are not known to pass")
     add("--quick", action="store_true", help="run only tests that take a few seconds")
     add("--runtime", choices=("containerd", "hollow"), default="containerd")
@@ -46,16 +48,19 @@ def parse_arguments() -> argparse.Namespace:
 def main(args: argparse.Namespace) -> int:
     """Run the tests, and return 1 if a test that is known to pass fails."""
     group: E2eGroup = args.group
-    passing = group.passing_path.read_text().splitlines()
+    passing = groups.passing()
     published = _published(group)
     names = _select(args, published, passing)
     if not names:
         sys.exit("no tests selected; --new selects those that are not known to pass")
+    if args.list:
+        sys.stdout.writelines(f"{name}\n" for name in names)
+        return 0
     results = _run(args, names)
     comparison = compare(passing, results)
     new = [name for name in comparison.new if name not in RACY]
-    listed = group.passing_path.read_text().splitlines()  # another run may have changed it
-    group.passing_path.write_text("".join(f"{name}\n" for name in sorted({*listed, *new})))
+    for name in new:
+        groups.add_passing(groups.passing_path(name), name)
     for title, failed in (("failed", comparison.failed), ("REGRESSED", comparison.lost)):
         for name, failure in failed.items():
             sys.stdout.write(f"{title}: {name}\n    {failure[:SHOWN_MAX]}\n")
@@ -63,47 +68,54 @@ def main(args: argparse.Namespace) -> int:
         _write_counts(need, [name for name in published if needs(name) is need], results)
     _write_counts("all", published, results)
     lost = len(comparison.lost)
-    sys.stdout.write(f"{len(new)} added to {group.passing_file}, {lost} regressed\n")
+    sys.stdout.write(f"{len(new)} passed for the first time, {lost} regressed\n")
     return 1 if lost else 0
 
 
 def _published(group: E2eGroup) -> list[str]:
-    """Return all tests of a group, including those that exceptions.yaml excludes from runs."""
+    """Return all tests of a group, including those that are never run."""
     if group is CONFORMANCE:
         return programs.published()
     names = programs.compiled_tests()
     if unknown := sorted(dict(groups.exceptions()).keys() - names):
-        sys.exit(f"exceptions.yaml names a test that does not exist: {unknown[0]}")
-    return [name for name in names if groups.group_of(name) is group]
+        sys.exit(f"an exception names a test that does not exist: {unknown[0]}")
+    return [name for name in names if group.selects(name)]
 
 
-def _select(args: argparse.Namespace, published: list[str], passing: list[str]) -> list[str]:
+def _select(args: argparse.Namespace, published: list[str], passing: Collection[str]) -> list[str]:
     exceptions = dict(groups.exceptions())
     names = [name for name in published if re.search(args.focus or "", name)]
     if args.new:
         names = [name for name in names if name not in passing]
     elif args.focus is None:
-        names = passing
+        names = [name for name in names if name in passing]
+    if args.skip:
+        names = [name for name in names if not re.search(args.skip, name)]
     if args.quick:
         names = [name for name in names if is_quick(name) or (args.installed and dials_pods(name))]
     if args.nodes == 1:
         names = [name for name in names if needs(name) is not Needs.MORE]
-    return [name for name in names if name not in exceptions]
+    names = [name for name in names if name not in exceptions]
+    if args.installed:  # Ansible does not configure a cluster for another group's tests.
+        return [name for name in names if groups.group_of(name) is args.group]
+    if count := sum(map(enters_host, names)):
+        sys.stderr.write(f"{count} tests are left out, because they need --installed\n")
+    return [name for name in names if not enters_host(name)]
 
 
 def _run(args: argparse.Namespace, names: Sequence[str]) -> dict[str, str]:
-    """Run the tests, one cluster size after another. Return each failure message, "" for a pass."""
+    """Run the tests, one kind of cluster after another. Return each failure message, "" for a pass."""
     output = Path(tempfile.mkdtemp(prefix="conformance-"))
     sys.stderr.write(f"{len(names)} tests; test and cluster logs are in {output}\n")
     results: dict[str, str] = {}
-    for nodes, selected in groups.by_node_count(args.group, names, args.nodes).items():
+    for (group, nodes), selected in groups.by_cluster(names, args.nodes).items():
         new_cluster = (
             targets.by_ansible(nodes)
             if args.installed
-            else targets.by_up(args.group, nodes, ["--runtime", args.runtime, *args.up_flags])
+            else targets.by_up(group, nodes, ["--runtime", args.runtime, *args.up_flags])
         )
         runner = Runner(new_cluster, hollow=args.runtime == "hollow")
-        folder = output / f"{nodes}-nodes"
+        folder = output / f"{group.name}-{nodes}-nodes"
         results |= runner.run(batches.distribute(selected, args.processes), folder)
     return results
 

@@ -51,6 +51,19 @@ _WAITING = re.compile(r"\[Serial\]|updates should be reflected|on modification|A
 _DIALS_PODS = re.compile(
     r"deny pod and configmap creation|convert from CR v1 to CR v2|ProxyWithPath"
 )
+_ENTERS_HOST = re.compile(
+    r"^\[sig-node\] (AppArmor|crictl|Mount propagation|SSH) "
+    r"|^\[sig-storage\] (Flexvolumes|HostPath|PersistentVolumes(-local|-expansion| NFS)) "
+)
+
+
+def enters_host(name: str) -> bool:
+    """Return whether a test enters its node's namespaces, or changes its files or kernel.
+
+    The nodes of `holdfast up` share all of these with the machine that runs the tests, except for
+    the network. Such a test may therefore run only on test machines.
+    """
+    return bool(_ENTERS_HOST.search(name))
 
 
 def dials_pods(name: str) -> bool:

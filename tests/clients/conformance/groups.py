@@ -1,11 +1,13 @@
 """The groups of Kubernetes' end-to-end tests that can be run, and the cluster that each needs.
 
 Each group has its own list of passing tests. `exceptions.yaml` names the tests that are never run,
-each under its reason.
+each under its reason. The group `wider` has both kinds of file for each SIG, in `wider/`. It also
+selects some tests of `netpol` and `network`, which keep their own group's cluster and files.
 """
 
 from __future__ import annotations
 
+import fcntl
 import re
 from collections.abc import Iterable, Sequence
 from pathlib import Path
@@ -19,6 +21,14 @@ from holdfast.cli.cluster.network import LAN
 FOLDER = Path(__file__).parent
 ZONES = 3
 _TWO_NODES_PER_ZONE = re.compile(r"pods on multiple nodes when using|fall back to same zone")
+_WIDER = re.compile(
+    r"^(?!.*\[(Feature:.*|Driver:.*|Slow|Serial|Disruptive|Flaky|Conformance|Alpha|DRA)\])"
+)
+"""Kubernetes' label filter for pull requests, less the storage driver matrices and DRA.
+
+The filter is `Feature: isEmpty && !Slow && !Serial && !Disruptive && !Flaky && !Conformance &&
+!Alpha`. Each of these labels is also a part of a test's name.
+"""
 
 
 class E2eGroup(NamedTuple):
@@ -28,6 +38,7 @@ class E2eGroup(NamedTuple):
     pattern: str
     """Matches the names of its tests. A test belongs to the first group that matches."""
     passing_file: str
+    """Lists the tests that are known to pass. `{sig}` stands for a test's SIG, such as sig-apps."""
     nodes: int = 2
     zoned: bool = False
     """Whether the nodes are spread over `ZONES` zones."""
@@ -38,10 +49,9 @@ class E2eGroup(NamedTuple):
     annotations: Sequence[str] = ()
     """The annotations of the kube-system namespace, each as key=value."""
 
-    @property
-    def passing_path(self) -> Path:
-        """The path of the file that lists the tests that are known to pass."""
-        return FOLDER / self.passing_file
+    def selects(self, name: str) -> bool:
+        """Return whether `--group` with this group's name selects a test."""
+        return bool(_WIDER.search(name)) if self is WIDER else group_of(name) is self
 
     def nodes_for(self, name: str) -> int:
         """Return the number of nodes on which a test runs by default."""
@@ -49,6 +59,7 @@ class E2eGroup(NamedTuple):
 
 
 CONFORMANCE = E2eGroup("conformance", r"\[Conformance\]", "passing.txt")
+WIDER = E2eGroup("wider", _WIDER.pattern, "wider/passing-{sig}.txt")
 GROUPS = (
     CONFORMANCE,
     E2eGroup("netpol", r"^\[sig-network\] Netpol ", "passing-netpol.txt"),
@@ -73,6 +84,7 @@ GROUPS = (
             f"{load_balancer_pool.ANNOTATION}={LAN}.200-{LAN}.250",
         ),
     ),
+    WIDER,
 )
 
 
@@ -81,15 +93,45 @@ def group_of(name: str) -> E2eGroup | None:
     return next((group for group in GROUPS if re.search(group.pattern, name)), None)
 
 
+def passing_path(name: str) -> Path:
+    """Return the file that lists a test once it has passed. The test must have a group."""
+    group = group_of(name)
+    assert group, name
+    return FOLDER / group.passing_file.format(sig=name.partition("]")[0].lstrip("["))
+
+
+def passing_paths() -> list[Path]:
+    """Return the lists of passing tests of all groups."""
+    return sorted(FOLDER.rglob("passing*.txt"))
+
+
+def passing() -> set[str]:
+    """Return the tests of all groups that are known to pass."""
+    return {name for path in passing_paths() for name in path.read_text().splitlines()}
+
+
+def add_passing(path: Path, name: str) -> None:
+    """Add a test to a list of passing tests, which another run may be changing too."""
+    with path.open("a+") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        file.seek(0)
+        listed = file.read().splitlines()
+        file.truncate(0)
+        file.writelines(f"{name}\n" for name in sorted({*listed, name}))
+
+
 def exceptions() -> list[tuple[str, str]]:
     """Return the name of each test that is never run, with the reason."""
-    entries = yaml.safe_load((FOLDER / "exceptions.yaml").read_bytes())
+    paths = sorted(FOLDER.rglob("exceptions*.yaml"))
+    entries = [entry for path in paths for entry in yaml.safe_load(path.read_bytes())]
     return [(name, entry["reason"]) for entry in entries for name in entry["tests"]]
 
 
-def by_node_count(group: E2eGroup, names: Iterable[str], nodes: int | None) -> dict[int, list[str]]:
-    """Return the tests by the number of nodes that they run on. `nodes` overrides that number."""
-    names_by_count: dict[int, list[str]] = {}
+def by_cluster(names: Iterable[str], nodes: int | None) -> dict[tuple[E2eGroup, int], list[str]]:
+    """Return the tests by their group and number of nodes. `nodes` overrides that number."""
+    names_by_cluster: dict[tuple[E2eGroup, int], list[str]] = {}
     for name in names:
-        names_by_count.setdefault(nodes or group.nodes_for(name), []).append(name)
-    return names_by_count
+        group = group_of(name)
+        assert group, name
+        names_by_cluster.setdefault((group, nodes or group.nodes_for(name)), []).append(name)
+    return names_by_cluster

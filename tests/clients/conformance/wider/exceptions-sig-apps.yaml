@@ -1,0 +1,5 @@
+# The sig-apps tests of the group `wider` that the runner never runs, by reason.
+- reason: They skip themselves unless the cluster runs on Google Compute Engine.
+  tests:
+    - "[sig-apps] ReplicaSet should serve a basic image on each replica with a private image"
+    - "[sig-apps] ReplicationController should serve a basic image on each replica with a private image"
