@@ -12,6 +12,7 @@ import contextlib
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from typing import Any
+from weakref import WeakValueDictionary
 
 import structlog
 
@@ -88,6 +89,7 @@ class InstructionExecutor:
         self.steps = StepReporter()
         self._starting_once = 0  # The starts in progress of containers that may run only once.
         self._tasks: set[asyncio.Task[None]] = set()
+        self._cgroup_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._semaphores: dict[type, asyncio.Semaphore] = {
             instructions.RunSandbox: asyncio.Semaphore(SANDBOXES_MAX),
             instructions.StartContainer: asyncio.Semaphore(STARTS_MAX),
@@ -238,7 +240,8 @@ class InstructionExecutor:
         try:
             reason = await self._check_fencing(machine.pod, instruction.sandbox_id)
             if machine.pod.metadata.generation > 1:  # The pod may have been resized.
-                await resize.resize_pod_cgroup(self._deps, machine)
+                async with self._cgroup_lock(machine):
+                    await resize.resize_pod_cgroup(self._deps, machine)
         except (ApiError, OSError) as error:
             reason = str(error)
         if reason:
@@ -262,7 +265,16 @@ class InstructionExecutor:
     async def _resize(
         self, machine: PodMachine, instruction: instructions.ResizeContainer
     ) -> Event:
-        return await resize.resize(self._deps, machine, instruction)
+        async with self._cgroup_lock(machine):
+            return await resize.resize(self._deps, machine, instruction)
+
+    def _cgroup_lock(self, machine: PodMachine) -> asyncio.Lock:
+        """Return the lock that orders the changes of a pod's cgroup.
+
+        Two resizes that ended together would each leave room for the other container's old limits,
+        and the pod's limits would never be lowered.
+        """
+        return self._cgroup_locks.setdefault(machine.uid, asyncio.Lock())
 
     async def _leave_services(self, machine: PodMachine, _: instructions.LeaveServices) -> Event:
         """Drain a terminating pod: wait until no proxy sends it new connections."""

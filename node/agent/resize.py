@@ -52,9 +52,8 @@ async def resize_pod_cgroup(
 ) -> None:
     """Size the pod's cgroup to fit both the actual and the allocated resources of its containers.
 
-    Several containers may be resized at once. `completed_resize` is the instruction of a resize
-    that has just been applied, whose new limits count as that container's actual ones. Raises
-    OSError.
+    Calls for one pod must not overlap. `completed_resize` is the instruction of a resize that has
+    just been applied, whose new limits count as that container's actual ones. Raises OSError.
     """
     name, resources = (
         ("", None)

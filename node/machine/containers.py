@@ -129,14 +129,18 @@ class ContainerStop:
 class ContainerResize:
     """A resize that the runtime has yet to apply.
 
-    `current` holds the resources that the container runs with.
-    `in_flight` is set while a ResizeContainer instruction is in progress. `why` is the last error.
+    `current` holds the resources that the container runs with, and `current_pod` the pod-level
+    resources whose limits it inherited. `in_flight` is set while a ResizeContainer instruction is
+    in progress, which applies the pod-level resources `requested_pod`. `why` is the last error.
     """
 
-    __slots__ = ("current", "in_flight", "retry", "why")
+    __slots__ = ("current", "current_pod", "in_flight", "requested_pod", "retry", "why")
 
-    def __init__(self, current: core.ResourceRequirements) -> None:
+    def __init__(
+        self, current: core.ResourceRequirements, current_pod: core.ResourceRequirements
+    ) -> None:
         self.current = current
+        self.current_pod = self.requested_pod = current_pod
         self.in_flight = False
         self.retry = RetryBackoff()
         self.why = ""

@@ -170,14 +170,20 @@ def actual_pod(
         return record.spec.resources if record.resize is None else record.resize.current
 
     pod = _copy_pod(state, resources_of)
-    if state.previous_resources is not None and _is_changing(state, but=changed):
-        pod.spec.resources.CopyFrom(state.previous_resources)
+    if pod.spec.HasField("resources"):
+        pod.spec.resources.CopyFrom(_actual_pod_resources(state, but=changed))
     return pod
 
 
-def _is_changing(state: PodState, but: str = "") -> bool:
-    """Return whether any container, except the one named `but`, has a resize to apply."""
-    return any(record.resize is not None and record.name != but for record in state.records())
+def _actual_pod_resources(state: PodState, but: str = "") -> core.ResourceRequirements:
+    """Return the pod-level resources in effect: the earlier ones, until all containers are resized.
+
+    The container named `but` counts as resized.
+    """
+    for record in state.records():
+        if record.resize is not None and record.name != but:
+            return record.resize.current_pod
+    return state.pod.spec.resources
 
 
 def _copy_pod(
@@ -211,9 +217,9 @@ def on_evaluated(state: PodState, event: ResizeEvaluated, _now: float, out: Out)
 def _allocate(state: PodState, pending: PendingResize, out: Out) -> None:
     state.pending_resize = None
     state.dirty = True
-    pod_level_changed = pending.pod_resources != state.pod.spec.resources
+    previous_pod_resources = state.pod.spec.resources
+    pod_level_changed = pending.pod_resources != previous_pod_resources
     if pod_level_changed:
-        state.previous_resources = state.pod.spec.resources
         state.pod = _with_pod_resources(state.pod, pending.pod_resources)
     spec = state.pod.spec
     wanted = {item.name: item for item in (*spec.initContainers, *spec.containers)}
@@ -222,32 +228,46 @@ def _allocate(state: PodState, pending: PendingResize, out: Out) -> None:
         if new.resources == record.spec.resources and not pod_level_changed:
             continue
         if record.busy and record.resize is None:
-            record.resize = ContainerResize(record.spec.resources)
+            record.resize = ContainerResize(record.spec.resources, previous_pod_resources)
         record.spec = new
     out.append(RecordPodEvent("Normal", "ResizeStarted", "Pod resize started"))
 
 
-def advance(record: ContainerRecord, resize: ContainerResize, now: float, out: Out) -> None:
+def advance(
+    state: PodState, record: ContainerRecord, resize: ContainerResize, now: float, out: Out
+) -> None:
     """Resize a running container, or mark it for a restart."""
     if resize.in_flight or now < resize.retry.at:
         return
-    if _requires_restart(record.spec, resize.current):
+    pod_resources = state.pod.spec.resources
+    if _requires_restart(record.spec, pod_resources, resize):
         record.replace = True
         return
-    resize.in_flight = True
+    resize.in_flight, resize.requested_pod = True, pod_resources
     out.append(ResizeContainer(record.name, record.id, record.spec, resize.current))
 
 
-def _requires_restart(spec: core.Container, current: core.ResourceRequirements) -> bool:
-    """Return whether `resizePolicy` requires a restart to change from `current` to the spec."""
-    names = {
-        policy.resourceName for policy in spec.resizePolicy if policy.restartPolicy != "NotRequired"
-    }
+def _requires_restart(
+    spec: core.Container, pod_resources: core.ResourceRequirements, resize: ContainerResize
+) -> bool:
+    """Return whether `resizePolicy` requires a restart to apply the spec and `pod_resources`."""
     return any(
-        getattr(spec.resources, field).get(name) != getattr(current, field).get(name)
-        for name in names
-        for field in ("requests", "limits")
+        _request_and_limit(policy.resourceName, spec.resources, pod_resources)
+        != _request_and_limit(policy.resourceName, resize.current, resize.current_pod)
+        for policy in spec.resizePolicy
+        if policy.restartPolicy != "NotRequired"
     )
+
+
+def _request_and_limit(
+    resource: str, own: core.ResourceRequirements, pod_resources: core.ResourceRequirements
+) -> tuple[int, int]:
+    """Return a container's request and limit, or 0. Without its own limit, it has the pod's."""
+    request, limit, pod_limit = (
+        requests.amounts(quantities).get(resource, 0)
+        for quantities in (own.requests, own.limits, pod_resources.limits)
+    )
+    return request, limit or pod_limit
 
 
 def on_resized(state: PodState, event: ContainerResized, now: float, out: Out) -> None:
@@ -265,12 +285,11 @@ def on_resized(state: PodState, event: ContainerResized, now: float, out: Out) -
             out.append(RecordPodEvent("Warning", "ResizeError", message, record.name))
         resize.why = event.why
         return
-    resize.current, resize.why = event.resources, ""
+    resize.current, resize.current_pod, resize.why = event.resources, resize.requested_pod, ""
     resize.retry.clear()
-    if resize.current == record.spec.resources:
+    if resize.current == record.spec.resources and resize.current_pod == state.pod.spec.resources:
         record.resize = None
-        if not _is_changing(state):
-            state.previous_resources = None
+        if all(other.resize is None for other in state.records()):
             out.append(RecordPodEvent("Normal", "ResizeCompleted", "Pod resize completed"))
 
 
@@ -290,10 +309,16 @@ def next_deadline(state: PodState) -> float:
     return min(times)
 
 
-def fill_container_status(record: ContainerRecord, status: core.ContainerStatus) -> None:
-    """Write a container's actual and allocated resources into its status."""
+def fill_container_status(
+    record: ContainerRecord, status: core.ContainerStatus, qos_class: str
+) -> None:
+    """Write a container's actual and allocated resources into its status.
+
+    A container that has none reports an empty `resources`, because a resize can add some. No resize
+    can do that in a BestEffort pod.
+    """
     allocated = record.spec.resources
-    if not (allocated.requests or allocated.limits):
+    if qos_class == "BestEffort" and not (allocated.requests or allocated.limits):
         return
     is_resizing = record.resize is not None and record.stage is ContainerStage.RUNNING
     status.resources.CopyFrom(record.resize.current if is_resizing and record.resize else allocated)
@@ -304,8 +329,7 @@ def fill_pod_status(state: PodState, status: core.PodStatus) -> None:
     """Write the actual and allocated pod-level resources into the status, if the pod has any."""
     spec = state.pod.spec
     if spec.HasField("resources"):
-        previous = state.previous_resources if _is_changing(state) else None
-        status.resources.CopyFrom(spec.resources if previous is None else previous)
+        status.resources.CopyFrom(_actual_pod_resources(state))
         status.allocatedResources.MergeFrom(spec.resources.requests)
 
 

@@ -127,7 +127,6 @@ class PodState:
     """The state of one pod on this node.
 
     - `pod`: the API object, except that spec.resources holds the allocated pod-level resources.
-    - `previous_resources`: the earlier pod-level resources, until all containers are resized.
     - `dirty`: the status may have changed since the status writer cleared this flag.
     - `deleting`: the DeletePod instruction was emitted.
     - `removed`: the API object no longer exists.
@@ -170,7 +169,6 @@ class PodState:
         "pending_resize",
         "pod",
         "policy_wait",
-        "previous_resources",
         "removed",
         "sandbox_attempt",
         "sandbox_id",
@@ -212,7 +210,6 @@ class PodState:
         self.add_ephemerals(spec)
         self.inits_done = 0
         self.pending_resize: PendingResize | None = None
-        self.previous_resources: core.ResourceRequirements | None = None
         is_finished = status.phase in ("Succeeded", "Failed")
         self.lifecycle = PodLifecycle.OVER if is_finished else PodLifecycle.LIVE
         self.concluded = is_finished

@@ -55,13 +55,16 @@ def build(
         status.reason, status.message = state.failure.reason, state.failure.message
     pod_resize.fill_pod_status(state, status)
     _add_conditions(state, status, int(now))
+    qos_class, message = status.qosClass, state.wait_message
     for record in state.inits:
-        _fill_container_status(
-            record, status.initContainerStatuses.add(), "PodInitializing", state.wait_message
-        )
+        container = status.initContainerStatuses.add()
+        _fill_container_status(record, container, "PodInitializing", message)
+        pod_resize.fill_container_status(record, container, qos_class)
     waiting = "PodInitializing" if state.inits else "ContainerCreating"
     for record in sorted(state.containers, key=_NAME):
-        _fill_container_status(record, status.containerStatuses.add(), waiting, state.wait_message)
+        container = status.containerStatuses.add()
+        _fill_container_status(record, container, waiting, message)
+        pod_resize.fill_container_status(record, container, qos_class)
     for record in state.ephemerals:
         _fill_container_status(record, status.ephemeralContainerStatuses.add(), "ContainerCreating")
     return status
@@ -237,7 +240,6 @@ def _fill_container_status(
         if record.done if record.init and not record.sidecar else record.ready:
             status.ready = True
         status.started = record.started
-        pod_resize.fill_container_status(record, status)
     last_exit, last_state_exit = record.ended, record.ended
     container_id = record.id or (last_exit.id if last_exit is not None else "")
     if container_id:

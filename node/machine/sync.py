@@ -160,7 +160,7 @@ def _sync_running(state: PodState, record: ContainerRecord, now: float, out: Out
         termination.advance(record, record.stopping, now, out)
         return
     if record.resize is not None:
-        pod_resize.advance(record, record.resize, now, out)
+        pod_resize.advance(state, record, record.resize, now, out)
     if record.replace:
         message = f"Container {record.name} definition changed, will be restarted"
         termination.stop(state, record, message, state.spec_grace_s(), now, out)
