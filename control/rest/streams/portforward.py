@@ -62,8 +62,9 @@ def _port_request(resource_request: ResourceRequest, port: int) -> wire.PortForw
 class _Connection:
     """One connection to a port. `input` queues the client's data, and None ends it."""
 
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, send_error: SendToClient) -> None:
         self.port = port
+        self.send_error = send_error
         self.input: asyncio.Queue[bytes | None] = asyncio.Queue(WAITING_MAX)
         self.task: asyncio.Task[None] | None = None
 
@@ -128,6 +129,8 @@ class _PortForwardSession:
                     return
                 elif (connection := self._connections.get(event.stream)) and connection.task:
                     connection.task.cancel()
+                    # kubectl resets the data stream, and then waits for the error stream to end.
+                    await connection.send_error(b"", True)
             if framing.replies:
                 replies, framing.replies = framing.replies, b""
                 await socket.send(replies)
@@ -183,9 +186,9 @@ class _PortForwardSession:
         """
         if len(self._connections) >= CONNECTIONS_MAX:
             raise ApiError(Reason.TOO_MANY_REQUESTS, "too many connections over one port-forward")
-        connection = _Connection(port)
+        connection = _Connection(port, send_error)
         self._connections[number] = connection
-        connection.task = asyncio.create_task(self._connect(connection, send_data, send_error))
+        connection.task = asyncio.create_task(self._connect(connection, send_data))
         connection.task.add_done_callback(lambda _: self._forget_connection(number, connection))
 
     def _forget_connection(self, number: int, connection: _Connection) -> None:
@@ -199,10 +202,9 @@ class _PortForwardSession:
         while not connection.input.empty():
             connection.input.get_nowait()
 
-    async def _connect(
-        self, connection: _Connection, send_data: SendToClient, send_error: SendToClient
-    ) -> None:
+    async def _connect(self, connection: _Connection, send_data: SendToClient) -> None:
         """Run one connection, and report its result on the error stream."""
+        send_error = connection.send_error
         try:
             await self._relay(connection, send_data)
         except Exception as error:
@@ -229,10 +231,14 @@ class _PortForwardSession:
 
         task = asyncio.create_task(copy_to_pod())
         try:
+            pod_finished = False
             while (frame := await frame_stream.read()) is not None:
-                if frame.data:
-                    await send_data(frame.data, False)
-            await send_data(b"", True)
+                # The pod's end is passed on at once, because the client may wait for it to close.
+                if frame.data or frame.end:
+                    pod_finished = frame.end
+                    await send_data(frame.data, frame.end)
+            if not pod_finished:
+                await send_data(b"", True)
         except asyncio.CancelledError:
             frame_stream.cut()
             raise
