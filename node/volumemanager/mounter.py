@@ -292,7 +292,7 @@ async def _projected_files(
                     token_key,
                     volume_sources.objects,
                 )
-                contents[projection.path] = VolumeFile(text, mode)
+                contents[projection.path] = ownership.token_file(pod, text, mode)
             else:
                 contents.update(await _source_files(pod, projected, mode, volume_sources))
         return contents
@@ -338,22 +338,22 @@ def _project(path: Path, desired_files: Mapping[str, VolumeFile], group: int) ->
 def _empty_dir(path: Path, source: core.EmptyDirVolumeSource, pod: core.Pod) -> None:
     limit = quantity.to_int(source.sizeLimit.string) if source.HasField("sizeLimit") else 0
     if source.medium == "Memory":
-        _tmpfs(path, limit)
+        _tmpfs(path, limit, mode=0o1777)  # The kubelet keeps the sticky bit of a new tmpfs.
     else:
         path.mkdir(parents=True, exist_ok=True)
         if source.medium and not path.is_mount():
             size = f",size={limit}" if limit else ""
             page = hugepages.page_bytes(pod, source.medium)
             mountpoints.huge_pages(path, f"pagesize={page}{size}")
-    path.chmod(0o777)
+        path.chmod(0o777)
     ownership.grant_group_access(path, ownership.fs_group(pod))
 
 
-def _tmpfs(path: Path, size_bytes: int) -> None:
+def _tmpfs(path: Path, size_bytes: int, mode: int = 0o755) -> None:
     path.mkdir(parents=True, exist_ok=True)
     if not path.is_mount():
         size = f"size={size_bytes}" if size_bytes else "size=50%"
-        mountpoints.mount_tmpfs(path, f"{size},mode=0755")
+        mountpoints.mount_tmpfs(path, f"{size},mode={mode:04o}")
 
 
 def _make_host_directory(path: Path) -> None:

@@ -144,6 +144,8 @@ def _file_matches(folder: int, name: str, file: VolumeFile) -> bool:
         status = os.fstat(stream.fileno())
         if not stat.S_ISREG(status.st_mode) or stat.S_IMODE(status.st_mode) != file.mode:
             return False
+        if file.user not in (-1, status.st_uid):
+            return False
         return status.st_size == len(file.data) and stream.read(len(file.data)) == file.data
 
 
@@ -168,7 +170,7 @@ def _fill(
                     os.open(name, _CREATE_FLAGS, 0o600, dir_fd=folder_fd), "wb"
                 ) as created:
                     created.write(file.data)
-                    os.fchown(created.fileno(), -1, group)
+                    os.fchown(created.fileno(), file.user, group)
                     os.fchmod(created.fileno(), file.mode)
 
 

@@ -24,10 +24,12 @@ class VolumeError(Exception):
 
 
 class VolumeFile(NamedTuple):
-    """The content and mode bits of one file."""
+    """The content, mode bits and owner of one file."""
 
     data: bytes
     mode: int
+    user: int = -1
+    """The UID that owns the file, where -1 leaves it to root."""
 
 
 def config_map_files(

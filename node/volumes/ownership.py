@@ -3,6 +3,8 @@
 The fsGroup gets read access to the volumes whose files the node agent writes, and write access to
 emptyDirs. The setgid bit gives new files the same group. A persistent volume may hold files from a
 pod with another group, so it is changed recursively. hostPath volumes are never changed.
+
+A service account token is readable only by the pod's user and its fsGroup, if either is known.
 """
 
 from __future__ import annotations
@@ -13,11 +15,13 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects.pods.ephemeral import as_container
 from holdfast.node.volumes.files import VolumeFile
 
 UNCHANGED = -1
-"""The group ID that leaves the group unchanged, as in chown(2)."""
+"""The ID that leaves the user or group unchanged, as in chown(2)."""
 
+_PRIVATE = 0o600
 _READABLE = 0o440
 _SHARED = 0o660
 _SHARED_FOLDER = stat.S_ISGID | 0o770
@@ -28,6 +32,29 @@ def fs_group(pod: core.Pod) -> int:
     """Return the pod's fsGroup, or UNCHANGED if it has none."""
     context = pod.spec.securityContext
     return context.fsGroup if context.HasField("fsGroup") else UNCHANGED
+
+
+def fs_user(pod: core.Pod) -> int:
+    """Return the runAsUser that all of the pod's containers share, or else UNCHANGED."""
+    spec = pod.spec
+    pod_context = spec.securityContext
+    pod_user = pod_context.runAsUser if pod_context.HasField("runAsUser") else UNCHANGED
+    ephemerals = map(as_container, spec.ephemeralContainers)
+    contexts = (
+        container.securityContext
+        for container in (*spec.initContainers, *spec.containers, *ephemerals)
+    )
+    users = {
+        context.runAsUser if context.HasField("runAsUser") else pod_user for context in contexts
+    }
+    return users.pop() if len(users) == 1 else UNCHANGED
+
+
+def token_file(pod: core.Pod, token: bytes, default_mode: int) -> VolumeFile:
+    """Return the file of a service account token. `with_fs_group_access` adds the group's bits."""
+    user = fs_user(pod)
+    is_private = user != UNCHANGED or fs_group(pod) != UNCHANGED
+    return VolumeFile(token, _PRIVATE if is_private else default_mode, user)
 
 
 def with_fs_group_access(files: Mapping[str, VolumeFile], owner: int) -> Mapping[str, VolumeFile]:

@@ -17,7 +17,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.pods.defaults import SERVICE_ACCOUNT
 from holdfast.api.objects.storage.tokens import TOKEN_S
 from holdfast.api.tls import jwt
-from holdfast.node.volumes import atomic_writer, files
+from holdfast.node.volumes import atomic_writer, files, ownership
 from holdfast.node.volumes.files import VolumeError, VolumeFile
 
 if TYPE_CHECKING:
@@ -43,12 +43,12 @@ async def standard_files(
 
     Raises ApiError, VolumeError or OSError.
     """
-    texts = {
-        TOKEN: await get_token(pod, "", TOKEN_S, (volume, TOKEN), objects),
-        "ca.crt": objects.ca_pem,
-        "namespace": pod.metadata.namespace.encode(),
+    token = await get_token(pod, "", TOKEN_S, (volume, TOKEN), objects)
+    return {
+        TOKEN: ownership.token_file(pod, token, files.DEFAULT_MODE),
+        "ca.crt": VolumeFile(objects.ca_pem, files.DEFAULT_MODE),
+        "namespace": VolumeFile(pod.metadata.namespace.encode(), files.DEFAULT_MODE),
     }
-    return {name: VolumeFile(text, files.DEFAULT_MODE) for name, text in texts.items()}
 
 
 async def get_token(

@@ -178,6 +178,26 @@ def test_users_read_a_volume_whatever_the_agents_umask(tmp_path):
         assert path.stat().st_mode & 0o777 == mode
 
 
+@pytest.mark.parametrize(
+    ("pod_context", "container_contexts", "mode", "user"),
+    [
+        ({}, [{}], 0o644, -1),
+        ({"runAsUser": 1000}, [{}, {"runAsUser": 1000}], 0o600, 1000),
+        ({}, [{"runAsUser": 0}], 0o600, 0),
+        ({}, [{"runAsUser": 1000}, {}], 0o644, -1),
+        ({"runAsUser": 1000}, [{}, {"runAsUser": 1001}], 0o644, -1),
+        ({"fsGroup": 2000}, [{}], 0o640, -1),
+        ({"fsGroup": 2000, "runAsUser": 1000}, [{}], 0o640, 1000),
+    ],
+)
+def test_token_is_private_if_its_readers_are_known(pod_context, container_contexts, mode, user):
+    containers = [{"securityContext": context} for context in container_contexts]
+    pod = core.Pod(spec={"securityContext": pod_context, "containers": containers})
+    payload = {"token": ownership.token_file(pod, b"1", 0o644)}
+    payload = ownership.with_fs_group_access(payload, ownership.fs_group(pod))
+    assert payload == {"token": VolumeFile(b"1", mode, user)}
+
+
 def test_fs_group_ownership(tmp_path):
     group = os.getgid()
     payload = ownership.with_fs_group_access({"d/a": VolumeFile(b"1", 0o400)}, group)
