@@ -16,7 +16,8 @@ from holdfast.api.event_correlator import EventCorrelator, EventWrite, RecordedE
 from holdfast.api.objects import events
 from holdfast.node.machine.instructions import RecordPodEvent
 
-COMPONENT = "holdfast-node"
+COMPONENT = "kubelet"
+"""The source of a node's Events, by which clients of Kubernetes select them."""
 BURST = 10.0
 REFILL_PER_S = 1.0
 REAL_NODE_SCALE = 10
