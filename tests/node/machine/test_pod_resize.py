@@ -179,6 +179,39 @@ def test_pod_level_resize_completes_after_its_containers() -> None:
     assert restarted.begin()[0] == "evaluate resize", "the resize must be noticed after a restart"
 
 
+def pod_level_limit(cpu: str, policy: str, generation: int = 1) -> core.Pod:
+    """Return a pod with a pod-level CPU limit, which "main" inherits and "beside" does not."""
+    test_pod = pod_level_request("1", generation)
+    test_pod.spec.resources.limits.get_or_create("cpu").string = cpu
+    test_pod.spec.containers[1].resources.limits.get_or_create("cpu").string = "1"
+    for container in test_pod.spec.containers:
+        container.resizePolicy.add(resourceName="cpu", restartPolicy=policy)
+    return test_pod
+
+
+def test_resize_policy_applies_to_an_inherited_limit() -> None:
+    driver = PodDriver(pod_level_limit("2", "RestartContainer"))
+    driver.run("main", "beside")
+    driver.send(events.PodChanged(pod_level_limit("3", "RestartContainer", generation=2)))
+    assert evaluate_resize(driver) == ["stop main 30", "ResizeContainer"]
+
+
+def test_pod_level_change_during_a_resize_is_applied_too() -> None:
+    driver = PodDriver(pod_level_limit("2", "NotRequired"))
+    driver.run("main", "beside")
+    for generation, cpu in ((2, "3"), (3, "4")):
+        driver.send(events.PodChanged(pod_level_limit(cpu, "NotRequired", generation)))
+        evaluate_resize(driver)
+    assert finish_resize(driver) == ["ResizeContainer"]
+    assert finish_resize(driver) == []
+
+
+def test_container_without_resources_reports_an_empty_set() -> None:
+    driver = PodDriver(pod_level_request("1"))
+    driver.run("main", "beside")
+    assert driver.container_status().HasField("resources")
+
+
 def test_restarted_agent_resumes_a_resize() -> None:
     driver = start_pod("1")
     test_pod = pod_requesting("2", generation=2)
