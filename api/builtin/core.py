@@ -133,7 +133,6 @@ _POD_SUPPORT = FieldSupport(
     },
     values={
         "core.v1.PodSpec.overhead": ("cpu", "memory", "ephemeral-storage"),
-        "core.v1.ContainerRestartRule.action": ("Restart",),
         "core.v1.ObjectFieldSelector.apiVersion": ("v1",),
         "core.v1.PodOS.name": ("linux",),
         "core.v1.AzureDiskVolumeSource.kind": ("Managed",),

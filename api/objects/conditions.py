@@ -19,6 +19,7 @@ NODE_OWNED = (
     "ContainersReady",
     "PodResizePending",
     "PodResizeInProgress",
+    "AllContainersRestarting",
 )
 """The pod conditions that the node agent owns.
 

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects.pods.resources import HUGE_MEDIUM
+from holdfast.api.objects.pods.restarts import can_restart_all
 from holdfast.api.objects.storage import tokens
 from holdfast.api.objects.storage.claims import CLAIMS_FEATURE, is_claim
 
@@ -29,11 +30,13 @@ _VOLUME_FEATURES = {"image": "ImageVolumes", "nfs": NFS}
 
 FILE_VARIABLES = "EnvFiles"
 READINESS_GATES = "PodReadinessGates"
+RESTART_ALL_CONTAINERS = "RestartAllContainersOnContainerExits"
 STOP_SIGNALS = "ContainerStopSignals"
 TERMINATION_MESSAGES = "TerminationMessages"
 
 DECLARED = (
     READINESS_GATES,
+    RESTART_ALL_CONTAINERS,
     STOP_SIGNALS,
     TERMINATION_MESSAGES,
     CLAIMS_FEATURE,
@@ -84,6 +87,8 @@ def needed(spec: core.PodSpec) -> frozenset[str]:
 def _of_container(container: core.Container) -> Iterator[str]:
     if container.lifecycle.HasField("stopSignal"):
         yield STOP_SIGNALS
+    if can_restart_all(container):
+        yield RESTART_ALL_CONTAINERS
     if any(e.HasField("valueFrom") and e.valueFrom.HasField("fileKeyRef") for e in container.env):
         yield FILE_VARIABLES
     falls_back = container.terminationMessagePolicy == "FallbackToLogsOnError"

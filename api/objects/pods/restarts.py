@@ -1,4 +1,4 @@
-"""Validation of container-level restart policies and rules.
+"""Validation and matching of container-level restart policies and rules.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -13,9 +13,24 @@ if TYPE_CHECKING:
 
 POLICIES = ("Always", "Never", "OnFailure")
 OPERATORS = ("In", "NotIn")
-ACTIONS = ("Restart", "RestartAllContainers")
+RESTART_ALL = "RestartAllContainers"
+ACTIONS = ("Restart", RESTART_ALL)
 RULES_MAX = 20
 CODES_MAX = 255
+
+
+def action(container: core.Container, exit_code: int) -> str:
+    """Return the action of the first restart rule that matches an exit code, or ""."""
+    for rule in container.restartPolicyRules:
+        if (exit_code in rule.exitCodes.values) == (rule.exitCodes.operator == "In"):
+            return rule.action
+    return ""
+
+
+def can_restart_all(container: core.Container) -> bool:
+    """Return whether a container has a rule that restarts all containers of its pod."""
+    rules = container.restartPolicyRules
+    return bool(rules) and any(rule.action == RESTART_ALL for rule in rules)
 
 
 def validate(container: core.Container, path: str, errors: FieldErrors) -> None:

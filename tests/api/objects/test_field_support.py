@@ -37,10 +37,6 @@ POD_ROWS: list[tuple[dict[str, Any], str]] = [
 ]
 
 CONTAINER_ROWS: list[tuple[dict[str, Any], str]] = [
-    (
-        {"restartPolicyRules": [{"action": "RestartAllContainers"}]},
-        "restartPolicyRules[0].action",
-    ),
     ({"resources": {"claims": [{"name": "c"}]}}, "resources.claims"),
     (
         {"securityContext": {"windowsOptions": {"hostProcess": True}}},
