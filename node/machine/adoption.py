@@ -19,6 +19,7 @@ from holdfast.node.machine import pod_resize, restarts, transitions
 from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S, crash_delay_after
 from holdfast.node.machine.containers import (
     NODE_STOPPED,
+    RESTARTING_ALL,
     STATUS_UNKNOWN,
     UNKNOWN_CODE,
     ContainerExit,
@@ -79,7 +80,47 @@ def adopt(
             missing.append(record)
         elif checkpoint is not None and not record.id and checkpoint.id == instances[-1].id:
             _adopt_interrupted_start(machine, record, instances[-1], now)
-    if machine.lifecycle is PodLifecycle.LIVE and any(
+    machine.restarting_all = _is_restarting_all(machine)
+    _restore_initialization(machine)
+    # Restore the containers that the runtime has lost only now. Otherwise they would count above as
+    # proof that the init containers have completed, although that work was lost with them.
+    for record in missing:
+        if not record.has_run:
+            _restore_missing(
+                machine, record, statuses.get(record.name), checkpoints.get(record.name)
+            )
+    if machine.sandbox_state is not SandboxState.READY and restarts.cannot_start_over(machine):
+        _fail_without_sandbox(machine)
+    return machine
+
+
+def _is_restarting_all(machine: PodMachine) -> bool:
+    """Return whether an exit matches a RestartAllContainers rule, and nothing has started since."""
+    if not (machine.can_restart_all and _is_active(machine)):
+        return False
+    records = (*machine.inits, *machine.containers)
+    last_start = max(
+        record.ended.started_at if record.ended and not record.busy else record.started_at
+        for record in records
+    )
+    return any(
+        record.ended is not None
+        and record.ended.reason != NODE_STOPPED
+        and record.ended.finished_at >= last_start
+        and not record.busy
+        and restarts.restarts_all(record)
+        for record in records
+    )
+
+
+def _restore_initialization(machine: PodMachine) -> None:
+    """Work out how many init containers have completed."""
+    if machine.can_restart_all and all(
+        record.stage is ContainerStage.WAITING for record in machine.containers
+    ):
+        # The containers may have run before the pod started over, so they prove nothing.
+        machine.initialize()
+    elif machine.lifecycle is PodLifecycle.LIVE and any(
         record.has_run for record in machine.containers
     ):
         # The init containers have completed, even if the runtime no longer has them.
@@ -91,16 +132,6 @@ def adopt(
     else:
         inits_that_ran = [index for index, record in enumerate(machine.inits) if record.has_run]
         machine.inits_done = max(inits_that_ran, default=0)
-    # Restore the containers that the runtime has lost only now. Otherwise they would count above as
-    # proof that the init containers have completed, although that work was lost with them.
-    for record in missing:
-        if not record.has_run:
-            _restore_missing(
-                machine, record, statuses.get(record.name), checkpoints.get(record.name)
-            )
-    if machine.sandbox_state is not SandboxState.READY and restarts.cannot_start_over(machine):
-        _fail_without_sandbox(machine)
-    return machine
 
 
 def _fail_without_sandbox(machine: PodMachine) -> None:
@@ -163,7 +194,7 @@ def _adopt_container(
         record.restarts = newest.attempt
         if not _is_active(machine):
             record.stage = ContainerStage.STOPPED
-        elif _was_stopped_with_node(status, newest):
+        elif _was_interrupted(status, newest):
             record.attempt, record.interrupted = newest.attempt + 1, True
         else:
             restarts.after_end(record, machine.pod, now)
@@ -191,13 +222,15 @@ def _is_active(machine: PodMachine) -> bool:
     )
 
 
-def _was_stopped_with_node(
-    status: core.ContainerStatus | None, container: RuntimeContainer
-) -> bool:
-    """Return whether the status shows that `holdfast down` stopped this container."""
+def _was_interrupted(status: core.ContainerStatus | None, container: RuntimeContainer) -> bool:
+    """Return whether the status shows that this container runs again whatever its exit code was.
+
+    Either `holdfast down` stopped it, or a RestartAllContainers rule applies to it.
+    """
+    reasons = (NODE_STOPPED, RESTARTING_ALL, "ContainerCreating", "PodInitializing")
     return (
         status is not None
-        and status.state.waiting.reason in (NODE_STOPPED, "ContainerCreating", "PodInitializing")
+        and status.state.waiting.reason in reasons
         and status.lastState.terminated.containerID.endswith(container.id)
     )
 

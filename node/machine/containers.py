@@ -37,6 +37,8 @@ NODE_STOPPED = readiness.NODE_STOPPED
 
 Such a container restarts when the node starts again, whatever its exit code.
 """
+RESTARTING_ALL = "RestartingAllContainers"
+"""The waiting reason of a container that runs again because of a RestartAllContainers rule."""
 
 
 class ContainerStage(StrEnum):

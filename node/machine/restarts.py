@@ -8,9 +8,11 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects.pods.restarts import RESTART_ALL, action
 from holdfast.node.machine.backoff import RetryBackoff, crash_delay
 from holdfast.node.machine.containers import (
     NODE_STOPPED,
+    RESTARTING_ALL,
     STATUS_UNKNOWN,
     UNKNOWN_CODE,
     ContainerExit,
@@ -31,14 +33,14 @@ def policy(container: core.Container, pod: core.PodSpec) -> str:
 def runs_again(record: ContainerRecord, pod: core.PodSpec, exit_code: int) -> bool:
     """Return whether a container restarts after this exit code.
 
-    A matching restart rule takes precedence over the policy. A completed init container never
-    restarts.
+    A matching restart rule takes precedence over the policy. A completed init container restarts
+    only together with all other containers.
     """
+    rule_action = action(record.spec, exit_code)
     if record.init and not record.sidecar and exit_code == 0:
-        return False
-    for rule in record.spec.restartPolicyRules:
-        if (exit_code in rule.exitCodes.values) == (rule.exitCodes.operator == "In"):
-            return True
+        return rule_action == RESTART_ALL
+    if rule_action:
+        return True
     restart_policy = policy(record.spec, pod)
     return restart_policy == "Always" or (restart_policy == "OnFailure" and exit_code != 0)
 
@@ -63,6 +65,18 @@ def after_node_stop(record: ContainerRecord, now: float) -> None:
     record.mark_stopped_with_node()
     record.attempt += 1
     record.wait(NODE_STOPPED, "The container starts again when its node does.", now)
+
+
+def restarts_all(record: ContainerRecord) -> bool:
+    """Return whether a container's last exit matches a RestartAllContainers rule."""
+    return record.ended is not None and action(record.spec, record.ended.exit_code) == RESTART_ALL
+
+
+def wait_for_restart_of_all(record: ContainerRecord, now: float) -> None:
+    """Let a container that has exited run again with all others, whatever its policy is."""
+    record.replace, record.interrupted = False, True
+    record.attempt = max(record.attempt, record.restarts + 1)
+    record.wait(RESTARTING_ALL, "The container restarts with all containers of its pod.", now)
 
 
 def after_end(record: ContainerRecord, pod: core.Pod, now: float) -> str:

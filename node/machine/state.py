@@ -15,6 +15,7 @@ from typing import NamedTuple
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.pods.ephemeral import as_container
+from holdfast.api.objects.pods.restarts import can_restart_all
 from holdfast.node.machine.backoff import (
     CRASH_FIRST_S,
     CRASH_MAX_S,
@@ -132,6 +133,8 @@ class PodState:
     - `removed`: the API object no longer exists.
     - `inits_done`: how many init containers have completed in this sandbox. A sidecar that restarts
       later does not reduce it.
+    - `can_restart_all`: a container has a RestartAllContainers rule.
+    - `restarting_all`: such a rule has matched, and the other containers are being killed.
     - `sandbox_stopped`: the StopSandbox instruction was emitted for a finished pod.
     - `close_retry`, `clean_retry`: the backoff after a failed StopSandbox, and a failed CleanPod.
     - `failure`: set once the pod must fail and its containers are being stopped.
@@ -147,6 +150,7 @@ class PodState:
 
     __slots__ = (
         "additional_ips",
+        "can_restart_all",
         "clean_retry",
         "close_retry",
         "concluded",
@@ -170,6 +174,7 @@ class PodState:
         "pod",
         "policy_wait",
         "removed",
+        "restarting_all",
         "sandbox_attempt",
         "sandbox_id",
         "sandbox_retry",
@@ -209,6 +214,8 @@ class PodState:
         self.ephemerals: list[ContainerRecord] = []
         self.add_ephemerals(spec)
         self.inits_done = 0
+        self.can_restart_all = any(can_restart_all(record.spec) for record in self.records())
+        self.restarting_all = False
         self.pending_resize: PendingResize | None = None
         is_finished = status.phase in ("Succeeded", "Failed")
         self.lifecycle = PodLifecycle.OVER if is_finished else PodLifecycle.LIVE

@@ -143,6 +143,8 @@ def _add_conditions(state: PodState, status: core.PodStatus, now: int) -> None:
     is_finished = status.phase in FINISHED
     unready = [record.name for record in (*state.sidecars, *state.containers) if not record.ready]
     initialized = state.initialized or any(_is_running(record) for record in state.containers)
+    if state.can_restart_all:  # The pod stays initialized while its init containers run again.
+        initialized |= any(map(_has_run, state.containers))
     incomplete = [] if initialized else [item.name for item in state.inits if not item.done]
     add = _Conditions(state, status, now).add
     add("PodReadyToStartContainers", state.sandbox_state is SandboxState.READY and not is_finished)
@@ -169,6 +171,12 @@ def _add_conditions(state: PodState, status: core.PodStatus, now: int) -> None:
     else:
         add("Ready", ready, "" if ready else reason, "" if ready else message)
     add("ContainersReady", ready, "" if ready else reason, "" if ready else message)
+    if state.can_restart_all:
+        if state.restarting_all and state.lifecycle is PodLifecycle.LIVE and state.failure is None:
+            cause = "container exited with restart policy rule"
+            add("AllContainersRestarting", True, "RestartAllContainersStarted", cause)
+        else:
+            add("AllContainersRestarting", False, reason if is_finished else "")
     owned_types: tuple[str, ...] = NODE_OWNED
     if is_finished and state.failure is not None and state.failure.disrupts:
         add(DISRUPTION, True, BY_NODE, state.failure.message)

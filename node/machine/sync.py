@@ -28,6 +28,9 @@ from holdfast.node.machine.state import (
     SandboxState,
 )
 
+RESTART_ALL_GRACE_S = 2
+"""The time from SIGTERM to SIGKILL for a RestartAllContainers rule: the kubelet's minimum."""
+
 Out = list[Instruction]
 """The list to which a step appends instructions for the agent, such as StartContainer."""
 
@@ -44,6 +47,8 @@ def advance(state: PodState, now: float, out: Out) -> None:
             _stop_all(state, now, out, state.spec_grace_s() if grace_s is None else grace_s)
         elif state.suspend_grace_s is not None:
             _stop_running(state, now, out, state.suspend_grace_s)
+        elif state.restarting_all and _reset_containers(state, now, out):
+            pass  # Nothing starts until the last container has exited.
         elif state.finished:
             _stop_all(state, now, out, state.spec_grace_s())  # Only sidecars are left.
         elif state.sandbox_state is SandboxState.DEAD:
@@ -194,6 +199,27 @@ def _stop_all(state: PodState, now: float, out: Out, grace_s: int) -> None:
             record.stage = ContainerStage.STOPPED
 
 
+def _reset_containers(state: PodState, now: float, out: Out) -> bool:
+    """Kill the containers for a RestartAllContainers rule, and return whether any is left.
+
+    The sandbox, the volumes and ephemeral containers stay. The container whose exit matched the
+    rule keeps its restart delay, which limits how often the pod starts over.
+    """
+    records = (*state.inits, *state.containers)
+    for record in records:
+        if record.stage is ContainerStage.RUNNING:
+            message = f"Stopping container {record.name}"
+            termination.stop(state, record, message, RESTART_ALL_GRACE_S, now, out, skip_hook=True)
+        elif record.stage is ContainerStage.STOPPED or (
+            record.stage is ContainerStage.WAITING and record.has_run and not record.wait_reason
+        ):
+            restarts.wait_for_restart_of_all(record, now)
+    state.inits_done = 0
+    state.restarting_all = any(record.busy for record in records)
+    state.dirty |= not state.restarting_all
+    return state.restarting_all
+
+
 def _replace_sandbox(state: PodState, now: float, out: Out) -> None:
     """Stop what still runs in a dead sandbox, then start over in a new one."""
     for record in state.records():
@@ -266,8 +292,8 @@ def next_deadline(state: PodState) -> float:
     """Return the pod's next deadline in Unix seconds, or infinity if it only waits for events."""
     times = [math.inf]
     if state.lifecycle is PodLifecycle.LIVE:
-        suspended = state.suspend_grace_s is not None
-        if state.failure is None and state.sandbox_state is not SandboxState.DEAD and not suspended:
+        paused = state.suspend_grace_s is not None or state.restarting_all
+        if state.failure is None and state.sandbox_state is not SandboxState.DEAD and not paused:
             times.append(state.expires_at())
             if not state.volumes_ready and not state.mounting:
                 times.append(state.mount_retry.at)

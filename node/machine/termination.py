@@ -34,14 +34,16 @@ def stop(
     now: float,
     out: Out,
     after: bool = False,
+    *,
+    skip_hook: bool = False,
 ) -> None:
     """Start to stop a container, or shorten its grace period.
 
     `message` is the message of the Killing Event. `after` means that other containers must exit
-    first.
+    first. With `skip_hook`, the preStop hook does not run.
     """
     if record.stopping is None:
-        hook = record.spec.lifecycle.HasField("preStop")
+        hook = record.spec.lifecycle.HasField("preStop") and not skip_hook
         keeps_serving = state.is_terminating
         record.stopping = ContainerStop(grace_s, now, hook=hook, keeps_serving=keeps_serving)
         record.probes = tuple(

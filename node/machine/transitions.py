@@ -18,6 +18,7 @@ from typing import Any
 from holdfast.node.machine import events, pod_resize, restarts, termination
 from holdfast.node.machine.containers import (
     OUT_OF_MEMORY,
+    RESTARTING_ALL,
     ContainerExit,
     ContainerRecord,
     ContainerStage,
@@ -272,6 +273,7 @@ def _start_failed(state: PodState, event: events.ContainerFailed, now: float, ou
         if record.ended is not None:
             out.append(RemoveContainer(record.ended.id))
     restarts.after_failed_start(record, event, state.pod, now)
+    state.restarting_all |= bool(event.id) and restarts.restarts_all(record)
 
 
 def _on_exited(state: PodState, event: events.ContainerExited, now: float, out: Out) -> None:
@@ -282,9 +284,11 @@ def _on_exited(state: PodState, event: events.ContainerExited, now: float, out: 
         out.append(RemoveContainer(record.ended.id))
     started_at = event.started_at or record.started_at
     suspended = state.suspend_grace_s is not None and record.stopping is not None
+    restarts_with_all = state.restarting_all and record.target is None
+    reason = RESTARTING_ALL if restarts_with_all and record.stopping else event.reason
     record.record_exit(
         ContainerExit(
-            event.id, event.exit_code, event.reason, event.message, started_at, event.finished_at
+            event.id, event.exit_code, reason, event.message, started_at, event.finished_at
         )
     )
     state.dirty = True
@@ -292,9 +296,13 @@ def _on_exited(state: PodState, event: events.ContainerExited, now: float, out: 
     if is_ending or (record.sidecar and state.finished):
         record.stage = ContainerStage.STOPPED
         return
+    if restarts_with_all:
+        restarts.wait_for_restart_of_all(record, now)
+        return
     if suspended and not restarts.runs_once(record, state.pod.spec):
         restarts.after_node_stop(record, now)
         return
+    state.restarting_all |= not record.replace and restarts.restarts_all(record)
     message = restarts.after_end(record, state.pod, now)
     if message:
         out.append(RecordPodEvent("Warning", "BackOff", message, record.name))
