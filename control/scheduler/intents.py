@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects.conditions import set_condition
+from holdfast.api.objects.conditions import condition, set_condition
 from holdfast.api.objects.pods.defaults import SCHEDULER
 from holdfast.control.registry.intents import Intent, IntentVerb
 
@@ -48,6 +48,8 @@ def mark_unschedulable(
             status.ClearField("nominatedNodeName")
     if not changed:
         return None
+    scheduled = condition(status.conditions, "PodScheduled")
+    scheduled.observedGeneration = entry.message.metadata.generation
     return Intent(
         IntentVerb.UPDATE,
         *entry.key,

@@ -104,7 +104,8 @@ class PodStrategy(Strategy):
     def keep_external_status(self, new: Any, old: Any) -> None:
         """Take the node agent's own conditions from its update, and all others from the stored pod.
 
-        The agent's copies of other writers' conditions may be stale.
+        The agent's copies of other writers' conditions may be stale. PodScheduled gets the
+        generation that the agent has observed, as it does from the kubelet.
         """
         from_agent: list[Any] = []
         sent_external: list[Any] = []
@@ -120,6 +121,9 @@ class PodStrategy(Strategy):
             merged = type(new.status)(conditions=[*from_agent, *external])
             new.status.ClearField("conditions")
             new.status.MergeFrom(merged)
+        scheduled = conditions.condition(new.status.conditions, "PodScheduled")
+        if scheduled is not None and new.status.observedGeneration:
+            scheduled.observedGeneration = new.status.observedGeneration
 
     def validate_status(self, new: Any, old: Any, context: RequestContext) -> list[Cause]:
         """Validate the condition types, and that no pod IP is in another node's pod CIDR.

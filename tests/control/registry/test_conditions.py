@@ -45,6 +45,14 @@ async def report_as_node(cluster: World, reported: core.Pod) -> dict[str, str]:
     }
 
 
+async def test_pod_scheduled_gets_the_generation_that_the_agent_observed(env: World) -> None:
+    node_copy = await running_pod(env)
+    node_copy.status.observedGeneration = 1
+    await report_as_node(env, node_copy)
+    conditions = env.get("pods", "web").status.conditions
+    assert readiness.condition(conditions, "PodScheduled").observedGeneration == 1
+
+
 async def test_an_agent_does_not_change_conditions_owned_by_others(env: World) -> None:
     node_copy = await running_pod(env)
     patched = env.copy("pods", "web")

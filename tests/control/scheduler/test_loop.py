@@ -55,7 +55,7 @@ async def test_unschedulable_pod_is_reported_once_and_retried_on_a_change() -> N
 
     async with run_scheduler(world) as (_, recorder):
         await until(world, condition)
-        assert condition().reason == "Unschedulable"
+        assert (condition().reason, condition().observedGeneration) == ("Unschedulable", 1)
         assert condition().message == "0/1 nodes are available: 1 Insufficient cpu."
         await recorder.flush()
         assert [event.reason for event in world.all("events")] == ["FailedScheduling"]
