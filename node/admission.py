@@ -8,11 +8,13 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from types import MappingProxyType
 from typing import NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects.pods import sysctls
+from holdfast.api.objects import requests
+from holdfast.api.objects.pods import mirrors, sysctls
 from holdfast.api.objects.pods.sysctls import SysctlNamespace
 from holdfast.api.objects.readiness import is_true, pod_finished
 from holdfast.node.machine import events
@@ -66,15 +68,21 @@ def admit(
     dns: ClusterDns,
     now: float,
     other_machines: Iterable[PodMachine] = (),
+    allocatable: Mapping[str, str] = MappingProxyType({}),
 ) -> list[Instruction]:
     """Admit or reject a newly seen pod, and return the instructions to execute.
 
     `machine` is the pod's state machine, and `other_machines` are those of the node's other pods.
+    `allocatable` is the node's allocatable resources, as quantity strings.
     """
     pod = machine.pod
     if machine.lifecycle is not PodLifecycle.LIVE:
         return []
-    if rejection := check_features(pod, features) or _check_host_ports(pod, other_machines):
+    if rejection := (
+        check_features(pod, features)
+        or _check_host_ports(pod, other_machines)
+        or _check_size(pod, allocatable)
+    ):
         return machine.handle(events.PodRejected(rejection.reason, rejection.message), now)
     warnings = {
         "NoEffect": ineffective_settings(pod, features),
@@ -119,6 +127,23 @@ def _check_host_ports(pod: core.Pod, other_machines: Iterable[PodMachine]) -> Po
         for port in host_ports(other.pod.spec):
             if any(_clash(port, wanted_port) for wanted_port in wanted):
                 return PodRejection("NodePorts", f"another pod has the host port {port.hostPort}")
+    return None
+
+
+def _check_size(pod: core.Pod, allocatable: Mapping[str, str]) -> PodRejection | None:
+    """Reject a new pod that requests more CPU or memory than all pods of this node can have.
+
+    Other pods do not count, for the reason given in `_check_host_ports`. A static pod is exempt,
+    and so is one that this node has run before, which now returns after a reboot.
+    """
+    if pod.status.HasField("startTime") or mirrors.is_static(pod):
+        return None
+    requested = requests.of_pod(pod)
+    for resource in (requests.CPU, requests.MEMORY):
+        capacity = requests.amount(resource, allocatable.get(resource, "0"))
+        if 0 < capacity < requested[resource]:
+            detail = f"{resource}, requested: {requested[resource]}, capacity: {capacity}"
+            return PodRejection(f"OutOf{resource}", f"Node didn't have enough resource: {detail}")
     return None
 
 

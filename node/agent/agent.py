@@ -383,7 +383,7 @@ class NodeAgent:
             self._records.exporter.pod_starts.begin(machine.uid, now)
             features, dns = self._features, self._deps.node_context.dns
             for instruction in admission.admit(
-                machine, features, dns, now, self.pods.machines.values()
+                machine, features, dns, now, self.pods.machines.values(), self._deps.allocatable
             ):
                 self._execute(machine, instruction)
         return machine

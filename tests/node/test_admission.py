@@ -134,3 +134,16 @@ def test_scheduled_pod_is_admitted_before_its_predecessor_releases_the_port():
         test_pod.spec.containers[0].ports.add(hostPort=80, protocol="TCP")
     others = [PodMachine(first, 1000.0)]
     assert not admission.admit(PodMachine(second, 1000.0), MODERN_NODE, DNS, 1000.0, others)
+
+
+@pytest.mark.parametrize(
+    ("cpu", "has_started", "reasons"), [("2", False, []), ("3", False, ["OutOfcpu"]), ("3", True, [])]
+)
+def test_new_pod_that_is_larger_than_the_node_is_rejected(cpu, has_started, reasons):
+    test_pod = pod()
+    test_pod.spec.containers[0].resources.requests.get_or_create("cpu").string = cpu
+    if has_started:
+        test_pod.status.startTime.seconds = 900
+    machine = PodMachine(test_pod, 1000.0)
+    events = admission.admit(machine, MODERN_NODE, DNS, 1000.0, allocatable={"cpu": "2"})
+    assert [event.reason for event in events] == reasons
