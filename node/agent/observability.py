@@ -47,8 +47,9 @@ class AgentObservability:
 
     def on_pod_changed(self, machine: PodMachine) -> None:
         """Handle a change of a pod's status."""
-        with log_failure("pod start not timed"):
+        with log_failure("pod metrics not updated"):
             self.exporter.pod_starts.observe(machine)
+            self.exporter.terminations.observe(machine)
 
     async def run(self) -> None:
         """Rotate and archive logs, and report full volumes, until cancelled."""

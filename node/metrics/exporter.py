@@ -49,6 +49,7 @@ class NodeExporter:
         proxies: Path,
     ) -> None:
         self.pod_starts = pods.PodStartTimer(machines)
+        self.terminations = pods.TerminationCounter(machines, time.time())
         self.sandbox_image = "pause"
         self._deps = deps
         self._machines = machines
@@ -83,6 +84,7 @@ class NodeExporter:
         text, context = MetricsText(), self._deps.node_context
         pods.add_pod_counts(text, context.node_name, self._machines.values())
         self.pod_starts.collect(text)
+        self.terminations.collect(text)
         runtime: object = self._deps.runtime
         if isinstance(runtime, InstrumentedRuntime):
             runtime.collect(text)

@@ -1,4 +1,4 @@
-"""The kubelet's metrics about pods: how many run, and how long they took to start.
+"""The kubelet's metrics about pods: how many run, how long starts took, and how containers ended.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 
 from holdfast.api.metrics.exposition import MetricFamily, MetricsText, format_labels
 from holdfast.api.metrics.histogram import BucketCounts
-from holdfast.node.machine.containers import ContainerStage
+from holdfast.node.machine.containers import ContainerRecord, ContainerStage
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle, SandboxState
 
@@ -23,6 +23,7 @@ _START_DURATION = MetricFamily(
     "kubelet_pod_start_duration_seconds",
     "Time from the agent's first sight of a pod until all its containers have started.",
 )
+_TERMINATED = MetricFamily("kubelet_terminated_containers_total", "Containers that have exited.")
 
 
 def add_pod_counts(text: MetricsText, node: str, machines: Iterable[PodMachine]) -> None:
@@ -69,3 +70,50 @@ class PodStartTimer:
     def collect(self, text: MetricsText) -> None:
         """Add the histogram."""
         text.add_histogram(_START_DURATION, self._durations)
+
+
+class TerminationCounter:
+    """Counts the exits of containers. `machines` holds each pod's state machine by UID.
+
+    Exits before `since`, in Unix seconds, are left out, because an earlier agent counted them.
+    """
+
+    def __init__(self, machines: Mapping[str, PodMachine], since: float) -> None:
+        self._machines = machines
+        self._since = since
+        self._last_exits: dict[str, dict[str, str]] = {}  # Runtime IDs, by UID and container name.
+        self._counts: Counter[str] = Counter()  # By labels.
+
+    def observe(self, machine: PodMachine) -> None:
+        """Handle a change of a pod's status."""
+        for record in machine.records():
+            ended = record.ended
+            if ended is None or ended.finished_at < self._since:
+                continue
+            last_exits = self._last_exits_of(machine.uid)
+            if last_exits.get(record.name) != ended.id:
+                last_exits[record.name] = ended.id
+                labels = format_labels(
+                    container_type=_container_type(record),
+                    exit_code=str(ended.exit_code),
+                    reason=ended.reason,
+                )
+                self._counts[labels] += 1
+
+    def _last_exits_of(self, uid: str) -> dict[str, str]:
+        """Return a pod's counted exits. Before adding a pod, forget those that have left."""
+        if uid not in self._last_exits:
+            for gone in self._last_exits.keys() - self._machines.keys():
+                del self._last_exits[gone]
+        return self._last_exits.setdefault(uid, {})
+
+    def collect(self, text: MetricsText) -> None:
+        """Add the counters."""
+        for labels, count in self._counts.items():
+            text.add(_TERMINATED, count, labels)
+
+
+def _container_type(record: ContainerRecord) -> str:
+    if record.target is not None:
+        return "ephemeral_container"
+    return "init_container" if record.init else "container"

@@ -11,7 +11,9 @@ from holdfast.api.metrics import unix_socket
 from holdfast.api.metrics.exposition import MetricFamily, MetricsText
 from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.node.metrics.containers import CgroupMeasurement, CgroupSubject, cadvisor_text
+from holdfast.node.metrics.pods import TerminationCounter
 from holdfast.node.stats.cgroup_metrics import CgroupMetricsReader, DiskIo
+from tests.node.machine.driver import PodDriver, pod
 
 V1 = {
     "cpuacct/c/cpuacct.usage": "3000000000",
@@ -100,6 +102,21 @@ def test_an_image_name_stays_one_label():
     assert by_name["container_memory_rss"].labels["image"] == image
     assert by_name["container_network_transmit_packets_dropped_total"].value == 11
     assert "forged" not in by_name
+
+
+@pytest.mark.parametrize(("since", "expected"), [(0.0, [1]), (2000.0, [])])
+def test_an_exit_is_counted_once_by_the_agent_that_saw_it(since, expected):
+    driver, text = PodDriver(pod()), MetricsText()
+    counter = TerminationCounter({driver.machine.uid: driver.machine}, since)
+    driver.run()
+    driver.exited(code=139)
+    counter.observe(driver.machine)
+    counter.observe(driver.machine)
+    counter.collect(text)
+    labels = {"container_type": "container", "exit_code": "139", "reason": "Error"}
+    families = text_string_to_metric_families(text.encode().decode())
+    samples = [(sample.labels, sample.value) for family in families for sample in family.samples]
+    assert samples == [(labels, count) for count in expected]
 
 
 def test_histogram_buckets_are_cumulative():
