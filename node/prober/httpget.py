@@ -46,8 +46,8 @@ class ProbeRequest:
         self._custom_headers = list(headers)
         self._agent = agent
 
-    async def run(self) -> str:
-        """Send the request and follow redirects. Return a location that was not followed, or "".
+    async def run(self) -> None:
+        """Send the request, and follow the redirects that stay on the same host.
 
         Raises OSError, ValueError or h11.ProtocolError. If `code` is not 0 after an error, the
         response headers arrived and only reading the body failed.
@@ -57,10 +57,10 @@ class ProbeRequest:
             self.code = 0
             location = await self._get()
             if self.code not in client.REDIRECTS or not location:
-                return location
+                return
             redirect_url = urljoin(self.url, location)
             if urlsplit(redirect_url).hostname != host:
-                return redirect_url
+                return
             if urlsplit(location).netloc:  # A custom Host applies only to the original server.
                 self._custom_headers = [
                     item for item in self._custom_headers if item[0].lower() != "host"

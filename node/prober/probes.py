@@ -115,7 +115,7 @@ async def _probe_http(
     outcome: bool | None = False
     try:
         async with asyncio.timeout(timeout_s):
-            unfollowed_location = await exchange.run()
+            await exchange.run()
     except TimeoutError:
         message = f"no answer within {timeout_s:g} s"
     except h11.RemoteProtocolError as error:
@@ -127,17 +127,17 @@ async def _probe_http(
     except (ValueError, h11.LocalProtocolError) as error:
         message = str(error)
     else:
-        return _result_for_status(exchange.code, unfollowed_location)
+        return _result_for_status(exchange.code, exchange.body)
     # If the headers arrived but the body broke off, the result is unknown, as in the kubelet.
     return None if exchange.code else outcome, f'Get "{exchange.url}": {message}'
 
 
-def _result_for_status(code: int, unfollowed_location: str) -> ProbeResult:
+def _result_for_status(code: int, body: bytearray) -> ProbeResult:
     if not 200 <= code < 400:
         return False, f"HTTP probe failed with statuscode: {code}"
     if code < 300:
         return True, ""
-    return True, f"Probe terminated redirects: {code} {unfollowed_location}".rstrip()
+    return True, f"Probe terminated redirects, Response body: {body.decode(errors='replace')}"
 
 
 def _result_for_error(error: OSError) -> bool | None:

@@ -137,7 +137,8 @@ def test_scheduled_pod_is_admitted_before_its_predecessor_releases_the_port():
 
 
 @pytest.mark.parametrize(
-    ("cpu", "has_started", "reasons"), [("2", False, []), ("3", False, ["OutOfcpu"]), ("3", True, [])]
+    ("cpu", "has_started", "reasons"),
+    [("2", False, []), ("3", False, ["OutOfcpu"]), ("3", True, [])],
 )
 def test_new_pod_that_is_larger_than_the_node_is_rejected(cpu, has_started, reasons):
     test_pod = pod()

@@ -82,10 +82,11 @@ async def test_same_host_redirect_is_followed():
 
 
 async def test_redirect_to_another_host_succeeds_with_a_warning():
-    server = Server({"/": redirect("http://elsewhere.example/x")})
+    head = b"HTTP/1.1 302 Found\r\nLocation: http://elsewhere.example/x\r\nContent-Length: 5"
+    server = Server({"/": head + b"\r\n\r\nFound"})
     ok, message = await server.ask("/")
     assert ok
-    assert message == "Probe terminated redirects: 302 http://elsewhere.example/x"
+    assert message == "Probe terminated redirects, Response body: Found"
     assert len(server.heads) == 1
 
 
