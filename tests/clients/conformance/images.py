@@ -65,6 +65,7 @@ def _recipes() -> dict[str, Recipe]:
         "nautilus": _web_server_recipe(agnhost, "nautilus"),
         "nginx": public_images.RECIPES["nginx:1.28"],
         "nonewprivs": Recipe(command=("nnp",), files=(replace(nnp, mode=0o6755),)),
+        "nonroot": Recipe(user="1234"),
         "pause": Recipe(
             entrypoint=("/pause",),
             command=(),
