@@ -104,7 +104,7 @@ def _select(args: argparse.Namespace, published: list[str], passing: Collection[
 
 
 def _run(args: argparse.Namespace, names: Sequence[str]) -> dict[str, str]:
-    """Run the tests, one kind of cluster after another. Return each failure message, "" for a pass."""
+    """Run the tests, one kind of cluster at a time. Return each failure message, "" for a pass."""
     output = Path(tempfile.mkdtemp(prefix="conformance-"))
     sys.stderr.write(f"{len(names)} tests; test and cluster logs are in {output}\n")
     results: dict[str, str] = {}
