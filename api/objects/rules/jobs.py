@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from holdfast.api.batch.v1 import batch_pb2 as batch
+    from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.api.objects.field_errors import FieldErrors
 
 SUCCESSES_KEPT, FAILURES_KEPT = 3, 1
@@ -63,7 +64,7 @@ IMMUTABLE_FIELDS = (
     "successPolicy",
 )
 SCHEDULING_FIELDS = ("affinity", "nodeSelector", "tolerations", "schedulingGates")
-"""The fields of the pod spec that may change while a Job is suspended and has never started."""
+"""The scheduling fields of the pod spec, which may change while a Job is suspended."""
 UID_LABEL = "batch.kubernetes.io/controller-uid"
 NAME_LABEL = "batch.kubernetes.io/job-name"
 _RANGES = re.compile(r"\d{1,19}(-\d{1,19})?(,\d{1,19}(-\d{1,19})?)*", re.ASCII)
@@ -407,7 +408,8 @@ def validate_job_update(old: batch.Job, new: batch.Job, errors: FieldErrors) -> 
     """Reject changes to a Job's immutable fields and its pod template.
 
     `completions` may change only in an Indexed Job, together with `parallelism`. The template's
-    metadata and scheduling fields may change while the Job is suspended and has never started.
+    metadata, scheduling fields and container resources may change while the Job is suspended and
+    has no active pods.
     """
     for field in IMMUTABLE_FIELDS:
         if getattr(old.spec, field) != getattr(new.spec, field):
@@ -416,20 +418,28 @@ def validate_job_update(old: batch.Job, new: batch.Job, errors: FieldErrors) -> 
         new.spec.completionMode == "Indexed" and new.spec.completions == new.spec.parallelism
     ):
         errors.invalid("spec.completions", new.spec.completions, IMMUTABLE)
-    allowed_template = type(old.spec.template)()
-    allowed_template.CopyFrom(old.spec.template)
-    if old.spec.suspend and not old.status.HasField("startTime"):
-        allowed_template.metadata.CopyFrom(new.spec.template.metadata)
-        for field in SCHEDULING_FIELDS:
-            allowed_template.spec.ClearField(field)  # type: ignore[arg-type]
-            field_only = type(allowed_template.spec)()
-            field_only.CopyFrom(new.spec.template.spec)
-            for other in [
-                descriptor.name
-                for descriptor, _ in field_only.ListFields()
-                if descriptor.name != field
-            ]:
-                field_only.ClearField(other)  # type: ignore[arg-type]
-            allowed_template.spec.MergeFrom(field_only)
-    if allowed_template != new.spec.template:
+    templates = [old.spec.template, new.spec.template]
+    if _is_template_mutable(old):
+        templates = [_without_mutable_fields(template) for template in templates]
+    if templates[0] != templates[1]:
         errors.invalid("spec.template", "", IMMUTABLE)
+
+
+def _is_template_mutable(job: batch.Job) -> bool:
+    """Return whether a Job is suspended, and has either never started or stopped all its pods."""
+    status = job.status
+    has_stopped = not status.HasField("startTime") or any(
+        (condition.type, condition.status) == ("Suspended", "True")
+        for condition in status.conditions
+    )
+    return job.spec.suspend and has_stopped and not status.active
+
+
+def _without_mutable_fields(template: core.PodTemplateSpec) -> core.PodTemplateSpec:
+    """Return a copy of a pod template without the fields that may change in a suspended Job."""
+    copy = type(template)(spec=template.spec)
+    for field in SCHEDULING_FIELDS:
+        copy.spec.ClearField(field)  # type: ignore[arg-type]
+    for container in (*copy.spec.initContainers, *copy.spec.containers):
+        container.ClearField("resources")
+    return copy
