@@ -34,6 +34,7 @@ from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
+    from holdfast.api.event_correlator import RecordedEvent
     from holdfast.control.cache import CacheEntry, CacheUpdate
 
 RESOURCE = "cronjobs.batch"
@@ -43,6 +44,7 @@ TIME = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 """The annotation that holds the time for which a Job was scheduled."""
 DELETIONS_MAX = 90
 """The most Jobs deleted in one decision, which is an atomic commit of at most 100 writes."""
+_FORBIDDEN = "Not starting job because prior execution is running and concurrency policy is Forbid"
 
 
 class CronJobController:
@@ -73,13 +75,7 @@ class CronJobController:
         actions = [
             _deletion(owner, job) for job in _beyond_history_limits(cron_job, jobs)[:DELETIONS_MAX]
         ]
-        pending_events = [
-            owner.event(
-                events.EventSeverity.NORMAL, "SawCompletedJob", f"Saw completed job: {job.name}"
-            )
-            for job in cron_job.status.active
-            if all(job.uid != reference.uid for reference in status.active)
-        ]
+        pending_events = _no_longer_active_events(owner, status, jobs)
         requeue_at = None
         if not cron_job.spec.suspend:
             schedule = cron.parse(cron_job.spec.schedule)
@@ -90,8 +86,13 @@ class CronJobController:
             )
             due = schedule.latest(last_scheduled, now, zone)
             requeue_at = schedule.after((due or last_scheduled) if schedule.every_s else now, zone)
-            if due and accepts_new_objects(view, cron_job.metadata.namespace):
-                actions += _start_job(view, owner, status, jobs, due, now, zone)
+            if due and _is_in_time(cron_job, due, now) and accepts_new_objects(view, key.namespace):
+                if cron_job.spec.concurrencyPolicy == "Forbid" and status.active:
+                    pending_events.append(
+                        owner.event(events.EventSeverity.NORMAL, "JobAlreadyActive", _FORBIDDEN)
+                    )
+                else:
+                    actions += _start_job(view, owner, status, jobs, due, zone)
         if status != cron_job.status:
             actions.append(_update_status(cron_job, status))
         return Decision(actions, requeue_at, pending_events, atomic=len(actions) > 1)
@@ -128,7 +129,7 @@ def compute_status(cron_job: batch.CronJob, jobs: Iterable[CacheEntry]) -> batch
     kind = kinds.by_resource(JOBS)
     for entry in jobs:
         job: batch.Job = entry.message
-        running = not _is_finished(job) and not job.metadata.HasField("deletionTimestamp")
+        running = not _outcome(job) and not job.metadata.HasField("deletionTimestamp")
         if running and _is_scheduled(cron_job, job):
             reference = status.active.add(
                 kind=kind.kind,
@@ -143,26 +144,41 @@ def compute_status(cron_job: batch.CronJob, jobs: Iterable[CacheEntry]) -> batch
     return status
 
 
+def _no_longer_active_events(
+    owner: PodOwner, status: batch.CronJobStatus, jobs: Iterable[CacheEntry]
+) -> list[RecordedEvent]:
+    """Return an Event for each Job that is active in the stored status, but not in `status`."""
+    active = {reference.uid for reference in status.active}
+    outcomes = {job.message.metadata.uid: _outcome(job.message) for job in jobs}
+    pending_events = []
+    for job in owner.message.status.active:
+        if job.uid in active:
+            continue
+        reason, message = "MissingJob", f"Active job went missing: {job.name}"
+        if outcome := outcomes.get(job.uid):
+            reason = "SawCompletedJob"
+            message = f"Saw completed job: {job.name}, condition: {outcome}"
+        pending_events.append(owner.event(events.EventSeverity.NORMAL, reason, message))
+    return pending_events
+
+
+def _is_in_time(cron_job: batch.CronJob, due: float, now: float) -> bool:
+    """Return whether the starting deadline still allows the Job that is scheduled for `due`."""
+    spec = cron_job.spec
+    return not spec.HasField("startingDeadlineSeconds") or now <= due + spec.startingDeadlineSeconds
+
+
 def _start_job(
     view: ClusterView,
     owner: PodOwner,
     status: batch.CronJobStatus,
     jobs: Iterable[CacheEntry],
     due: float,
-    now: float,
     zone: ZoneInfo,
 ) -> list[WriteAction]:
-    """Return the writes that create the Job scheduled for `due`, and update `status` to match.
-
-    The result is empty if the starting deadline or the concurrency policy forbids the Job.
-    """
-    spec, policy = owner.message.spec, owner.message.spec.concurrencyPolicy
-    if spec.HasField("startingDeadlineSeconds") and due + spec.startingDeadlineSeconds < now:
-        return []
-    if policy == "Forbid" and status.active:
-        return []
+    """Return the writes that create the Job scheduled for `due`, and update `status` to match."""
     actions = []
-    if policy == "Replace":
+    if owner.message.spec.concurrencyPolicy == "Replace":
         active = {reference.uid for reference in status.active}
         actions = [_deletion(owner, job) for job in jobs if job.message.metadata.uid in active]
         del status.active[:]
@@ -201,11 +217,12 @@ def _is_scheduled(cron_job: batch.CronJob, job: batch.Job) -> bool:
     return name == cron_job.metadata.name and minute.isdigit() and TIME in job.metadata.annotations
 
 
-def _is_finished(job: batch.Job) -> bool:
-    return any(
-        readiness.is_true(job.status.conditions, condition_type)
-        for condition_type in ("Complete", "Failed")
-    )
+def _outcome(job: batch.Job) -> str:
+    """Return "Complete" or "Failed", or "" if the Job has not finished."""
+    for condition_type in ("Complete", "Failed"):
+        if readiness.is_true(job.status.conditions, condition_type):
+            return condition_type
+    return ""
 
 
 def _beyond_history_limits(cron_job: batch.CronJob, jobs: Iterable[CacheEntry]) -> list[CacheEntry]:

@@ -118,3 +118,18 @@ async def test_a_job_created_by_hand_is_not_active(policy: str) -> None:
     await world.wait(HOUR)
     assert names(world) == ["hourly-1", name_at(START + HOUR)]
     assert [job.name for job in world.get(RESOURCE, "hourly").status.active] == names(world)[1:]
+
+
+async def test_events_say_why_a_job_is_no_longer_active_or_was_not_started() -> None:
+    world = await start_cluster(concurrencyPolicy="Forbid")
+    await world.wait(HOUR)
+    await world.wait(HOUR)
+    assert world.events[-1][0] == "JobAlreadyActive"
+    first, second = name_at(START + HOUR), name_at(START + 2 * HOUR)
+    await finish(world, first, "Failed")
+    assert ("SawCompletedJob", f"Saw completed job: {first}, condition: Failed") in world.events
+    await world.delete(JOBS, second)
+    await world.settle()
+    assert [event for event in world.events if event[0] == "MissingJob"] == [
+        ("MissingJob", f"Active job went missing: {second}")
+    ]
