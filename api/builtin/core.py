@@ -537,5 +537,6 @@ KINDS = (
         "", "v1", "ComponentStatus", "componentstatuses", _MODULE, ("cs",),
         namespaced=False,
         verbs=("get", "list"),
+        columns=cluster.COMPONENT_STATUSES,
     ),
 )  # fmt: skip

@@ -36,7 +36,7 @@ from holdfast.control.rest.responses import ResponseEncoder
 from holdfast.control.rest.streams import logs, portforward, proxy, remotecommand, websocket_watch
 from holdfast.control.rest.streams.dialer import PodStreamDialer
 from holdfast.control.rest.streams.proxy_targets import ProxyTargets
-from holdfast.control.rest.views import older_versions
+from holdfast.control.rest.views import component_statuses, older_versions
 from holdfast.control.rest.views.metrics import MetricsApiHandler
 from holdfast.control.rest.views.node_proxy import NodeProxyHandler
 from holdfast.control.rest.watch import RestWatchHandler
@@ -180,6 +180,7 @@ class ApiServerHandler:
             route(_PODS, "portforward", self._port_forward, connect_methods, long_running=True),
             route(_NODES, paths.PROXY, self._node_proxy),
             route(_ANY_RESOURCE, paths.PROXY, self._proxy, long_running=True),
+            route(("", "v1", "componentstatuses"), "", self._component_statuses, ("GET",)),
             *(route((k.group, k.version, k.plural), ANY, self._usage) for k in paths.METRICS_KINDS),
             route(_ANY_RESOURCE, ANY, self._stored_objects),
         ]
@@ -193,6 +194,8 @@ class ApiServerHandler:
         and flow control, so that rejected or queued requests cannot fill the server's memory.
         """
         try:
+            if "timeout" in request.query:
+                options.check_timeout(request)
             if (public := self._public.get(request.path)) is not None:
                 _require_read(request)
                 return public(request)
@@ -314,6 +317,11 @@ class ApiServerHandler:
         self, resource_request: ResourceRequest, _reservation: SeatReservation
     ) -> RestResponse:
         return await self._metrics.handle(resource_request)
+
+    async def _component_statuses(
+        self, resource_request: ResourceRequest, _reservation: SeatReservation
+    ) -> RestResponse:
+        return await component_statuses.handle(self._deps.verbs, self._encoder, resource_request)
 
     async def _node_proxy(
         self, resource_request: ResourceRequest, reservation: SeatReservation

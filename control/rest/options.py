@@ -16,7 +16,7 @@ from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, invalid
 from holdfast.api.meta.v1 import meta_pb2
 from holdfast.api.rpc.v1 import resources_pb2 as wire
 from holdfast.control.registry.metadata import MANAGER_CHARACTERS_MAX
-from holdfast.control.rest import bodies
+from holdfast.control.rest import bodies, paths
 from holdfast.control.rest.bodies import FieldValidation
 from holdfast.control.rest.messages import RestRequest
 
@@ -28,6 +28,8 @@ _PROPAGATIONS = {
 }
 _DEFAULT_PROPAGATION = {"jobs.batch": "Orphan", "replicationcontrollers": "Orphan"}
 """The resources whose default propagation policy is not Background."""
+_LONG_RUNNING = ("attach", "exec", "log", "portforward", paths.PROXY)
+"""The subresources to which `timeout` does not apply."""
 _DELETE_OPTIONS = ("", "DeleteOptions")
 """The (apiVersion, kind) of a delete's body. The apiVersion is empty, because any is accepted."""
 _KINDS = {"POST": "CreateOptions", "PUT": "UpdateOptions", "PATCH": "PatchOptions"}
@@ -82,6 +84,21 @@ def wait_s(request: RestRequest) -> float:
     except ValueError:
         message = f'wait must be a duration such as 60s or 5m, not "{text[:40]}"'
         raise ApiError(Reason.BAD_REQUEST, message) from None
+
+
+def check_timeout(request: RestRequest) -> None:
+    """Raise ApiError BadRequest if `timeout` is not a duration, except in watches and streams."""
+    text = request.parameter("timeout")
+    try:
+        times.parse_duration(text or "0s")
+    except ValueError:
+        attributes = paths.request_attributes(request)
+        if attributes.verb != "watch" and attributes.subresource not in _LONG_RUNNING:
+            message = (
+                "invalid timeout specified in the request URL: "
+                f'it must be a duration such as 30s, not "{text[:40]}"'
+            )
+            raise ApiError(Reason.BAD_REQUEST, message) from None
 
 
 @lru_cache(maxsize=32)

@@ -40,6 +40,8 @@ METRICS_KINDS = tuple(
     for kind, plural, namespaced in (("NodeMetrics", "nodes", False), ("PodMetrics", "pods", True))
 )
 """The kinds of the metrics API. They are never stored, but built from node agents' reports."""
+COMPONENT_STATUS = kinds.by_resource("componentstatuses")
+"""A kind that only the REST API serves. Its objects are computed for each request."""
 PROXY, WATCH = "proxy", "watch"
 _PROXIED = ("pods", "services")
 """The namespaced resources that have a proxy subresource."""
@@ -155,7 +157,7 @@ def resolve_target(
     kind = _builtin_kinds().get((group, version, parts[0])) or find(group, version, parts[0])
     if kind is None or len(parts) > 3 or (namespace and not kind.namespaced):
         return None
-    if not kind.built and kind not in METRICS_KINDS:
+    if not kind.built and kind not in (COMPONENT_STATUS, *METRICS_KINDS):
         message = f"{kind.kind} ({kind.api_version}) is not supported yet"
         raise ApiError(Reason.NOT_FOUND, message, kind.resource)
     name, subresource = (*parts[1:], "", "")[:2]

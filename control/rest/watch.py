@@ -2,7 +2,8 @@
 
 Events arrive in batches (serialized `WatchReply` messages) that the cache has encoded once for all
 watchers. The JSON lines of whole objects are shared in the same way. Tables and metadata-only
-events are encoded for each watcher.
+events are encoded for each watcher, and so are the length-prefixed protobuf frames of a client that
+does not accept JSON.
 """
 
 from __future__ import annotations
@@ -19,9 +20,10 @@ from holdfast.api.crd.kind import CustomKind
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
 from holdfast.api.kinds import Kind, is_custom
+from holdfast.api.meta.v1 import meta_pb2
 from holdfast.api.rpc.v1 import resources_pb2 as wire
 from holdfast.control.offload import LARGE_BYTES
-from holdfast.control.rest import documents, negotiation, options, statuses, tables
+from holdfast.control.rest import bodies, documents, negotiation, options, statuses, tables
 from holdfast.control.rest.messages import JSON, RestRequest, RestResponse
 from holdfast.control.rest.negotiation import MediaEncoding, ResponseFormat
 from holdfast.control.rest.objects import ResourceRequest
@@ -69,7 +71,7 @@ class RestWatchHandler:
             await self._verbs.barrier()
         if not revision and "sendInitialEvents" in request.query:
             revision = self._verbs.revision  # 0 would start with the existing objects
-        form = negotiation.negotiate(request.headers.get("Accept", ""), ("", "Table", PARTIAL))
+        form = _negotiate(request, target.kind)
         batches = self._verbs.watch(
             wire.WatchRequest(
                 resource=target.kind.resource,
@@ -83,15 +85,17 @@ class RestWatchHandler:
             lambda: self._authenticate(request.credentials),
         )
         duration_s = min(request.number("timeoutSeconds") or WATCH_S_MAX, WATCH_S_MAX)
-        events_encoder = _EventEncoder(self._encoder, request, target, form)
+        encoder_type = _FrameEncoder if form.encoding is MediaEncoding.PROTOBUF else _EventEncoder
+        events_encoder = encoder_type(self._encoder, request, target, form)
         events_encoder.marks_end = initial and request.flag("allowWatchBookmarks")
-        return RestResponse(
-            _lines(batches, events_encoder, self._verbs), JSON, duration_s=duration_s
-        )
+        body = _lines(batches, events_encoder, self._verbs)
+        return RestResponse(body, events_encoder.content_type, duration_s=duration_s)
 
 
 class _EventEncoder:
     """Encodes the events of one watch as JSON lines."""
+
+    content_type = JSON
 
     def __init__(
         self,
@@ -103,10 +107,10 @@ class _EventEncoder:
         self._encoder = encoder
         self._request = request
         self._target = target
-        self._form = form if form.encoding is MediaEncoding.JSON else ResponseFormat()
+        self._form = form
         self._bookmarks = request.flag("allowWatchBookmarks")
         self._sent_columns = False
-        self.whole = not self._form.as_  # whether whole objects are sent
+        self.whole = form == ResponseFormat()  # whether whole objects are sent as JSON
         self.marks_end = False  # whether the next bookmark ends the initial objects
 
     @property
@@ -127,22 +131,23 @@ class _EventEncoder:
 
     def _line(self, event: wire.WatchEvent) -> bytes:
         if event.type != _BOOKMARK:
-            return _line(wire.EventType.Name(event.type), self._object(event.object))
+            return self._event(wire.EventType.Name(event.type), event.object)
         if not self._bookmarks:
             return b""
         ends_initial, self.marks_end = self.marks_end, False
-        return _line(
-            "BOOKMARK",
-            _bookmark(self._target.kind, event.revision, initial_events_end=ends_initial),
-        )
+        bookmark = _bookmark(self.kind, event.revision, initial_events_end=ends_initial)
+        if self.whole:  # `_event` would cache it, and fill in a custom resource's defaults
+            return _line("BOOKMARK", codec.to_json_bytes(bookmark, self.kind))
+        return self._event("BOOKMARK", bookmark.SerializeToString())
 
-    def _object(self, data: bytes) -> bytes:
+    def _event(self, type_: str, data: bytes) -> bytes:
+        """Encode an event in the negotiated form. `data` is its object's serialized message."""
         kind, form = self._target.kind, self._form
         if not form.as_:
-            return documents.to_json(kind, data)
+            return _line(type_, documents.to_json(kind, data))
         if form.as_ == "Table":
-            return self._table(data)
-        return documents.metadata_text(kind, form.version, data)
+            return _line(type_, self._table(data))
+        return _line(type_, documents.metadata_text(kind, form.version, data))
 
     def _table(self, data: bytes) -> bytes:
         """Return a Table of one row. Only the first one has the column definitions."""
@@ -150,18 +155,58 @@ class _EventEncoder:
         message: Any = kind.message.FromString(data)
         revision = int(message.metadata.resourceVersion or 0)
         head = documents.list_head(f"meta.k8s.io/{self._form.version}", "Table", revision)
-        head["columnDefinitions"] = [] if self._sent_columns else tables.column_definitions(kind)
+        head["columnDefinitions"] = None if self._sent_columns else tables.column_definitions(kind)
         self._sent_columns = True
         return documents.with_items(
             head, [self._encoder.row(self._request, self._target, data)], "rows"
         )
 
 
+class _FrameEncoder(_EventEncoder):
+    """Encodes the events of one watch as protobuf frames."""
+
+    content_type = f"{MediaEncoding.PROTOBUF};stream=watch"
+
+    def error(self, error: ApiError) -> bytes:
+        """Encode the ERROR event that ends a watch."""
+        tree = statuses.failure(error)
+        del tree["kind"], tree["apiVersion"]
+        status, _ = codec.from_json(meta_pb2.Status, tree)
+        return _frame("ERROR", bodies.wrap_protobuf(status.SerializeToString(), "v1", "Status"))
+
+    def _event(self, type_: str, data: bytes) -> bytes:
+        kind = self.kind
+        data = documents.to_protobuf(kind, data)
+        return _frame(type_, bodies.wrap_protobuf(data, kind.api_version, kind.kind))
+
+
+def _negotiate(request: RestRequest, kind: Kind) -> ResponseFormat:
+    """Return the format of a watch's events. Raises ApiError NotAcceptable.
+
+    JSON is preferred whatever the client's order, because watchers share its encoded lines. It is
+    also sent instead of YAML, and is the only encoding on a WebSocket.
+    """
+    accept = request.headers.get("Accept", "")
+    try:
+        form = negotiation.negotiate(accept, ("", "Table", PARTIAL))
+    except ApiError:
+        if isinstance(kind, CustomKind) or "Upgrade" in request.headers:
+            raise
+        return negotiation.negotiate(accept, protobuf=True)
+    return form if form.encoding is MediaEncoding.JSON else ResponseFormat()
+
+
+def _frame(type_: str, document: bytes) -> bytes:
+    """Return a WatchEvent, prefixed with its length. `document` is its object, in an envelope."""
+    event = meta_pb2.WatchEvent(type=type_, object={"raw": document}).SerializeToString()
+    return len(event).to_bytes(4) + event
+
+
 def _line(type_: str, data: bytes) -> bytes:
     return b'{"type":"%s","object":%s}\n' % (type_.encode(), data)
 
 
-def _bookmark(kind: Kind, revision: int, *, initial_events_end: bool = False) -> bytes:
+def _bookmark(kind: Kind, revision: int, *, initial_events_end: bool = False) -> Any:
     """Return a bookmark, an object with only a revision.
 
     `initial_events_end` marks the end of the initial objects.
@@ -170,7 +215,7 @@ def _bookmark(kind: Kind, revision: int, *, initial_events_end: bool = False) ->
     message.metadata.resourceVersion = str(revision)
     if initial_events_end:
         message.metadata.annotations[INITIAL_END] = "true"
-    return codec.to_json_bytes(message, kind)
+    return message
 
 
 @lru_cache(maxsize=SHARED)
@@ -182,14 +227,15 @@ def _shared_lines(kind: Kind, batch: bytes, bookmarks: bool) -> bytes:
             text = documents.to_json(kind, event.object)
             lines.append(_line(wire.EventType.Name(event.type), text))
         elif bookmarks:
-            lines.append(_line("BOOKMARK", _bookmark(kind, event.revision)))
+            text = codec.to_json_bytes(_bookmark(kind, event.revision), kind)
+            lines.append(_line("BOOKMARK", text))
     return b"".join(lines)
 
 
 async def _lines(
     batches: AsyncGenerator[bytes, None], events_encoder: _EventEncoder, verbs: ApiVerbs
 ) -> AsyncGenerator[bytes, None]:
-    """Yield a watch's JSON lines. A failure ends the stream with an ERROR event."""
+    """Yield a watch's encoded events. A failure ends the stream with an ERROR event."""
     kind = events_encoder.kind
     needs_conversion = isinstance(kind, CustomKind) and kind.webhook
     async with contextlib.aclosing(batches):

@@ -1,4 +1,4 @@
-"""Printer columns of Nodes, Namespaces, ConfigMaps, Secrets, ResourceQuotas, Leases and Events.
+"""Printer columns of Nodes, Namespaces, ConfigMaps, Secrets, Events and other core kinds.
 
 A `Column` takes a name, a type, a priority (0 to show it always, 1 only with `-o wide`) and the
 function that returns a cell's text.
@@ -147,4 +147,16 @@ EVENTS = (
     Column("First Seen", "string", 1, _first_seen),
     Column("Count", "string", 1, _count),
     Column("Name", "string", 1, NAME.getter),
+)
+
+
+def _component_health(component: core.ComponentStatus, _now: float) -> str:
+    return "Healthy" if any(c.status == "True" for c in component.conditions) else "Unhealthy"
+
+
+COMPONENT_STATUSES = (
+    NAME,
+    Column("Status", "string", 0, _component_health),
+    Column("Message", "string", 0, lambda status, _: "".join(c.message for c in status.conditions)),
+    Column("Error", "string", 0, lambda status, _: "".join(c.error for c in status.conditions)),
 )

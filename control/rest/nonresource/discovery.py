@@ -8,6 +8,8 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import base64
+import hashlib
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any
@@ -17,7 +19,7 @@ from holdfast.api.crd.definitions import version_priority
 from holdfast.api.crd.kind import CustomKind
 from holdfast.api.kinds import SUBRESOURCES, Kind
 from holdfast.control.openapi.paths import root_of
-from holdfast.control.rest.paths import METRICS_KINDS
+from holdfast.control.rest.paths import COMPONENT_STATUS, METRICS_KINDS
 
 CustomKinds = tuple[CustomKind, ...]
 """The custom resource kinds, in all served versions."""
@@ -111,7 +113,7 @@ def served_kinds(custom_kinds: CustomKinds) -> dict[tuple[str, str], list[Kind]]
     first.
     """
     by_version: dict[tuple[str, str], list[Kind]] = {}
-    for kind in (*kinds.served(), *METRICS_KINDS):
+    for kind in (*kinds.served(), COMPONENT_STATUS, *METRICS_KINDS):
         by_version.setdefault((kind.group, kind.version), []).append(kind)
     for custom_kind in sorted(
         custom_kinds, key=lambda kind: version_priority(kind.version), reverse=True
@@ -133,6 +135,8 @@ def _rows(kind: Kind) -> list[dict[str, Any]]:
         main_row["shortNames"] = list(kind.short_names)
     if kind.categories:
         main_row["categories"] = list(kind.categories)
+    if isinstance(kind, CustomKind):
+        main_row["storageVersionHash"] = _storage_version_hash(kind)
     rows = [main_row]
     for name in kind.subresources:
         subresource = SUBRESOURCES[name]
@@ -147,6 +151,12 @@ def _rows(kind: Kind) -> list[dict[str, Any]]:
             row |= {"group": subresource.group, "version": subresource.version}
         rows.append(row)
     return rows
+
+
+def _storage_version_hash(kind: CustomKind) -> str:
+    """Return a value that changes with the storage version, which storage migrators watch."""
+    digest = hashlib.sha256(f"{kind.group}/{kind.storage_version}/{kind.kind}".encode()).digest()
+    return base64.b64encode(digest[:8]).decode()
 
 
 def _resource(kind: Kind) -> dict[str, Any]:

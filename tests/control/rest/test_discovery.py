@@ -12,8 +12,9 @@ from typing import Any
 import orjson
 
 from holdfast.api import kinds
+from holdfast.api.crd.kind import CustomKind
 from holdfast.control.rest.nonresource import discovery
-from holdfast.control.rest.paths import METRICS_KINDS
+from holdfast.control.rest.paths import COMPONENT_STATUS, METRICS_KINDS
 
 PUBLISHED = Path(__file__).with_name("published.jsonl")
 
@@ -34,7 +35,9 @@ def test_supported_resources_match_kubernetes_discovery() -> None:
             assert row == {"name": name, **expected[name]}
             count += "/" not in name
     upstream = [kind for kind in kinds.served() if not kind.group.endswith("holdfast.dev")]
-    assert count == len(upstream), "add the new kind's group and version to published.jsonl"
+    assert count == len([*upstream, COMPONENT_STATUS]), (
+        "add the new kind's group and version to published.jsonl"
+    )
 
 
 def test_aggregated_and_legacy_discovery_agree() -> None:
@@ -56,5 +59,13 @@ def test_aggregated_and_legacy_discovery_agree() -> None:
                 ]
                 assert {row["resource"], *subresources} <= names
                 count += 1
-    assert count == len(kinds.served()) + len(METRICS_KINDS)
+    assert count == len([*kinds.served(), COMPONENT_STATUS, *METRICS_KINDS])
     orjson.dumps(groups)
+
+
+def test_a_custom_resource_has_the_hash_of_its_storage_version() -> None:
+    # Kubernetes publishes this hash for apps/v1 Deployment.
+    kind = CustomKind("apps", "v9", "Deployment", "deployments", "", storage_version="v1")
+    listing = discovery.api_resource_list("apps", "v9", (kind,))
+    assert listing is not None
+    assert listing["resources"][0]["storageVersionHash"] == "8aSe+NMegvE="

@@ -48,7 +48,7 @@ def test_unknown_paths(path: str) -> None:
 
 def test_unsupported_kind() -> None:
     with pytest.raises(ApiError, match="is not supported yet") as excinfo:
-        paths.resolve_target("", "v1", ["componentstatuses"])
+        paths.resolve_target("", "v1", ["bindings"])
     assert excinfo.value.reason is Reason.NOT_FOUND
 
 

@@ -1,14 +1,25 @@
-"""Tests for watches over a WebSocket and at the deprecated `/watch/` paths."""
+"""Tests for watches over a WebSocket, at the deprecated `/watch/` paths and in other formats."""
 
 from __future__ import annotations
 
 import json
 from pathlib import Path
 
-from aiohttp import WSMsgType
+import pytest
+from aiohttp import ClientResponse, WSMsgType
 
+from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.meta.v1 import meta_pb2
+from holdfast.control.rest import bodies
+from holdfast.control.rest.negotiation import PROTOBUF
+from holdfast.control.rest.watch import INITIAL_END
 from tests.control.registry.world import config_map
 from tests.kubernetes.rest.harness import gateway, over_http
+
+WATCH_LIST = (
+    "/api/v1/namespaces/default/configmaps?watch=true&sendInitialEvents=true"
+    "&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true"
+)
 
 
 async def test_websocket_watch_sends_one_event_per_message(tmp_path: Path) -> None:
@@ -47,3 +58,60 @@ async def test_deprecated_watch_paths(tmp_path: Path) -> None:
             assert response.status == 404
         async with client.get("/") as response:
             assert {"/api", "/apis/apps/v1", "/version"} <= set((await response.json())["paths"])
+
+
+@pytest.mark.parametrize("form", ["Table", "PartialObjectMetadata"])
+async def test_a_bookmark_has_the_form_of_the_other_events(tmp_path: Path, form: str) -> None:
+    accept = {"Accept": f"application/json;as={form};v=v1;g=meta.k8s.io"}
+    async with gateway(tmp_path / "data") as (rest, cluster), over_http(rest) as client:
+        await cluster.create("configmaps", config_map("a"))
+        async with client.get(WATCH_LIST, headers=accept) as response:
+            added, bookmark = [json.loads(await response.content.readline()) for _ in range(2)]
+    assert (added["type"], bookmark["type"]) == ("ADDED", "BOOKMARK")
+    marker = bookmark["object"]
+    assert added["object"]["kind"] == marker["kind"] == form
+    if form == "Table":
+        assert marker["columnDefinitions"] is None
+        marker = marker["rows"][0]["object"]
+    assert marker["metadata"]["annotations"] == {INITIAL_END: "true"}
+
+
+async def _read_frame(response: ClientResponse, kind: str) -> tuple[str, bytes]:
+    """Return the type of the next protobuf event, and the serialized message of its object."""
+    length = int.from_bytes(await response.content.readexactly(4))
+    event = meta_pb2.WatchEvent.FromString(await response.content.readexactly(length))
+    message_type = meta_pb2.Status if kind == "Status" else core.ConfigMap
+    return event.type, bodies.decode_body(
+        event.object.raw, PROTOBUF, message_type, ("v1", kind)
+    ).data
+
+
+async def test_a_client_that_accepts_only_protobuf_gets_frames(tmp_path: Path) -> None:
+    async with gateway(tmp_path / "data") as (rest, cluster), over_http(rest) as client:
+        await cluster.create("configmaps", config_map("a"))
+        async with client.get(WATCH_LIST, headers={"Accept": PROTOBUF}) as response:
+            assert response.headers["Content-Type"] == f"{PROTOBUF};stream=watch"
+            type_, data = await _read_frame(response, "ConfigMap")
+            assert (type_, core.ConfigMap.FromString(data).metadata.name) == ("ADDED", "a")
+            type_, data = await _read_frame(response, "ConfigMap")
+            assert type_ == "BOOKMARK"
+            assert INITIAL_END in core.ConfigMap.FromString(data).metadata.annotations
+        future = "/api/v1/configmaps?watch=true&resourceVersion=999999"
+        async with client.get(future, headers={"Accept": PROTOBUF}) as response:
+            type_, data = await _read_frame(response, "Status")
+            assert (type_, meta_pb2.Status.FromString(data).status) == ("ERROR", "Failure")
+        async with client.get(WATCH_LIST, headers={"Accept": f"{PROTOBUF},*/*"}) as response:
+            assert response.content_type == "application/json"
+
+
+async def test_an_invalid_timeout_is_rejected_except_in_a_watch(tmp_path: Path) -> None:
+    async with gateway(tmp_path / "data") as (rest, _), over_http(rest) as client:
+        for url, status in (
+            ("/version?timeout=soon", 400),
+            ("/api/v1/pods?timeout=5", 400),
+            ("/api/v1/pods?timeout=3m", 200),
+            ("/api/v1/pods?timeout=", 200),
+            ("/api/v1/pods?timeout=soon&watch=true", 200),
+        ):
+            async with client.get(url) as response:
+                assert response.status == status, url
