@@ -39,7 +39,6 @@ from holdfast.control.cel.values import type_of
 
 Types = Mapping[str, CelType]
 """CEL types by name, such as those of the variables in scope."""
-_OPERATORS = {"@in": "in", "_[_]": "[…]", "_[?_]": "[?…]"}
 
 
 class TypeChecker:
@@ -244,9 +243,8 @@ def _overload_result(overload: Overload, member: bool, arguments: list[CelType])
 
 
 def _no_overload(node: CallExpr, arguments: list[CelType]) -> str:
-    name = _OPERATORS.get(node.function, node.function.strip("_"))
     if node.member:
         inner = ", ".join(map(str, arguments[1:]))
-        return f"{arguments[0]} has no function {name}({inner})"
-    type_names = " and ".join(map(str, arguments)) or "nothing"
-    return f"{name} cannot be applied to {type_names}"
+        return f"{arguments[0]} has no function {node.function}({inner})"
+    type_names = ", ".join(map(str, arguments))
+    return f"found no matching overload for '{node.function}' applied to '({type_names})'"

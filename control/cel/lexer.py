@@ -65,7 +65,7 @@ def tokenize(source: str) -> list[CelToken]:
     while offset < len(source):
         match = _RAW.match(source, offset) or _TOKEN.match(source, offset)
         if match is None:
-            raise CompileError(_no_token_message(source, offset), source, offset)
+            raise CompileError(f"Syntax error: {_no_token_message(source, offset)}", source, offset)
         if match.re is _RAW:
             body = _body(match)
             tokens.append(

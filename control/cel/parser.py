@@ -97,7 +97,8 @@ class _Parser:
         return self.take()
 
     def error(self, message: str, at: int | None = None) -> CompileError:
-        return CompileError(message, self.source, self.token.at if at is None else at)
+        offset = self.token.at if at is None else at
+        return CompileError(f"Syntax error: {message}", self.source, offset)
 
     def expression(self) -> Node:
         self.nesting += 1

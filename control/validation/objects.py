@@ -10,10 +10,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from holdfast.api.crd.kind import CustomKind
 from holdfast.api.objects import field_support, metadata
 from holdfast.api.objects.field_errors import FieldErrors, combine
 from holdfast.api.objects.pods import updates
 from holdfast.control.validation import kind_rules
+from holdfast.control.validation.crd import custom_resources
 
 if TYPE_CHECKING:
     from typing import Any
@@ -73,6 +75,8 @@ def validate_metadata(kind: Kind, old: Any, new: Any) -> list[Cause]:
     metadata.validate_update(old.metadata, new.metadata, errors)
     if kind.resource == "pods":
         updates.validate_annotations(old, new, errors)
+    elif isinstance(kind, CustomKind):
+        custom_resources.validate_unchanged(kind, new, errors)
     return errors
 
 

@@ -10,10 +10,10 @@ from typing import Any
 from holdfast.api import codec
 from holdfast.api.crd import embedded
 from holdfast.api.crd.kind import CustomKind
-from holdfast.api.crd.objects import content_of, value_at
+from holdfast.api.crd.objects import content_of, default_stored, value_at
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.validation.crd import lists, values
-from holdfast.control.validation.crd.cel_rules import evaluation
+from holdfast.control.validation.crd.cel_rules import compiler, evaluation
 
 REPLICAS_MAX = 2**31 - 1
 
@@ -43,6 +43,21 @@ def validate(kind: CustomKind, message: Any, errors: FieldErrors, old: Any = Non
     if kind.scale is not None:
         for steps in (kind.scale.spec_replicas, kind.scale.status_replicas):
             _check_replicas(content, steps, errors)
+
+
+def validate_unchanged(kind: CustomKind, message: Any, errors: FieldErrors) -> None:
+    """Validate an update that changed only the metadata, which a transition rule can reject.
+
+    An object that is stored in another version is not checked, because the schema does not fit it.
+    """
+    rules = compiler.compile_schema(kind.schema)
+    if rules is None or not rules.has_transitions or message.version != kind.version:
+        return
+    defaulted = type(message)()
+    defaulted.CopyFrom(message)
+    default_stored(kind, defaulted)
+    tree = _for_cel(_for_schema(kind, defaulted), defaulted)
+    evaluation.check(tree, kind.schema, errors, tree)
 
 
 def _check_replicas(content: Any, steps: tuple[str, ...], errors: FieldErrors) -> None:

@@ -25,20 +25,23 @@ def _value(expression: str, **bindings: Any) -> Any:
     ("expression", "message"),
     [
         ("self.spec.nope > 1", "undefined field 'nope' (at character 11)"),
-        ("self.spec.name > 1", "> cannot be applied to string and int (at character 16)"),
+        ("self.spec.name > 1", "no matching overload for '_>_' applied to '(string, int)' (at"),
         ("selv.spec", "undeclared reference to 'selv'; available: object, self (at character 1)"),
         (
             "self.spec.name.trimmed()",
             "undeclared reference to function 'trimmed' (at character 16)",
         ),
         ("self.spec.name.sum()", "string has no function sum() (at character 16)"),
-        ("self.spec.replicas > 1 &&", "expected a value, found the end (at character 26)"),
+        (
+            "self.spec.replicas > 1 &&",
+            "Syntax error: expected a value, found the end (at character 26)",
+        ),
         ("true &&\n  (1 > 0", "expected ')', found the end (at line 2, character 9)"),
         ("'abc", "unterminated string (at character 1)"),
         ("object ? 1 : 'a'", "the branches of ? : have different types: int and string"),
         ("object.matches('(')", "not a valid RE2 regular expression: missing ): ("),
         ("for", "'for' is a reserved word (at character 1)"),
-        ("1 # 2", "unexpected character '#' (at character 3)"),
+        ("1 # 2", "Syntax error: unexpected character '#' (at character 3)"),
     ],
 )
 def test_compile_errors_give_the_problem_and_its_position(expression: str, message: str) -> None:

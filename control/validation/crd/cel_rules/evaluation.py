@@ -49,6 +49,11 @@ UNCHECKED = (
     "errors to complete validation"
 )
 """The error message that says that the rules were skipped."""
+_OVER_BUDGET = (
+    "validation failed due to running out of cost budget (call cost exceeds limit), "
+    "no further rules are run"
+)
+"""Has Kubernetes' words for both the limit of an object and that of a rule, which are one here."""
 PASSED_MAX = 4096
 """The number of values that are remembered, for all schemas together. They take about 1 MB."""
 _passed_costs: OrderedDict[tuple[object, bytes], int] = OrderedDict()
@@ -82,8 +87,7 @@ def check(tree: Any, schema: StructuralSchema, errors: FieldErrors, old: Any = N
         pair = _ValuePair(tree, ABSENT if old is None else old)
         _Evaluator(errors).visit(node, "", pair, pair)
     except BudgetError:
-        message = "validation failed due to running out of cost budget, no further rules are run"
-        errors.invalid_unquoted("", message)
+        errors.invalid_unquoted("", _OVER_BUDGET)
 
 
 class _Evaluator:
@@ -126,12 +130,12 @@ class _Evaluator:
         if isinstance(value, dict):
             before = old if isinstance(old, dict) else {}
             for name, item in value.items():
-                child = node.fields.get(name)
-                if child is None and name not in node.schema.properties:
-                    child = node.others
+                is_field = name in node.schema.properties
+                child = node.fields.get(name) if is_field else node.others
                 if child is not None:
+                    step = f"[{name}]" if not is_field else f".{name}" if path else name
                     inner = _ValuePair(item, before.get(name, ABSENT))
-                    self.visit(child, f"{path}.{name}" if path else name, inner, known)
+                    self.visit(child, path + step, inner, known)
         elif isinstance(value, list) and node.items is not None:
             old_by_key = values.by_key(old, node.schema)
             for index, item in enumerate(value):

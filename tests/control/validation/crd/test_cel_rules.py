@@ -204,3 +204,21 @@ def test_a_value_that_has_passed_is_charged_again() -> None:
     passed, [exhausted] = repeated_errors(tree, (few, None), (many, many))
     assert not passed
     assert "running out of cost budget" in exhausted
+
+
+def test_the_path_of_an_error_has_a_map_key_in_brackets() -> None:
+    positive = {**INTEGER, "x-kubernetes-validations": [{"rule": "self > 0"}]}
+    sizes = {"type": "object", "additionalProperties": positive}
+    (error,) = object_errors(schema(sizes=sizes), {"sizes": {"a.b": 0}})
+    assert error.startswith("spec.sizes[a.b]: ")
+
+
+@pytest.mark.parametrize(
+    ("rule", "error_count"),
+    [("self.replicas > oldSelf.replicas", 1), ("self == oldSelf", 0), ("self.replicas > 5", 0)],
+)
+def test_only_transition_rules_reject_a_change_of_the_metadata(rule: str, error_count: int) -> None:
+    kind = kind_of(schema({"rule": rule}, **REPLICAS))
+    tree = {"metadata": {"name": "one", "namespace": "default"}, "spec": {"replicas": 1}}
+    message, _ = codec.decode_as(kind, tree)
+    assert len(objects.validate_metadata(kind, message, message)) == error_count
