@@ -109,6 +109,12 @@ def metadata_text(kind: Kind, version: str, data: bytes) -> bytes:
     return orjson.dumps(partial_object_metadata(to_message(kind, data).metadata, version))
 
 
+def metadata_protobuf(kind: Kind, data: bytes) -> bytes:
+    """Return an object's PartialObjectMetadata as a serialized message."""
+    metadata = to_message(kind, data).metadata
+    return meta_pb2.PartialObjectMetadata(metadata=metadata).SerializeToString()
+
+
 def list_head(
     api_version: str, kind: str, revision: int, token: str = "", remaining: int | None = None
 ) -> dict[str, Any]:
@@ -167,7 +173,8 @@ def protobuf_list(kind: Kind, head: dict[str, Any], items: list[bytes]) -> list[
     metadata, _ = codec.from_json(meta_pb2.ListMeta, head["metadata"])
     packed = metadata.SerializeToString()
     pieces = [_METADATA_TAG, encode_varint(len(packed)), packed, *items]
-    return [envelope_prefix(sum(map(len, pieces)), kind.api_version, kind.list_kind), *pieces]
+    names = head.get("apiVersion", kind.api_version), head.get("kind", kind.list_kind)
+    return [envelope_prefix(sum(map(len, pieces)), *names), *pieces]
 
 
 def reencode(data: bytes, encoding: MediaEncoding, *, pretty: bool = False) -> bytes:

@@ -25,6 +25,7 @@ _CONVERSION_VERSIONS = {
     ("APIGroupDiscoveryList", "apidiscovery.k8s.io"): ("v2", "v2beta1"),
 }
 """The kinds and groups that `as=` and `g=` can ask for, with their supported versions."""
+_PROTOBUF_FORMS = ("", "PartialObjectMetadata", "PartialObjectMetadataList")
 
 
 class MediaEncoding(StrEnum):
@@ -58,7 +59,9 @@ def negotiate(
         form = _response_format(media_type, parameters)
         if form is None or form.as_ not in offered_kinds:
             continue
-        if form.encoding is not MediaEncoding.PROTOBUF or (protobuf and not form.as_):
+        if form.encoding is not MediaEncoding.PROTOBUF or (
+            protobuf and form.as_ in _PROTOBUF_FORMS
+        ):
             return form
     names = [
         MediaEncoding.JSON,

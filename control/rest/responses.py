@@ -66,9 +66,10 @@ class ResponseEncoder:
             )
         warnings = (*warnings, *_deprecation_warnings(kind))
         if form.encoding is MediaEncoding.PROTOBUF:
-            data = bodies.wrap_protobuf(
-                documents.to_protobuf(kind, reply.object), kind.api_version, kind.kind
+            names = (
+                (f"{_META}/{form.version}", PARTIAL) if form.as_ else (kind.api_version, kind.kind)
             )
+            data = bodies.wrap_protobuf(_to_protobuf(kind, form, reply.object), *names)
             return RestResponse(data, MediaEncoding.PROTOBUF, status, warnings=warnings)
         if not form.as_:
             data = documents.to_json(kind, reply.object)
@@ -98,7 +99,7 @@ class ResponseEncoder:
         )
         if form.encoding is MediaEncoding.PROTOBUF:
             items = await _encode_each(
-                objects, lambda data: documents.protobuf_item(documents.to_protobuf(kind, data))
+                objects, lambda data: documents.protobuf_item(_to_protobuf(kind, form, data))
             )
             return RestResponse(documents.protobuf_list(kind, head, items), MediaEncoding.PROTOBUF)
         key, pretty = "items", _is_pretty(request)
@@ -163,6 +164,11 @@ async def encode_json(kind: Kind, objects: Iterable[bytes]) -> list[bytes]:
                 documents.add_to_cache(kind, data, text)
 
     return await _encode_each(objects, partial(documents.to_json, kind), cache_in_thread)
+
+
+def _to_protobuf(kind: Kind, form: ResponseFormat, data: bytes) -> bytes:
+    """Return the serialized message of an object, or of its metadata if `form` asks for that."""
+    return (documents.metadata_protobuf if form.as_ else documents.to_protobuf)(kind, data)
 
 
 def _has_own_kind(target: ResourceTarget) -> bool:

@@ -115,3 +115,19 @@ async def test_an_invalid_timeout_is_rejected_except_in_a_watch(tmp_path: Path) 
         ):
             async with client.get(url) as response:
                 assert response.status == status, url
+
+
+async def test_metadata_is_served_as_protobuf(tmp_path: Path) -> None:
+    async with gateway(tmp_path / "data") as (rest, cluster), over_http(rest) as client:
+        await cluster.create("configmaps", config_map("a"))
+        for path, message_type in (
+            ("/a", meta_pb2.PartialObjectMetadata),
+            ("", meta_pb2.PartialObjectMetadataList),
+        ):
+            kind = message_type.__name__
+            accept = {"Accept": f"{PROTOBUF};as={kind};v=v1;g=meta.k8s.io,application/json"}
+            url = f"/api/v1/namespaces/default/configmaps{path}"
+            async with client.get(url, headers=accept) as response:
+                names = ("meta.k8s.io/v1", kind)
+                body = bodies.decode_body(await response.read(), PROTOBUF, message_type, names)
+            assert 'name: "a"' in str(message_type.FromString(body.data))
