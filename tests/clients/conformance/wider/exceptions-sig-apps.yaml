@@ -3,3 +3,6 @@
   tests:
     - "[sig-apps] ReplicaSet should serve a basic image on each replica with a private image"
     - "[sig-apps] ReplicationController should serve a basic image on each replica with a private image"
+- reason: It skips itself unless the cluster runs on AWS, Azure or Google Compute Engine.
+  tests:
+    - "[sig-apps] Deployment should not disrupt a cloud load-balancer's connectivity during rollout"
