@@ -198,7 +198,8 @@ def _negotiate(request: RestRequest, kind: Kind) -> ResponseFormat:
 
 def _frame(type_: str, document: bytes) -> bytes:
     """Return a WatchEvent, prefixed with its length. `document` is its object, in an envelope."""
-    event = meta_pb2.WatchEvent(type=type_, object={"raw": document}).SerializeToString()
+    extension = meta_pb2.RawExtension(raw=document)
+    event = meta_pb2.WatchEvent(type=type_, object=extension).SerializeToString()
     return len(event).to_bytes(4) + event
 
 

@@ -11,6 +11,7 @@ import dataclasses
 from holdfast.api import selectors
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import not_found
+from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 from holdfast.api.rpc.v1 import resources_pb2 as wire
 from holdfast.control.access.authorization import authorize
 from holdfast.control.rest.messages import RestResponse
@@ -37,7 +38,7 @@ async def handle(
         raise not_found(kind.resource, name)
     conditions = [await _health(verbs)]
     statuses = {
-        component: core.ComponentStatus(metadata={"name": component}, conditions=conditions)
+        component: core.ComponentStatus(metadata=ObjectMeta(name=component), conditions=conditions)
         for component in COMPONENTS
     }
     if name:

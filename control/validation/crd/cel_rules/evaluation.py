@@ -133,7 +133,8 @@ class _Evaluator:
                 is_field = name in node.schema.properties
                 child = node.fields.get(name) if is_field else node.others
                 if child is not None:
-                    step = f"[{name}]" if not is_field else f".{name}" if path else name
+                    field_step = f".{name}" if path else name
+                    step = field_step if is_field else f"[{name}]"
                     inner = _ValuePair(item, before.get(name, ABSENT))
                     self.visit(child, path + step, inner, known)
         elif isinstance(value, list) and node.items is not None:
