@@ -209,7 +209,7 @@ def _reset_containers(state: PodState, now: float, out: Out) -> bool:
     for record in records:
         if record.stage is ContainerStage.RUNNING:
             message = f"Stopping container {record.name}"
-            termination.stop(state, record, message, RESTART_ALL_GRACE_S, now, out, skip_hook=True)
+            termination.stop(state, record, message, RESTART_ALL_GRACE_S, now, out)
         elif record.stage is ContainerStage.STOPPED or (
             record.stage is ContainerStage.WAITING and record.has_run and not record.wait_reason
         ):

@@ -34,16 +34,14 @@ def stop(
     now: float,
     out: Out,
     after: bool = False,
-    *,
-    skip_hook: bool = False,
 ) -> None:
     """Start to stop a container, or shorten its grace period.
 
     `message` is the message of the Killing Event. `after` means that other containers must exit
-    first. With `skip_hook`, the preStop hook does not run.
+    first. The preStop hook does not run for a RestartAllContainers rule.
     """
     if record.stopping is None:
-        hook = record.spec.lifecycle.HasField("preStop") and not skip_hook
+        hook = record.spec.lifecycle.HasField("preStop") and not state.restarting_all
         keeps_serving = state.is_terminating
         record.stopping = ContainerStop(grace_s, now, hook=hook, keeps_serving=keeps_serving)
         record.probes = tuple(
