@@ -140,7 +140,6 @@ _POD_SUPPORT = FieldSupport(
     },
     values={
         "core.v1.PodSpec.overhead": ("cpu", "memory", "ephemeral-storage"),
-        "core.v1.ContainerRestartRule.action": ("Restart",),
         "core.v1.ObjectFieldSelector.apiVersion": ("v1",),
         "core.v1.PodOS.name": ("linux",),
         "core.v1.AzureDiskVolumeSource.kind": ("Managed",),
@@ -551,5 +550,6 @@ KINDS = (
         "", "v1", "ComponentStatus", "componentstatuses", _MODULE, ("cs",),
         namespaced=False,
         verbs=("get", "list"),
+        columns=cluster.COMPONENT_STATUSES,
     ),
 )  # fmt: skip

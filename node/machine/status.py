@@ -55,13 +55,16 @@ def build(
         status.reason, status.message = state.failure.reason, state.failure.message
     pod_resize.fill_pod_status(state, status)
     _add_conditions(state, status, int(now))
+    qos_class, message = status.qosClass, state.wait_message
     for record in state.inits:
-        _fill_container_status(
-            record, status.initContainerStatuses.add(), "PodInitializing", state.wait_message
-        )
+        container = status.initContainerStatuses.add()
+        _fill_container_status(record, container, "PodInitializing", message)
+        pod_resize.fill_container_status(record, container, qos_class)
     waiting = "PodInitializing" if state.inits else "ContainerCreating"
     for record in sorted(state.containers, key=_NAME):
-        _fill_container_status(record, status.containerStatuses.add(), waiting, state.wait_message)
+        container = status.containerStatuses.add()
+        _fill_container_status(record, container, waiting, message)
+        pod_resize.fill_container_status(record, container, qos_class)
     for record in state.ephemerals:
         _fill_container_status(record, status.ephemeralContainerStatuses.add(), "ContainerCreating")
     return status
@@ -140,6 +143,8 @@ def _add_conditions(state: PodState, status: core.PodStatus, now: int) -> None:
     is_finished = status.phase in FINISHED
     unready = [record.name for record in (*state.sidecars, *state.containers) if not record.ready]
     initialized = state.initialized or any(_is_running(record) for record in state.containers)
+    if state.can_restart_all:  # The pod stays initialized while its init containers run again.
+        initialized |= any(map(_has_run, state.containers))
     incomplete = [] if initialized else [item.name for item in state.inits if not item.done]
     add = _Conditions(state, status, now).add
     add("PodReadyToStartContainers", state.sandbox_state is SandboxState.READY and not is_finished)
@@ -166,6 +171,12 @@ def _add_conditions(state: PodState, status: core.PodStatus, now: int) -> None:
     else:
         add("Ready", ready, "" if ready else reason, "" if ready else message)
     add("ContainersReady", ready, "" if ready else reason, "" if ready else message)
+    if state.can_restart_all:
+        if state.restarting_all and state.lifecycle is PodLifecycle.LIVE and state.failure is None:
+            cause = "container exited with restart policy rule"
+            add("AllContainersRestarting", True, "RestartAllContainersStarted", cause)
+        else:
+            add("AllContainersRestarting", False, reason if is_finished else "")
     owned_types: tuple[str, ...] = NODE_OWNED
     if is_finished and state.failure is not None and state.failure.disrupts:
         add(DISRUPTION, True, BY_NODE, state.failure.message)
@@ -237,7 +248,6 @@ def _fill_container_status(
         if record.done if record.init and not record.sidecar else record.ready:
             status.ready = True
         status.started = record.started
-        pod_resize.fill_container_status(record, status)
     last_exit, last_state_exit = record.ended, record.ended
     container_id = record.id or (last_exit.id if last_exit is not None else "")
     if container_id:

@@ -38,10 +38,10 @@ def stop(
     """Start to stop a container, or shorten its grace period.
 
     `message` is the message of the Killing Event. `after` means that other containers must exit
-    first.
+    first. The preStop hook does not run for a RestartAllContainers rule.
     """
     if record.stopping is None:
-        hook = record.spec.lifecycle.HasField("preStop")
+        hook = record.spec.lifecycle.HasField("preStop") and not state.restarting_all
         keeps_serving = state.is_terminating
         record.stopping = ContainerStop(grace_s, now, hook=hook, keeps_serving=keeps_serving)
         record.probes = tuple(
