@@ -197,7 +197,7 @@ def test_unknown_fields_warn_or_fail_in_strict_mode(web: Http) -> None:
     [
         ("GET", "/nothing", None, {}, 404, "404 page not found"),
         ("GET", "/api/v1/nothing", None, {}, 404, "could not find the requested resource"),
-        ("GET", "/api/v1/componentstatuses", None, {}, 404, "not supported yet"),
+        ("GET", "/api/v1/bindings", None, {}, 404, "not supported yet"),
         ("PUT", MAPS, "{}", JSON, 405, "PUT is not allowed on configmaps as a whole"),
         ("POST", MAPS, "a=1", {"Content-Type": "text/csv"}, 415, "in an unknown format"),
         ("PATCH", f"{MAPS}/x", "{}", JSON, 415, "application/merge-patch+json"),

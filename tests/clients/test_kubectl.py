@@ -23,8 +23,9 @@ def test_version_and_api_resources(kubectl: Kubectl) -> None:
     assert "Server Version: v1.36" in kubectl("version")
     words = kubectl("api-resources", "--no-headers").split()
     assert {"deployments", "deploy", "apps/v1", "Deployment"} <= set(words)
-    assert "componentstatuses" not in words
-    assert "the server doesn't have a resource type" in kubectl.refused("get", "componentstatuses")
+    assert "bindings" not in words
+    assert "the server doesn't have a resource type" in kubectl.refused("get", "bindings")
+    assert "Healthy" in kubectl("get", "cs", "scheduler")
 
 
 def test_tables(kubectl: Kubectl) -> None:
