@@ -29,6 +29,7 @@ from holdfast.node import admission, checkpoints, directories, host
 from holdfast.node.agent import reclaim, shutdown, volume_requests
 from holdfast.node.agent.cni import CniConfigurator, PodNetwork
 from holdfast.node.agent.executor import InstructionExecutor
+from holdfast.node.agent.image_upkeep import ImageUpkeep
 from holdfast.node.agent.observability import AgentObservability
 from holdfast.node.agent.pleg import Inventory, Pleg, take_inventory
 from holdfast.node.agent.policy_gate import PolicyGate
@@ -117,7 +118,7 @@ class NodeAgent:
         self._not_ready_message = "container runtime status check may not have completed yet"
         self._shutdown_reason = ""
         self._stopping = False  # Set by `holdfast down`: no new pod starts.
-        self._images_reported = (-1, 0.0)  # The pull count and the time of the last image report.
+        self._image_upkeep = ImageUpkeep(deps.runtime, self._image_gc, timers.now)
         self._runtime_config: RuntimeConfig | None = None  # None until the runtime has answered.
         self._pressure_conditions: Mapping[str, str] = {}
         self.writer = StatusWriter(
@@ -568,35 +569,16 @@ class NodeAgent:
             await asyncio.to_thread(pvc.remove_volume_data, volume, data)
 
     async def _report_images(self) -> None:
-        """Update the Node's image list, which the scheduler uses, after pulls and image GC."""
-        now, pull_count = self._timers.now(), self.executor.images.pulled
-        if (
-            pull_count == self._images_reported[0]
-            and now < self._images_reported[1] + image_gc.EVERY_S
-        ):
-            return
-        with contextlib.suppress(ContainerRuntimeError):  # The PLEG reports a runtime that is down.
-            largest = image_gc.largest(await self._deps.runtime.list_images())
-            self._images_reported = pull_count, now
-            self._set_node_info(replace(self._node_info, images=largest))
+        images = await self._image_upkeep.list_if_outdated(self.executor.images.pulled)
+        if images is not None:
+            self._set_node_info(replace(self._node_info, images=images))
 
     async def _collect_images(self) -> None:
         """Run image GC, but only once all pods are known: one may need an unused image."""
-        if self._runtime_config is None or not self._pods_synced():
-            return
-
-        def pods() -> list[core.Pod]:
-            return [machine.pod for machine in self.pods.machines.values()]
-
-        try:
-            problem = await self._image_gc.collect(
-                pods(), self._runtime_config.sandbox_image, current=pods
-            )
-        except (ContainerRuntimeError, OSError) as error:
-            log.warning("image garbage collection failed", why=str(error))
-            return
-        if problem:
-            self.record_node_warning("FreeDiskSpaceFailed", problem)
+        if self._runtime_config is not None and self._pods_synced():
+            sandbox_image = self._runtime_config.sandbox_image
+            if problem := await self._image_upkeep.collect(self.pods.machines, sandbox_image):
+                self.record_node_warning("FreeDiskSpaceFailed", problem)
 
     def record_node_warning(self, reason: str, message: str) -> None:
         """Record a Warning event on the Node."""
