@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup
     from holdfast.api.client import Client
 
-POLL_S = 0.5
+POLL_S = 0.2
 _UNDELETABLE = "cannot delete its data"
 
 

@@ -5,11 +5,20 @@ All methods raise ResticError.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, AsyncIterable, Callable, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterable,
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Sequence,
+)
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from holdfast.api.errors import ApiError
 from holdfast.api.restic import Restic, ResticCause, ResticError, ResticSnapshot, layout
 from holdfast.control.backups import archive, manifest
 from holdfast.control.backups.archive import ArchiveDecoder, ArchivedObject
@@ -86,11 +95,11 @@ class OpenedRepository:
             saved = await self.objects.backup_stream(chunks(), file_name, host=HOST, tags=tags)
         return saved.id
 
-    async def commit(self, backup: Backup) -> None:
-        """Write the manifest of a completed backup."""
+    async def commit(self, backup: Backup, completed: asyncio.Future[Backup]) -> None:
+        """Write the manifest of a backup, as soon as `completed` has its final state."""
 
         async def chunks() -> AsyncGenerator[bytes, None]:
-            yield manifest.encode(backup)
+            yield manifest.encode(await completed)
 
         await self.save(chunks, manifest.FILE_NAME, [*manifest.tags(backup), manifest.TAG])
 
@@ -143,6 +152,37 @@ class OpenedRepository:
                     await _delete_snapshots(self.volumes(namespace), tags)
                 elif error.cause is not ResticCause.NO_REPOSITORY:
                     raise
+
+
+@contextlib.asynccontextmanager
+async def prepared_commit(
+    repository: Callable[[], OpenedRepository], backup: Backup
+) -> AsyncIterator[Callable[[Backup], Awaitable[None]]]:
+    """Provide the function that commits a backup, given its final state.
+
+    restic needs half a second to derive its key, so it starts now, and waits for its input. It is
+    stopped if the block ends without a commit. If it has failed meanwhile, another one is started.
+    """
+    completed: asyncio.Future[Backup] = asyncio.get_running_loop().create_future()
+
+    async def commit_early() -> bool:
+        with contextlib.suppress(ResticError, ApiError):
+            await repository().commit(backup, completed)
+            return True
+        return False
+
+    async def commit(final: Backup) -> None:
+        if not completed.done():
+            completed.set_result(final)
+        if not await early:
+            await repository().commit(backup, completed)
+
+    early = asyncio.create_task(commit_early())
+    try:
+        yield commit
+    finally:
+        early.cancel()
+        await asyncio.gather(early, return_exceptions=True)
 
 
 async def _init(restic: Restic) -> None:

@@ -26,12 +26,14 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import backups, conditions, operations
 from holdfast.api.objects.backups import BackupPhase, BackupSkipReason
 from holdfast.api.objects.storage import claims
+from holdfast.api.restic import ResticError
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeBackupResult, VolumeTask, VolumeTaskUpdate
 from holdfast.control.access import decide
 from holdfast.control.backups import access, archive, claim_plan, cluster_file, manifest
 from holdfast.control.backups.controllers import event
 from holdfast.control.backups.hook_runner import BackupHookRunner
 from holdfast.control.backups.progress import BackupFailedError, BackupProgress
+from holdfast.control.backups.repository import prepared_commit
 from holdfast.control.store.engine import StoreError
 from holdfast.control.timeslice import Slices
 
@@ -44,6 +46,7 @@ if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
 
 NODES_AT_ONCE_MAX = 8
+PREPARED_MAX = 10_000
 REPORT_EVERY_S = 5.0
 CANCEL_S = 15.0
 """How long to wait for a node to stop a task. One that nobody follows soon stops anyway."""
@@ -131,13 +134,15 @@ class BackupRun:
         if not backup.status.objectsSnapshot:
             await progress.retrying(self._save_objects)
         with_hooks = {backups.hook_namespace(backup.spec, hook) for hook in backup.spec.hooks}
-        for namespace in sorted(with_hooks | {item.namespace for item in backup.status.volumes}):
-            await self._save_namespace(namespace)
-            if progress.has_failed:  # An after command has failed.
-                return None
-        progress.describe("committing the backup")
-        final = progress.finished()
-        await progress.retrying(lambda: self._repository().commit(final))
+        namespaces = sorted(with_hooks | {item.namespace for item in backup.status.volumes})
+        async with prepared_commit(self._repository, backup) as commit:
+            for namespace in namespaces:
+                await self._save_namespace(namespace)
+                if progress.has_failed:  # An after command has failed.
+                    return None
+            progress.describe("committing the backup")
+            final = progress.finished()
+            await progress.retrying(lambda: commit(final))
         return final
 
     def _repository(self) -> OpenedRepository:
@@ -163,11 +168,12 @@ class BackupRun:
             raise ApiError(Reason.UNAVAILABLE, f'the BackupRepository "{name}" does not exist')
         if entry.message.spec.readOnly:
             raise BackupFailedError(f'repository "{name}" is read-only')
+        ready = conditions.condition(entry.message.status.conditions, backups.READY)
         if not entry.message.status.id:  # Only its worker creates it, so that happens once.
-            ready = conditions.condition(entry.message.status.conditions, backups.READY)
             message = ready.message if ready else f'repository "{name}" has not been opened yet'
             raise ApiError(Reason.UNAVAILABLE, message)
-        await self._repository().open()
+        if ready is None or ready.status != "True":  # Otherwise its worker has just listed it.
+            await self._repository().open()
 
     async def _save_objects(self) -> None:
         cache, backup, status = self._term.cache, self._backup, self._backup.status
@@ -185,7 +191,11 @@ class BackupRun:
         self._progress.describe("saving the objects")
         await self._progress.store()  # With the ID, deleting the Backup finds its snapshots.
         repository, tags = self._repository(), manifest.tags(backup)
-        snapshot = await repository.save(partial(_encode, selected), archive.FILE_NAME, tags)
+        try:
+            snapshot = await repository.save(partial(_encode, selected), archive.FILE_NAME, tags)
+        except ResticError:
+            await repository.open()  # Its error is more precise.
+            raise
         if not backup.spec.namespaces:
             await self._save_cluster_file(repository)
         status.objectsSnapshot = snapshot
@@ -224,10 +234,22 @@ class BackupRun:
         progress = self._progress
         if self._unsaved(namespace):  # This comes first, so that the hooks hold nothing meanwhile.
             progress.describe(f"opening the repository of namespace {namespace}")
-            await progress.retrying(lambda: self._repository().prepare_volumes(namespace))
+            await progress.retrying(partial(self._prepare_volumes, namespace))
         await self._hooks.prepare(namespace)
-        await progress.retrying(partial(self._save_volumes, namespace))
+        try:
+            await progress.retrying(partial(self._save_volumes, namespace))
+        except BackupFailedError:
+            self._term.prepared.pop((self._backup.spec.repository, namespace), None)
+            raise
         await self._hooks.finish(namespace)
+
+    async def _prepare_volumes(self, namespace: str) -> None:
+        name, prepared = self._backup.spec.repository, self._term.prepared
+        settings = access.settings(self._term.cache, name)
+        if prepared.get((name, namespace)) != settings:
+            await self._repository().prepare_volumes(namespace)
+            if len(prepared) < PREPARED_MAX:
+                prepared[name, namespace] = settings
 
     async def _save_volumes(self, namespace: str) -> None:
         """Save the claims that have no snapshot yet, wherever they are now. Raises ApiError."""
