@@ -113,9 +113,9 @@ async def _drain(
             if moves_volumes:
                 await _move_volumes(client, name, pods, options)
                 pods = await drain.pods_to_evict(client, name, options)
-            else:
-                await _offer_moves(client, name, pods)
             await _print_warnings(client, [name], pods)
+            if not moves_volumes:
+                await _offer_moves(client, name, pods)
             waiting = f"node/{name}: waiting for {len(pods)} pods to be deleted"
             async with StatusLine(waiting) as progress:
                 await drain.evict_pods(client, pods, options, _DrainPrinter(name, progress))
@@ -171,11 +171,9 @@ async def _dry_run(
 ) -> None:
     by_node = {node: await drain.pods_to_evict(client, node, options) for node in nodes}
     moved: set[tuple[str, str]] = set()
-    for node, pods in by_node.items():
-        if moves_volumes:
+    if moves_volumes:
+        for node, pods in by_node.items():
             moved.update(await _claims_to_move(client, node, pods, options))
-        else:
-            await _offer_moves(client, node, pods)
     for namespace, claim in sorted(moved):
         click.echo(f"moving claim {namespace}/{claim} (server dry run)")
     others = [
@@ -186,6 +184,8 @@ async def _dry_run(
     ]
     await _print_warnings(client, nodes, others)
     for node, pods in by_node.items():
+        if not moves_volumes:
+            await _offer_moves(client, node, pods)
         for meta in (pod.metadata for pod in pods):
             click.echo(f"evicting pod {meta.namespace}/{meta.name} (server dry run)")
         click.echo(f"node/{node} drained (server dry run)")

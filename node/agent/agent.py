@@ -29,7 +29,7 @@ from holdfast.node import admission, checkpoints, directories, host
 from holdfast.node.agent import reclaim, shutdown, volume_requests
 from holdfast.node.agent.cni import CniConfigurator, PodNetwork
 from holdfast.node.agent.executor import InstructionExecutor
-from holdfast.node.agent.image_upkeep import ImageUpkeep
+from holdfast.node.agent.image_maintenance import ImageMaintenance
 from holdfast.node.agent.observability import AgentObservability
 from holdfast.node.agent.pleg import Inventory, Pleg, take_inventory
 from holdfast.node.agent.policy_gate import PolicyGate
@@ -118,7 +118,7 @@ class NodeAgent:
         self._not_ready_message = "container runtime status check may not have completed yet"
         self._shutdown_reason = ""
         self._stopping = False  # Set by `holdfast down`: no new pod starts.
-        self._image_upkeep = ImageUpkeep(deps.runtime, self._image_gc, timers.now)
+        self._image_maintenance = ImageMaintenance(deps.runtime, self._image_gc, timers.now)
         self._runtime_config: RuntimeConfig | None = None  # None until the runtime has answered.
         self._pressure_conditions: Mapping[str, str] = {}
         self.writer = StatusWriter(
@@ -569,7 +569,7 @@ class NodeAgent:
             await asyncio.to_thread(pvc.remove_volume_data, volume, data)
 
     async def _report_images(self) -> None:
-        images = await self._image_upkeep.list_if_outdated(self.executor.images.pulled)
+        images = await self._image_maintenance.list_if_outdated(self.executor.images.pulled)
         if images is not None:
             self._set_node_info(replace(self._node_info, images=images))
 
@@ -577,7 +577,7 @@ class NodeAgent:
         """Run image GC, but only once all pods are known: one may need an unused image."""
         if self._runtime_config is not None and self._pods_synced():
             sandbox_image = self._runtime_config.sandbox_image
-            if problem := await self._image_upkeep.collect(self.pods.machines, sandbox_image):
+            if problem := await self._image_maintenance.collect(self.pods.machines, sandbox_image):
                 self.record_node_warning("FreeDiskSpaceFailed", problem)
 
     def record_node_warning(self, reason: str, message: str) -> None:

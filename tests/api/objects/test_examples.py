@@ -2,20 +2,35 @@
 
 from __future__ import annotations
 
+import functools
 from pathlib import Path
 
 import pytest
 
 from holdfast.api.codec import decode_object, load_yaml
+from holdfast.api.crd import bundles, definitions
 from holdfast.control.validation import objects
 
 DIRECTORY = Path(__file__).parents[3] / "examples"
 EXAMPLES = sorted(path for path in DIRECTORY.rglob("*.yaml") if path.name != "compose.yaml")
 
 
+@functools.cache
+def _shipped_kinds():
+    crds = [crd for directory in bundles.DIRECTORIES for crd in bundles.read(directory)]
+    return {
+        (f"{crd.spec.group}/{version}", crd.spec.names.kind): kind
+        for crd in crds
+        for version, kind in definitions.from_message(crd).kinds.items()
+    }
+
+
 @pytest.mark.parametrize("path", EXAMPLES, ids=lambda path: str(path.relative_to(DIRECTORY)))
 def test_example_is_valid(path: Path) -> None:
     for document in load_yaml(path.read_text()):
+        if custom := _shipped_kinds().get((document.tree["apiVersion"], document.tree["kind"])):
+            assert custom.decode(document.tree)[1] == []
+            continue
         kind, message = decode_object(document.tree)
         if kind.kind == "Job":  # It is valid only with the selector that the registry generates.
             continue

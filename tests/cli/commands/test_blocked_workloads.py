@@ -64,7 +64,8 @@ def test_drain_warns_of_unmovable_pod_and_why_command_suggests_uncordon(
         assert "SchedulingDisabled" not in local_cluster.run("get", "node", node)
         assert "no problems found" in local_cluster.run("why", "statefulset/st")
         drained = local_cluster.attempt(*drain)
-        (line,) = drained.err.splitlines()
+        line, offer = drained.err.splitlines()
+        assert offer.endswith("add --move-volumes")
         assert (drained.code, line.startswith(warning)) == (0, True)
         assert f'the data of claim "d-st-0" is on {node}' in line
         local_cluster.eventually(f"holdfast uncordon {node}", "why", "statefulset/st")

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger()
 
 
-class ImageUpkeep:
+class ImageMaintenance:
     """Lists and collects one node's images. `now` is the agent's clock."""
 
     def __init__(
