@@ -10,8 +10,8 @@ from __future__ import annotations
 import asyncio
 import errno
 import socket
-import threading
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from ipaddress import IPv4Address, IPv4Interface
 from typing import NamedTuple
 
@@ -69,7 +69,8 @@ class FloatingAddress:
         if none of them is in a suitable subnet, or if the process lacks the necessary capabilities.
         """
         self._address = address
-        self._lock = threading.Lock()  # a release waits for a renewal that is still running
+        # With one thread, a release always follows a renewal that was requested before it.
+        self._thread = ThreadPoolExecutor(1, "floating-address")
         with IPRoute() as netlink:
             present = [
                 InterfaceAddress(
@@ -90,21 +91,21 @@ class FloatingAddress:
     async def lead(self) -> None:
         """Hold the address until cancelled."""
         log.info("taking the floating address", address=self._address)
-        last_problem = ""
+        loop, last_problem = asyncio.get_running_loop(), ""
         try:
             while True:
-                problem = await asyncio.to_thread(self._renew)
+                problem = await loop.run_in_executor(self._thread, self._renew)
                 if problem and problem != last_problem:
                     log.warning("cannot hold the floating address", why=problem)
                 last_problem = problem
                 await asyncio.sleep(RENEW_S)
         finally:
-            await asyncio.to_thread(self._release)
+            await asyncio.shield(loop.run_in_executor(self._thread, self._release))
 
     def _renew(self) -> str:
         """Add the address or extend its lifetime, and announce it. Return the error, if any."""
         try:
-            with self._lock, IPRoute() as netlink:
+            with IPRoute() as netlink:
                 netlink.addr(
                     "replace",
                     index=self._link_index,
@@ -125,7 +126,7 @@ class FloatingAddress:
         already gone or will expire.
         """
         try:
-            with self._lock, IPRoute() as netlink:
+            with IPRoute() as netlink:
                 netlink.addr("del", index=self._link_index, address=self._address, prefixlen=32)
         except NetlinkError as error:
             if error.code == errno.EPERM:
