@@ -1,4 +1,4 @@
-"""Functions and values that `holdfast.api` had in an earlier release and no longer has.
+"""Functions and values that Holdfast had in an earlier release and no longer has.
 
 The product does not use this module. Programs reach it under the old names in `renamed.toml`. Each
 function accepts the arguments of every release that had it. The validators append their field
@@ -84,3 +84,17 @@ def validate_user_ids(context: Any, path: str, found: FieldErrors) -> None:
     for field in ("runAsUser", "runAsGroup"):
         if context.HasField(field) and not 0 <= getattr(context, field) <= security.ID_MAX:
             found.invalid(f"{path}.{field}", getattr(context, field), security.ID_RULE)
+
+
+def gateway_definitions() -> list[Any]:
+    """Return the shipped CustomResourceDefinitions of Gateway API."""
+    from holdfast.control.registry import shipped_crds
+
+    return shipped_crds.shipped_definitions(shipped_crds.GATEWAY_API)
+
+
+async def install_gateway_crds(registry: Any, cache: Any) -> None:
+    """Install the CustomResourceDefinitions of Gateway API if that is still to be done."""
+    from holdfast.control.registry import shipped_crds
+
+    await shipped_crds.install_crds(registry, cache, shipped_crds.GATEWAY_API)

@@ -118,6 +118,16 @@ def test_an_old_name_warns_at_the_line_that_uses_it(statement: str, warning: str
     assert all(one.startswith("<string>:2: Deprecation") for one in done.stderr.splitlines())
 
 
+def test_the_installer_of_the_gateway_crds_keeps_its_names() -> None:
+    program = (
+        "from holdfast.control.registry import gateway_crds as old\n"
+        "print(old.FORMAT_MIN, old.install_gateway_crds.__name__)\n"
+        "print(*{crd.spec.group for crd in old.shipped_definitions()})"
+    )
+    done = python("-c", program)
+    assert done.stdout == "3 install_gateway_crds\ngateway.networking.k8s.io\n", done.stderr
+
+
 def test_current_names_never_load_the_table() -> None:
     program = (
         "import sys, holdfast.control.main, holdfast.node.main, holdfast.netproxy.main\n"
