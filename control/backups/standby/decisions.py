@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import backups
+from holdfast.api.kinds.columns.storage import LEGACY_CLASS_ANNOTATION
+from holdfast.api.objects import backups, placements
 from holdfast.api.objects.storage import claims, restores
 from holdfast.api.restore import choice, exclusions, plan
 from holdfast.api.restore.objects import (
@@ -24,6 +25,7 @@ from holdfast.api.restore.objects import (
     JsonObject,
     RestoreScope,
     annotation,
+    label,
     value_at,
 )
 from holdfast.api.restore.plan import RestoreAction, RestoreItem, RestorePlan
@@ -105,6 +107,8 @@ def build_target(
     for item in items:
         for key in (OWNER, DATA, INCOMING):  # The other cluster may once have been a standby.
             item.tree["metadata"]["annotations"].pop(key, None)
+        if item.key.resource == NAMESPACES:  # A placed workload would start on the standby's data.
+            item.tree["metadata"]["labels"].pop(placements.PLACED_FROM, None)
     keys = [item.key for item in items if item.data_bytes is not None]
     sources = {key: VolumeSource(name, volumes[key].snapshot) for key in keys}
     return StandbyTarget(contents, items, sources, {key: volumes[key].node for key in keys})
@@ -120,13 +124,16 @@ def newest_backup(standby: Standby, available: Iterable[Backup], own_cluster: st
     candidates = [
         backup
         for backup in available
-        if backup.status.cluster != own_cluster
-        and followed in ("", backup.status.cluster)
-        and backups.taken_at(backup) >= status.backup.startTime.seconds
+        if backup.status.cluster != own_cluster and followed in ("", backup.status.cluster)
     ]
+    if not spec.namespaces and not spec.schedule:
+        # Older ones count too: if the restored backup is deleted, a part must not take its place.
+        whole = [item for item in candidates if backups.is_good(item) and not item.spec.namespaces]
+        candidates = whole or candidates
+    restored_at = status.backup.startTime.seconds
     try:
         return choice.newest(
-            candidates,
+            (backup for backup in candidates if backups.taken_at(backup) >= restored_at),
             repository=spec.repository,
             schedule=spec.schedule,
             namespaces=spec.namespaces,
@@ -145,6 +152,26 @@ def is_passive(item: RestoreItem) -> bool:
         spec = item.tree.get("spec", {})
         return spec.get("type") != "LoadBalancer" and not spec.get("externalIPs")
     return item.key.resource in _PASSIVE
+
+
+def passive_items(target: StandbyTarget) -> list[RestoreItem]:
+    """Return the objects to write before the promotion.
+
+    Templates wait, because a coordinator would publish them, and any other member rejects them.
+    """
+    template_namespaces = {
+        item.key.name
+        for item in target.items
+        if item.key.resource == NAMESPACES and label(item.tree, placements.TEMPLATES_FOR)
+    }
+    return [
+        item
+        for item in target.items
+        if is_passive(item)
+        and not (
+            item.key.namespace in template_namespaces and item.key.resource in placements.KINDS
+        )
+    ]
 
 
 def owner_mark(uid: str, key: BulkKey) -> str:
@@ -250,7 +277,8 @@ def class_name(item: RestoreItem, default: str) -> str:
     """Return the storage class from which a claim would get a new volume, or ""."""
     if value_at(item.tree, "spec", "volumeName"):
         return ""
-    name = value_at(item.tree, "spec", "storageClassName")
+    legacy = annotation(item.tree, LEGACY_CLASS_ANNOTATION)
+    name = legacy or value_at(item.tree, "spec", "storageClassName")
     return default if name is None else str(name)
 
 

@@ -64,8 +64,8 @@ class StandbyObjects:
         assert self._standby.status.phase == StandbyPhase.FOLLOWING
         items = [
             item
-            for item in target.items
-            if decisions.is_passive(item) and (resources is None or item.key.resource in resources)
+            for item in decisions.passive_items(target)
+            if resources is None or item.key.resource in resources
         ]
         plan = await self._following_plan(target, items)
         failures = await self._run(plan)
@@ -86,7 +86,7 @@ class StandbyObjects:
     async def remove_others(self, target: StandbyTarget) -> None:
         """Remove the standby's passive objects that the backup lacks."""
         assert self._standby.status.phase == StandbyPhase.FOLLOWING
-        wanted, slices = {item.key for item in target.items if decisions.is_passive(item)}, Slices()
+        wanted, slices = {item.key for item in decisions.passive_items(target)}, Slices()
         for resource in decisions.REMOVABLE:
             for entry in self._term.cache.list(resource):
                 await slices.pause()

@@ -20,7 +20,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects import conditions, readiness
-from holdfast.api.objects.storage import claims, matching, restores
+from holdfast.api.objects.storage import claims, matching, moves, restores
 from holdfast.api.objects.storage.restores import RestoreReason
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeLocation, VolumeRestore, VolumeTask
 from holdfast.control.backups import access, populate_steps
@@ -295,6 +295,10 @@ class StandbyVolumes:
                     await asyncio.sleep(POLL_S)
                     continue
                 raise _failure(key, error.message) from None
+        # A move may have made its final copy before the node swapped the files.
+        latest = self._cache.get(*volume.key)
+        if latest is None or moves.holder(latest.message) or node_of(latest.message) != node:
+            raise _failure(key, "its volume was being moved while its files were replaced")
         await self._annotate(key, {DATA: source.text, INCOMING: ""})
 
     async def _annotate(self, key: BulkKey, values: Mapping[str, str]) -> None:

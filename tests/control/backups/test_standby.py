@@ -12,7 +12,7 @@ from holdfast.api.backups.v1.backups_pb2 import Backup
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
-from holdfast.api.objects import standbys
+from holdfast.api.objects import placements, standbys
 from holdfast.api.objects.storage import claims, restores
 from holdfast.api.restore.plan import RestoreAction, RestoreItem
 from holdfast.api.standbys.v1.standbys_pb2 import Standby
@@ -51,6 +51,38 @@ def test_it_follows_one_other_cluster_and_never_goes_back() -> None:
     assert decisions.newest_backup(standby, available, "here").metadata.name == "new"
     with pytest.raises(ApiError, match="no completed backup"):
         decisions.newest_backup(standby, available[:1], "here")
+
+
+def test_a_backup_of_one_namespace_does_not_succeed_a_deleted_one_of_the_cluster() -> None:
+    standby, part = Standby(spec={"repository": "main"}), backup("part", 3)
+    standby.status.backup.cluster, standby.status.backup.startTime.seconds = "east", 2
+    part.spec.namespaces.append("shop")
+    with pytest.raises(ApiError, match="no completed backup"):
+        decisions.newest_backup(standby, [backup("old", 1), part], "here")
+
+
+def shop_target(labels: dict[str, str]) -> decisions.StandbyTarget:
+    namespace = {"metadata": {"name": "shop", "labels": labels}}
+    objects = {BulkKey("namespaces", "", "shop"): namespace, SETTINGS: settings("blue")}
+    return decisions.build_target(Standby(), backup("new", 2), objects, ())
+
+
+@pytest.mark.parametrize(
+    ("labels", "names"),
+    [({}, ["shop", "settings"]), ({placements.TEMPLATES_FOR: "store"}, ["shop"])],
+)
+def test_templates_wait_for_the_promotion(labels, names) -> None:
+    assert [item.key.name for item in decisions.passive_items(shop_target(labels))] == names
+
+
+def test_the_legacy_annotation_names_a_claims_class() -> None:
+    tree = {"metadata": {"annotations": {"volume.beta.kubernetes.io/storage-class": "ceph"}}}
+    assert decisions.class_name(RestoreItem(CLAIM, tree, {}), "standard") == "ceph"
+
+
+def test_a_restored_namespace_accepts_no_placed_objects() -> None:
+    target = shop_target({placements.PLACED_FROM: "templates", "team": "sales"})
+    assert target.items[0].tree["metadata"]["labels"] == {"team": "sales"}
 
 
 @pytest.mark.parametrize(
