@@ -49,7 +49,7 @@ def test_takeover_during_a_partition_then_removal_and_leaving(tmp_path: Path) ->
             relay.cut()
         clusters.wait_for_state("us", "eu", "Silent")
         assert "federation takeover" in us.attempt("why", "federationmember", "eu").out
-        assert "federationmember/eu: it has been silent" in us.attempt("why", "-A").out
+        assert "federationmember/eu: cannot reach the control node" in us.attempt("why", "-A").out
         assert "cluster eu: " in us.attempt("check").out
         us.run("federation", "takeover")
         asia.run("federation", "takeover")
