@@ -6,6 +6,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import heapq
+from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -40,7 +41,7 @@ SOURCE = events.EventSource("placement-status")
 _CLUSTER_FIELDS = ("objects", "readyObjects", "replicas", "availableReplicas")
 
 
-class _TemplateFollower:
+class _TemplateFollower(ABC):
     """Maps everything that a template's summary depends on to the keys of a controller."""
 
     handles_templates = True
@@ -64,9 +65,9 @@ class _TemplateFollower:
         records = view.list(placements.PLACED)
         return self._keys(state.template_key(entry.message.spec) for entry in records)
 
+    @abstractmethod
     def _keys(self, templates: Iterable[ReconcileKey]) -> Iterable[ReconcileKey]:
         """Return the keys to reconcile after these templates or Placements have changed."""
-        raise NotImplementedError
 
     def _named_after_record(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         return self.report_changed(view, state.changed_entry(update).key.name)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import shutil
 from pathlib import Path
 
 import grpc
@@ -22,7 +21,7 @@ from tests.control.backups.backup_objects import JANE, REPOSITORY, backup, write
 from tests.control.controllers.world import ADMIN, World
 
 
-@pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")
+@pytest.mark.integration
 async def test_tenants_cannot_keep_an_administrator_from_reading(tmp_path: Path) -> None:
     world = await World().boot()
     metadata = {"name": "restic", "namespace": "default"}

@@ -60,15 +60,15 @@ def test_one_command_restores_from_a_repository() -> None:
         copies = {"manifest": MANIFEST, "password": PASSWORD}
         copies |= {path.name: path.read_text() for path in files.values()}
         for name, text in copies.items():
-            machines.run(OLD, "sh", "-c", f"cat >/root/{name} <<'END'\n{text}\nEND")
-        holdfast(machines, "apply", "-f", "/root/manifest", "--wait")
+            machines.run(OLD, "sh", "-c", f"cat >/srv/{name} <<'END'\n{text}\nEND")
+        holdfast(machines, "apply", "-f", "/srv/manifest", "--wait")
         holdfast(machines, "exec", "app", "--", "sh", "-c", "echo kept >/data/file")
 
         # The new machine's SSH server holds the repository that outlives the old machine.
         url = f"sftp:admin@{machines.members[1].address}:/home/admin/backups"
-        sftp_flags = [f"{flag}=/root/{path.name}" for flag, path in files.items()]
+        sftp_flags = [f"{flag}=/srv/{path.name}" for flag, path in files.items()]
         for name, place, flags in (("local", "/srv/backups", []), ("remote", url, sftp_flags)):
-            add = ("backup", "repository", "add", name, place, "--password-file=/root/password")
+            add = ("backup", "repository", "add", name, place, "--password-file=/srv/password")
             holdfast(machines, *add, *flags)
             holdfast(machines, "backup", "create", "--repository", name)
         machines.power_off(OLD)

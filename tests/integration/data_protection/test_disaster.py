@@ -150,10 +150,10 @@ def test_installed_machines_come_back_from_s3(tmp_path: Path, monkeypatch) -> No
         router = machines.lan.address(0).rpartition(".")[0] + ".1"
         with s3_server(tmp_path / "s3", router, machines.entering()) as storage:
             assert not (result := run_playbook(machines, "site")).broken, result.output
-            machines.run("control-1", "sh", "-c", f"echo {PASSWORD} >/root/password")
+            machines.run("control-1", "sh", "-c", f"echo {PASSWORD} >/srv/password")
             old = Database([*machines.entering("control-1"), "env", *variables, "holdfast"])
             rows = old.back_up_twice(
-                storage.url, "/root/password", lambda: machines.power_off("control-1", "node-1")
+                storage.url, "/srv/password", lambda: machines.power_off("control-1", "node-1")
             )
 
             control, node = machines.add(control=1, nodes=1)
