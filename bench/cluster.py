@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -94,7 +95,10 @@ def lag_p99_s(before: dict[str, dict[str, float]], after: dict[str, dict[str, fl
 
 @contextlib.contextmanager
 def hollow(nodes: int, control: int = 1, api_workers: int = 0) -> Iterator[Cluster]:
-    """Run a cluster with `nodes` Ready hollow nodes and `control` control nodes."""
+    """Run a cluster with `nodes` Ready hollow nodes and `control` control nodes.
+
+    SIGTERM stops the cluster, as Ctrl-C does. Call this in the main thread.
+    """
     data_dir = Path(tempfile.mkdtemp(prefix="hf-bench-"))
     data_dir_args = ["--data-dir", str(data_dir)]
     argv = [sys.executable, "-m", "holdfast.cli.main"]
@@ -111,9 +115,11 @@ def hollow(nodes: int, control: int = 1, api_workers: int = 0) -> Iterator[Clust
     up_command += ["--control", str(control)]
     if api_workers:
         up_command += ["--api-workers", str(api_workers)]
+    previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         subprocess.run([*up_command, "--port", str(PORT)], check=True, stdout=sys.stderr)
         yield Cluster(data_dir)
     finally:
         subprocess.run([*argv, "down", "--purge", *data_dir_args], check=False, stdout=sys.stderr)
         shutil.rmtree(data_dir, ignore_errors=True)
+        signal.signal(signal.SIGTERM, previous_handler)
