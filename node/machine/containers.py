@@ -287,6 +287,8 @@ class ContainerRecord:
 
     def next_probe_at(self) -> float:
         """Return when the next probe is due, or infinity if none is waiting to be sent."""
+        if not self.probes:
+            return math.inf
         times = [item.next_at for item in self.active_probes() if not item.in_flight]
         return min(times) if times else math.inf
 

@@ -13,7 +13,6 @@ from functools import lru_cache
 from operator import attrgetter
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.meta.v1 import meta_pb2 as meta
 from holdfast.api.objects import requests
 from holdfast.api.objects.conditions import BY_NODE, DISRUPTION, NODE_OWNED, condition
 from holdfast.api.objects.readiness import FINISHED
@@ -32,18 +31,28 @@ def build(
 
     This records the transition time of each condition in `state.conditions`.
     """
+    status = core.PodStatus()
+    fill(status, state, host_ip, now, additional_host_ips)
+    return status
+
+
+def fill(
+    status: core.PodStatus,
+    state: PodState,
+    host_ip: str,
+    now: float,
+    additional_host_ips: tuple[str, ...] = (),
+) -> None:
+    """Like `build`, but write into an empty status, which saves copying it into a Pod."""
     pod = state.pod
     if state.final_phase and _is_final(pod.status):
-        final_status = core.PodStatus()
-        final_status.CopyFrom(pod.status)
-        return final_status
-    status = core.PodStatus(
-        phase=phase(state),
-        hostIP=host_ip,
-        qosClass=pod.status.qosClass or requests.qos_class(pod),
-        startTime=_time(state.started_at),
-        observedGeneration=pod.metadata.generation or None,
-    )
+        status.CopyFrom(pod.status)
+        return
+    status.phase, status.hostIP = phase(state), host_ip
+    status.qosClass = qos_class = pod.status.qosClass or requests.qos_class(pod)
+    status.startTime.seconds = int(state.started_at)
+    if generation := pod.metadata.generation:
+        status.observedGeneration = generation
     host_ips = (host_ip, *additional_host_ips)
     for ip in filter(None, host_ips):
         status.hostIPs.add(ip=ip)
@@ -56,7 +65,7 @@ def build(
         status.reason, status.message = state.failure.reason, state.failure.message
     pod_resize.fill_pod_status(state, status)
     _add_conditions(state, status, int(now))
-    qos_class, message = status.qosClass, state.wait_message
+    message = state.wait_message
     for record in state.inits:
         container = status.initContainerStatuses.add()
         _fill_container_status(record, container, "PodInitializing", message)
@@ -68,7 +77,6 @@ def build(
         pod_resize.fill_container_status(record, container, qos_class)
     for record in state.ephemerals:
         _fill_container_status(record, status.ephemeralContainerStatuses.add(), "ContainerCreating")
-    return status
 
 
 def _is_final(status: core.PodStatus) -> bool:
@@ -147,7 +155,8 @@ def _add_conditions(state: PodState, status: core.PodStatus, now: int) -> None:
     if state.can_restart_all:  # The pod stays initialized while its init containers run again.
         initialized |= any(map(_has_run, state.containers))
     incomplete = [] if initialized else [item.name for item in state.inits if not item.done]
-    add = _Conditions(state, status, now).add
+    conditions = _Conditions(state, status.observedGeneration, now)
+    add = conditions.add
     add("PodReadyToStartContainers", state.sandbox_state is SandboxState.READY and not is_finished)
     if incomplete and status.phase != "Succeeded":
         add(
@@ -184,17 +193,19 @@ def _add_conditions(state: PodState, status: core.PodStatus, now: int) -> None:
         owned_types = (*owned_types, DISRUPTION)
     for condition_type, reason, message in pod_resize.conditions(state):
         add(condition_type, True, reason, message)
-    for existing in state.pod.status.conditions:
+    status.MergeFromString(conditions.serialized)
+    for existing in state.pod.status.conditions[:]:  # A slice is faster to iterate over.
         if existing.type not in owned_types:
             status.conditions.add().CopyFrom(existing)
 
 
 class _Conditions:
-    """Adds conditions to a status, each with its last transition time."""
+    """Collects conditions as a serialized PodStatus, each with its last transition time."""
 
-    def __init__(self, state: PodState, status: core.PodStatus, now: int) -> None:
+    def __init__(self, state: PodState, generation: int, now: int) -> None:
+        self.serialized = b""
         self._last_transitions = state.conditions
-        self._status = status
+        self._generation = generation
         self._now = now
 
     def add(self, kind: str, true: bool, reason: str = "", message: str = "") -> None:
@@ -203,8 +214,7 @@ class _Conditions:
         transition = self._last_transitions.get(kind)
         if transition is None or transition[0] != value:
             transition = self._last_transitions[kind] = (value, self._now)
-        generation = self._status.observedGeneration
-        self._status.MergeFromString(_with_condition(kind, transition, generation, reason, message))
+        self.serialized += _with_condition(kind, transition, self._generation, reason, message)
 
 
 @lru_cache(maxsize=64)  # Pods that change in the same second have equal conditions.
@@ -296,7 +306,3 @@ def _fill_terminated(container_exit: ContainerExit, state: core.ContainerStateTe
         state.finishedAt.seconds = int(container_exit.finished_at)
     if container_exit.id:
         state.containerID = "containerd://" + container_exit.id
-
-
-def _time(timestamp: float) -> meta.Time:
-    return meta.Time(seconds=int(timestamp))

@@ -181,7 +181,8 @@ def _sync_running(state: PodState, record: ContainerRecord, now: float, out: Out
                 grace_s = probe_state.probe.terminationGracePeriodSeconds
             termination.stop(state, record, message, grace_s, now, out)
             return
-    out += record.send_due_probes(now)
+    if record.probes:
+        out += record.send_due_probes(now)
 
 
 def _stop_running(state: PodState, now: float, out: Out, grace_s: int) -> None:
@@ -307,5 +308,7 @@ def next_deadline(state: PodState) -> float:
     elif state.lifecycle is PodLifecycle.ENDING and not state.busy():
         times.append(state.clean_retry.at or math.inf)
     if state.lifecycle in (PodLifecycle.LIVE, PodLifecycle.ENDING):
-        times += map(termination.next_at, state.records())
+        for record in (*state.inits, *state.containers, *state.ephemerals):
+            if record.stopping is not None:
+                times.append(termination.next_at(record))  # noqa: PERF401 - this is faster
     return min(times)

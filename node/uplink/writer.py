@@ -211,11 +211,13 @@ class StatusWriter:
                 PodLifecycle.GONE,
             ) and not _needs_final_status(machine):
                 continue
-            pod_status = status.build(machine, self.host_ip, now, self._additional_host_ips)
+            message = core.Pod()
+            pod_status = message.status
+            status.fill(pod_status, machine, self.host_ip, now, self._additional_host_ips)
             data = pod_status.SerializeToString(deterministic=True)
             if self._sent.get(machine.uid) != data:
                 self._sent[machine.uid] = data
-                writes.append((machine, _status_write(machine, pod_status)))
+                writes.append((machine, _status_write(machine, message)))
         return writes
 
     def _take_deletes(self) -> list[tuple[PodMachine, Write]]:
@@ -267,10 +269,10 @@ def _needs_final_status(machine: PodMachine) -> bool:
     return bool(pod.metadata.finalizers) and not machine.removed and not pod_finished(pod)
 
 
-def _status_write(machine: PodMachine, pod_status: core.PodStatus) -> Write:
-    meta = machine.pod.metadata
-    message = core.Pod(status=pod_status)
-    message.metadata.namespace, message.metadata.name = meta.namespace, meta.name
+def _status_write(machine: PodMachine, message: core.Pod) -> Write:
+    """Name a Pod that has only a status, and return its write."""
+    meta, identity = machine.pod.metadata, message.metadata
+    identity.namespace, identity.name = meta.namespace, meta.name
     return Write(WriteVerb.UPDATE, "pods", message=message, subresource="status", uid=meta.uid)
 
 
