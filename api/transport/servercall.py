@@ -176,6 +176,16 @@ class ServerCall(CallStream):
         if self.link.full(self.number):
             await self.link.wait_writable(self.number)
 
+    def write_now(self, data: bytes) -> bool:
+        """Send a serialized reply and return True, or do nothing and return False.
+
+        The first reply needs `write`, and so does any while the client is not reading.
+        """
+        if self._finished or not self._head_sent or self.link.full(self.number):
+            return False
+        self._send(data)
+        return True
+
     async def abort(
         self,
         code: grpc.StatusCode,

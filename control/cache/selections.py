@@ -16,7 +16,7 @@ from typing import Any
 from holdfast.api.selectors import FieldSelector, LabelSelector
 from holdfast.control.cache.entries import CacheEntry, CacheEventType
 from holdfast.control.cache.events import CacheEvent, ChangeRecord, Decode, EventBatch
-from holdfast.control.cache.indexes import NAME, NODE, ON_NODES
+from holdfast.control.cache.indexes import NAME, NODE, NODE_AT, ON_NODES
 
 Topic = tuple[str, str, str]
 """The key of a list in the ring buffer: resource, field and value.
@@ -105,6 +105,8 @@ class WatchFilter:
         # Count the terms that remain once the namespace, the name and the node have matched.
         terms = len(selection.fields.terms) - (self._node is not None) - (self._name is not None)
         self._is_unfiltered = selection.labels.empty and terms == 0
+        self.is_whole_node = self._is_unfiltered and self._node is not None and self._name is None
+        """Whether the node, and perhaps the namespace, is all that the selection requires."""
 
     def event(self, record: ChangeRecord) -> CacheEvent | None:
         """Return the event that a record produces for the watch, or None."""
@@ -130,6 +132,8 @@ class WatchFilter:
             return False
         if selection.labels.empty and selection.fields.empty:
             return True
+        if self.is_whole_node and entry.indexed:
+            return entry.indexed[NODE_AT] == self._node
         if entry.is_opaque or not selection.labels.matches(entry.labels):
             return False
         return selection.fields.empty or selection.fields.matches(entry.message)

@@ -15,7 +15,7 @@ asynchronous pre-filter accepted.
 
 Waking a task costs more than sending it a small event. So if the next batch of a waiting watcher
 has already been built, the hub first offers it to the watcher's `deliver` callback. If that takes
-it, the task keeps waiting.
+it, the task keeps waiting. The same goes for a few changes to the objects of one node.
 """
 
 from __future__ import annotations
@@ -38,6 +38,8 @@ if TYPE_CHECKING:
 
 SLICE_RECORDS = 256
 """The records processed before yielding to the event loop (about 6 µs each if decoded)."""
+NODE_RECORDS_MAX = 8
+"""The most records that are sent to a watch on one node without waking its task."""
 HISTORY_RECORDS = 512
 """The page size for reading the store's history."""
 REVISION_WAIT_S = 3.0
@@ -122,7 +124,7 @@ class CacheWatcher:
         woken, topic = self._woken, self._filter.wake_topic
         if self.deliver is None or woken is None or woken.done() or self._awaited is not topic:
             return False
-        batch = self._shared_batch()
+        batch = self._shared_batch() or self._node_batch()
         if batch is None or not self._cursor < batch.revision < self._end_revision:
             return False
         if batch.events:
@@ -218,6 +220,23 @@ class CacheWatcher:
             batch = EventBatch(batch.events, ring.revision)  # later commits were on other topics
             self._filter.newest = after, batch
         return batch
+
+    def _node_batch(self) -> EventBatch | None:
+        """Build the next batch of a watch on one node, which no other watcher builds for it.
+
+        Returns None unless there are a few events that need no decoding, and no more after them.
+        """
+        ring = self._hub.ring
+        if not self._filter.is_whole_node or self._async_filter or self._cursor < ring.base:
+            return None
+        records, revision = ring.read(self._filter.topic, self._cursor, NODE_RECORDS_MAX)
+        if revision != ring.revision or len(records) > NODE_RECORDS_MAX:
+            return None
+        builder = BatchBuilder(self._latest_only)
+        revision = self._collect(records, builder, revision)
+        if revision != ring.revision or not builder:
+            return None
+        return EventBatch(builder.events(), revision)
 
     async def _gather(self) -> EventBatch:
         """Return a batch, possibly empty, that ends when it is full or the watch has caught up."""

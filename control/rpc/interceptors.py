@@ -18,6 +18,7 @@ from holdfast.api import grpc_status, traceparent
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
 from holdfast.api.tls.assertion import METADATA_KEY
+from holdfast.api.transport.servercall import ServerCall
 from holdfast.control.access import RequestCredentials
 from holdfast.control.access.impersonation import PREFIX
 from holdfast.control.audit import recording
@@ -97,18 +98,23 @@ def streaming_handler(
     authenticate: Authenticate,
     request_type: type[Message],
     method: Callable[..., AsyncIterator[bytes]],
+    *,
+    sends_directly: bool = False,
 ) -> grpc.RpcMethodHandler[Any, Any]:
     """Return a handler for a generator `method(request, identity, reauthenticate)`.
 
     The generator yields serialized replies. It can call `reauthenticate()`, because a stream may
-    outlive the caller's certificate.
+    outlive the caller's certificate. With `sends_directly`, it also gets `ServerCall.write_now`.
     """
     decode = request_decoder(request_type)
 
     async def handle(data: bytes, context: Context) -> AsyncIterator[bytes]:
         try:
             identity = await authenticate(context)
-            async for reply in method(decode(data), identity, lambda: authenticate(context)):
+            arguments: list[Any] = [decode(data), identity, lambda: authenticate(context)]
+            if sends_directly and isinstance(context, ServerCall):
+                arguments.append(context.write_now)
+            async for reply in method(*arguments):
                 yield reply
         except grpc.aio.AbortError:
             raise

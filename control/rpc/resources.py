@@ -79,7 +79,11 @@ class ResourcesService:
             )
         }
         handlers["Watch"] = streaming_handler(
-            "Resources/Watch", authenticate, resources_pb2.WatchRequest, verbs.watch
+            "Resources/Watch",
+            authenticate,
+            resources_pb2.WatchRequest,
+            verbs.watch,
+            sends_directly=True,
         )
         if self._waiter is not None:
             handlers["Wait"] = unary(

@@ -362,6 +362,31 @@ async def test_waiting_watchers_get_each_event_once_whether_delivered_or_woken(
     assert await asyncio.gather(*tasks) == [expected] * len(tasks)
 
 
+async def test_a_node_watch_is_sent_a_few_events_directly_and_woken_for_more(
+    store: CachedStore,
+) -> None:
+    delivered: asyncio.Queue[list[str]] = asyncio.Queue()
+
+    def deliver(batch: EventBatch) -> bool:
+        delivered.put_nowait(describe(batch))
+        return True
+
+    await store.commit(put(pod("first", node="n")), put(pod("elsewhere", node="m")))
+    watch = store.hub.watch("pods", fields=parse_fields("spec.nodeName=n", by_resource("pods")))
+    assert describe(await next_batch(watch)) == ["ADDED first", "BOOKMARK"]
+    watch.deliver = deliver
+    waiting = asyncio.create_task(watch.next())
+    await asyncio.sleep(0)
+    await store.commit(put(pod("a", node="n")), put(pod("b", node="m")))
+    assert await delivered.get() == ["ADDED a"]
+    await store.commit(drop("first"), put(pod("a", node="m")))
+    assert await delivered.get() == ["DELETED first", "DELETED a"]
+    names = [f"p{number}" for number in range(watcher.NODE_RECORDS_MAX + 1)]
+    await store.commit(*(put(pod(name, node="n")) for name in names))
+    assert describe(await waiting) == [f"ADDED {name}" for name in names]
+    assert delivered.empty()
+
+
 async def test_a_batch_that_is_ahead_of_the_ring_keeps_its_revision(store: CachedStore) -> None:
     for name in "abc":
         await store.commit(put(pod(name)))
