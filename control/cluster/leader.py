@@ -288,6 +288,7 @@ class LeaderComponents:
             deps.new_rng(),
             SmallestChangeAdvisor(deps.new_rng()),
             packs=self._config.packs,  # whether to pack pods onto few nodes
+            is_congested=deps.sessions.write_gate.is_congested,
         )
         self._node_table = scheduler.table
         deps.planner.lead(scheduler.table)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
@@ -30,6 +31,10 @@ if TYPE_CHECKING:
 
 COMMITS_MAX = 2
 """The most commits in flight: one is prepared while another is written."""
+CONGESTED_EVERY_S = 0.5
+"""The least time between two batches of bindings while the nodes' writes are congested."""
+CONGESTED_POLL_S = 0.02
+"""How often a waiting scheduler checks whether the congestion is over."""
 ATTEMPT_BOUNDS_S = doubling_bounds(0.001, 15)
 SOURCE = events.EventSource(SCHEDULER)
 
@@ -52,6 +57,9 @@ class SchedulerLoop:
 
     `clock` returns Unix seconds. `rng` breaks ties between nodes. `advice` adds suggestions to the
     messages of unschedulable pods. `packs` selects bin packing instead of spreading.
+
+    Every binding causes writes from a node. While `is_congested` reports that those have to wait,
+    pods are bound slowly, so that the statuses of the running pods stay current.
     """
 
     def __init__(
@@ -64,6 +72,7 @@ class SchedulerLoop:
         advice: FitAdvisor | None = None,
         *,
         packs: bool = False,
+        is_congested: Callable[[], bool] = lambda: False,
     ) -> None:
         self.counters = SchedulerCounters()
         self.attempt_durations_s = {
@@ -79,6 +88,9 @@ class SchedulerLoop:
         self._informer = Informer(cache, RESOURCES, self._handle_updates)
         self._identity = identity.for_controller("scheduler")
         self._term = 0
+        self._is_congested = is_congested
+        self._bound_at = -math.inf  # when the latest bindings were made, on the event loop's clock
+        self._is_paused = False  # whether the latest step was skipped because of congestion
 
     @property
     def waiting(self) -> int:
@@ -115,6 +127,10 @@ class SchedulerLoop:
         """Place one batch, and start its commit. Return False if there is nothing to do."""
         if len(self._commits) >= COMMITS_MAX:
             return False
+        loop_time = asyncio.get_running_loop().time()
+        self._is_paused = loop_time < self._bound_at + CONGESTED_EVERY_S and self._is_congested()
+        if self._is_paused:
+            return False
         started_at = self._clock()
         step = self._scheduler.step(started_at)
         if failures := self._scheduler.unschedulable - self.counters.unschedulable:
@@ -122,6 +138,8 @@ class SchedulerLoop:
         self._record_events()
         if step is None:
             return False
+        if step.placement.bindings:
+            self._bound_at = loop_time
         if step.writes or step.placement.awaiting_volumes or step.preemptions:
             self._informer.spawn(self._commits, self._commit(step, started_at))
         return True
@@ -167,6 +185,8 @@ class SchedulerLoop:
 
     def _timeout_s(self) -> float | None:
         """Return the time until the scheduler's next deadline, or None to wait for a wake-up."""
+        if self._is_paused:
+            return CONGESTED_POLL_S
         due = self._scheduler.deadline()
         if len(self._commits) >= COMMITS_MAX or due is None:
             return None

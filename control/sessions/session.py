@@ -16,6 +16,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from contextlib import AbstractAsyncContextManager
 from typing import Any, Protocol
 
 import structlog
@@ -108,13 +109,13 @@ class NodeSession:
         self,
         hello_message: wire.Hello,
         stream: DuplexStream,
-        gate: Callable[[int], asyncio.Semaphore],
+        gate: Callable[[int], AbstractAsyncContextManager[None]],
         policy_status: Callable[[], wire.PolicyStatus] = wire.PolicyStatus,
         on_pod_metrics: PodMetricsObserver = ignore_report,
     ) -> None:
         """Create the session in the task that will run `read_loop`; set `interval_s` before that.
 
-        `gate` returns the semaphore for a batch with that many writes. All sessions share those, so
+        `gate` returns the context in which to commit that many writes. All sessions share it, so
         that a thousand nodes cannot fill one iteration of the event loop.
         """
         self.node = hello_message.node_name

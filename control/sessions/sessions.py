@@ -49,6 +49,7 @@ from holdfast.control.sessions.session import (
     never_wait,
     read_hello,
 )
+from holdfast.control.sessions.write_gate import NodeWriteGate
 from holdfast.control.taskgroup import run_together
 
 if TYPE_CHECKING:
@@ -62,15 +63,6 @@ CHECK_S_MIN = 0.1
 """The shortest time between evaluations. With a thousand nodes, some deadline is always near."""
 BEGIN_S = 1.0
 """How long a connecting node waits for `run`, which starts after the new leader's first writes."""
-WRITES_AT_ONCE = 16
-"""The most large node batches that are committed at once.
-
-The others wait, and a waiting node collects further writes for its next batch.
-"""
-SMALL_BATCHES_AT_ONCE = 48
-"""The same limit for small batches. It is higher, because a commit costs as much as five writes."""
-SMALL_BATCH_WRITES_MAX = 4
-"""The size of a small batch: the status of a pod that has started, and its Events."""
 
 _log = structlog.get_logger()
 
@@ -134,8 +126,7 @@ class NodeSessions:
         self._clock = clock
         self._open: dict[str, NodeSession] = {}
         self._probing: dict[str, NodeSession] = {}  # open sessions whose agents can probe peers
-        self._large_batches = asyncio.Semaphore(WRITES_AT_ONCE)
-        self._small_batches = asyncio.Semaphore(SMALL_BATCHES_AT_ONCE)
+        self.write_gate = NodeWriteGate()
         self._interval_s = liveness.interval_s(0)
         self._suspended = False
         self._pod_metrics_observer: PodMetricsObserver = ignore_report
@@ -329,7 +320,7 @@ class NodeSessions:
                 ApiError(Reason.CONFLICT, f'another session of node "{node}" took over')
             )
         session = self._open[node] = NodeSession(
-            hello_message, stream, self._gate, self._policy_status, self._on_pod_metrics
+            hello_message, stream, self.write_gate.admit, self._policy_status, self._on_pod_metrics
         )
         self._probing.pop(node, None)
         if hello_message.probes_peers:
@@ -340,9 +331,6 @@ class NodeSessions:
         session.endpoints = self._endpoints
         self._on_heartbeat(session, wire.Beat())
         return session
-
-    def _gate(self, writes: int) -> asyncio.Semaphore:
-        return self._small_batches if writes <= SMALL_BATCH_WRITES_MAX else self._large_batches
 
     def _finish(self, session: NodeSession) -> None:
         """Unregister an ended session, and report to the failure detector how it ended.

@@ -17,7 +17,9 @@ from tests.control.scheduler.clusters import rng
 
 
 @asynccontextmanager
-async def run_scheduler(world: World) -> AsyncIterator[tuple[SchedulerLoop, EventRecorder]]:
+async def run_scheduler(
+    world: World, is_congested: Callable[[], bool] = lambda: False
+) -> AsyncIterator[tuple[SchedulerLoop, EventRecorder]]:
     """Run the scheduler loop in the background, and yield it with its Event recorder."""
     recorder = EventRecorder(
         EventBudget(lambda: world.cache.revision, lambda: world.now),
@@ -25,7 +27,9 @@ async def run_scheduler(world: World) -> AsyncIterator[tuple[SchedulerLoop, Even
         lambda: world.now,
         IdGenerator(random.Random(1)),
     )
-    loop = SchedulerLoop(world.cache, world.registry, recorder, lambda: world.now, rng())
+    loop = SchedulerLoop(
+        world.cache, world.registry, recorder, lambda: world.now, rng(), is_congested=is_congested
+    )
     task = asyncio.create_task(loop.run())
     try:
         yield loop, recorder

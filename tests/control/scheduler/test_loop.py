@@ -15,7 +15,9 @@ import pytest
 from holdfast.api.objects import readiness
 from holdfast.api.objects.pods import features
 from holdfast.control import informer
+from holdfast.control.cache import CacheUpdate
 from holdfast.control.registry import Intent, IntentVerb
+from holdfast.control.scheduler.loop import CONGESTED_EVERY_S
 from holdfast.control.store.commands import Commit, CommitResult
 from tests.control.controllers.world import World
 from tests.control.scheduler.harness import (
@@ -43,6 +45,25 @@ async def test_binds_existing_and_new_pods() -> None:
     )  # fmt: skip
     scheduled = readiness.condition(world.get("pods", "a").status.conditions, "PodScheduled")
     assert scheduled.status == "True"
+
+
+async def test_congestion_slows_bindings_without_stopping_them() -> None:
+    world = await World().boot()
+    await create_node(world, "n1")
+    clock = asyncio.get_running_loop().time
+    bound: asyncio.Queue[None] = asyncio.Queue()
+
+    def on_pods(updates: list[CacheUpdate]) -> None:
+        if any(update.new and update.new.message.spec.nodeName for update in updates):
+            bound.put_nowait(None)
+
+    world.cache.subscribe("pods", on_pods)
+    started_at = clock()
+    async with run_scheduler(world, is_congested=lambda: True):
+        for name in ("a", "b"):
+            await world.create("pods", pod_requesting(name, "1"))
+            await bound.get()
+    assert clock() >= started_at + CONGESTED_EVERY_S
 
 
 async def test_unschedulable_pod_is_reported_once_and_retried_on_a_change() -> None:
