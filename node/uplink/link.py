@@ -6,9 +6,10 @@ message. Over the session it also sends tickets, which are requests for a stream
 exec.
 
 Except for static pods, the node gets its pods only from the watch, which feeds the `PodManager`
-directly. After each Welcome the node and pod statuses are sent again, because the control plane may
-have marked the node unreachable meanwhile. Without a session the node does not report Ready: the
-leader would miss its heartbeats and immediately mark it unreachable again.
+directly. After each Welcome the node's status is sent again, and so is each pod's unless the watch
+shows it unchanged, because the control plane may have marked the node unreachable meanwhile.
+Without a session the node does not report Ready: the leader would miss its heartbeats and
+immediately mark it unreachable again.
 """
 
 from __future__ import annotations
@@ -188,7 +189,7 @@ class Uplink:
                     self._pods.remove(uid)
 
     def _on_session_opened(self) -> None:
-        """Resend the node's status, its usage and all pod statuses when a session opens."""
+        """Resend the node's status, its usage and pod statuses when a session opens."""
         self._status_changed.set()
         if self._usage is not None:
             self.report(self._usage)
@@ -217,17 +218,20 @@ class Uplink:
             else:
                 self.volumes.observe_pod(event.object)
                 self._pods.upsert(event.object)
-                self._resend_if_marked_unready(event.object)
+                self._resend_if_overwritten(event.object)
 
-    def _resend_if_marked_unready(self, pod: core.Pod) -> None:
-        """Resend the status of a pod that the leader marked as not Ready.
+    def _resend_if_overwritten(self, pod: core.Pod) -> None:
+        """Resend the status of a pod that the leader marked as not Ready, or that changed unseen.
 
         The leader's write can land after this node has returned and sent its statuses.
         """
+        machine = self._pods.machines.get(pod.metadata.uid)
+        if machine is None:
+            return
         if unreachable.is_marked_unready(pod):
-            machine = self._pods.machines.get(pod.metadata.uid)
-            if machine is not None:
-                self.writer.repeat(machine)
+            self.writer.repeat(machine)
+        else:
+            self.writer.verify(machine)
 
     async def _register(self) -> None:
         """Create the Node object, retrying until that succeeds.

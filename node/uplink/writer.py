@@ -18,6 +18,7 @@ from holdfast.api.client import Outcome, Write, WriteVerb
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.event_correlator import EventWrite
+from holdfast.api.objects.conditions import condition
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.readiness import pod_finished
 from holdfast.node.machine import status
@@ -72,6 +73,7 @@ class StatusWriter:
         self._statuses: dict[str, tuple[float, PodMachine]] = {}
         self._deletes: dict[str, PodMachine] = {}
         self._sent: dict[str, bytes] = {}
+        self._unverified: set[str] = set()  # the pods that `resend` skipped, until their next write
         self._retry = RetryBackoff(0.2, 5.0)
         self._armed_for = 0.0  # when the next batch is scheduled, or 0.0 if none is
         self._task: asyncio.Task[None] | None = None
@@ -131,19 +133,44 @@ class StatusWriter:
     def forget(self, uid: str) -> None:
         """Drop all state for a pod that is gone."""
         self._sent.pop(uid, None)
+        self._unverified.discard(uid)
         self._statuses.pop(uid, None)
         self._deletes.pop(uid, None)
 
     def resend(self, machines: list[PodMachine]) -> None:
-        """Send all statuses again, because the control plane may have missed or changed them."""
-        self._sent.clear()
+        """Send the statuses again that the control plane has missed or changed.
+
+        A pod is skipped if the watch shows the status that was last sent. The watch may be behind,
+        so pass its later updates to `verify`.
+        """
         self._retry.clear()
         for machine in machines:
-            self.changed(machine)
+            if self._is_stored(machine):
+                self._unverified.add(machine.uid)
+            else:
+                self.repeat(machine)
+        self._arm_next()
+
+    def verify(self, machine: PodMachine) -> None:
+        """Handle a pod's update from the watch: resend a skipped status that turns out changed."""
+        if machine.uid in self._unverified and not self._is_stored(machine):
+            self.repeat(machine)
+
+    def _is_stored(self, machine: PodMachine) -> bool:
+        """Return whether the watched pod has the status that was last sent."""
+        data = self._sent.get(machine.uid)
+        if data is None:
+            return False
+        sent = core.PodStatus.FromString(data)
+        scheduled = condition(sent.conditions, "PodScheduled")
+        if scheduled is not None and sent.observedGeneration:  # as the control plane stores it
+            scheduled.observedGeneration = sent.observedGeneration
+        return sent == machine.pod.status
 
     def repeat(self, machine: PodMachine) -> None:
         """Send a pod's status again, even if it has not changed."""
         self._sent.pop(machine.uid, None)
+        self._unverified.discard(machine.uid)
         self.changed(machine)
 
     async def stop(self) -> None:
@@ -217,6 +244,7 @@ class StatusWriter:
             data = pod_status.SerializeToString(deterministic=True)
             if self._sent.get(machine.uid) != data:
                 self._sent[machine.uid] = data
+                self._unverified.discard(machine.uid)
                 writes.append((machine, _status_write(machine, message)))
         return writes
 

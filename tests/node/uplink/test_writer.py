@@ -94,6 +94,32 @@ async def test_a_status_is_written_once(tmp_path):
         assert (await harness.stored()).metadata.resourceVersion == revision
 
 
+async def test_a_new_session_resends_only_a_status_that_is_not_stored(tmp_path):
+    async with writer_harness(tmp_path) as harness:
+        writer, machine = harness.writer, harness.machine
+
+        async def is_idle():
+            return not writer.is_behind
+
+        harness.run()
+        await harness.until(is_idle)
+        machine.handle(events.PodChanged(await harness.stored()), 1000.0)
+        writer.resend([machine])
+        writer.verify(machine)
+        assert not writer.is_behind
+
+        # The watch was behind, and now delivers a change from before the session.
+        changed = await harness.stored()
+        changed.status.containerStatuses[0].ready = False
+        machine.handle(events.PodChanged(changed), 1000.0)
+        writer.verify(machine)
+        assert writer.is_behind
+        await harness.until(is_idle)
+
+        writer.resend([machine])
+        assert writer.is_behind
+
+
 async def test_a_final_delete_and_an_event(tmp_path):
     async with writer_harness(tmp_path) as harness:
         harness.writer.record(
