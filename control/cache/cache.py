@@ -20,7 +20,7 @@ from google.protobuf.message import DecodeError, Message
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds import CUSTOM, is_custom, message_of
 from holdfast.control.cache.entries import CacheEntry, CacheEventType, CacheUpdate
-from holdfast.control.cache.indexes import NAME, NODE, ON_NODES
+from holdfast.control.cache.indexes import NAME, NODE, ON_NODES, OWNER
 from holdfast.control.cache.rebuild import TableRebuild
 from holdfast.control.cache.tables import ResourceTable
 from holdfast.control.store.commands import Change, Key, StoreRow, new_tuple
@@ -120,8 +120,10 @@ class Cache:
         """
         if index == "namespace":
             return self.list(resource, value)
-        table = self._tables.get(resource) or ResourceTable(resource)
-        return table.by_index(index, value)
+        table = self._tables.get(resource)
+        if index == OWNER:  # Every deletion asks this of every resource.
+            return [] if table is None else table.owned_by(value)
+        return (table or ResourceTable(resource)).by_index(index, value)
 
     def candidates(
         self, resource: str, namespace: str, required: Mapping[str, str]

@@ -16,7 +16,7 @@ from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterator
 
 from holdfast.control.cache.entries import CacheEntry
-from holdfast.control.cache.indexes import indexes_of, multi_indexes_of
+from holdfast.control.cache.indexes import OWNER_AT, indexes_of, multi_indexes_of
 from holdfast.control.store.commands import Key
 
 INSERTS_MAX = 16
@@ -129,6 +129,11 @@ class ResourceTable:
             if name == index:
                 return list(buckets.get(value, {}).values())
         raise KeyError(index)
+
+    def owned_by(self, uid: str) -> list[CacheEntry]:
+        """Return the entries whose controlling owner has this UID, like `by_index`."""
+        bucket = self._buckets[OWNER_AT].get(uid)
+        return [*bucket.values()] if bucket else []
 
     def put(self, entry: CacheEntry) -> CacheEntry | None:
         """Add or replace an entry, and return the previous one, if any.
