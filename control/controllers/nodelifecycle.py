@@ -58,6 +58,7 @@ MANAGED_TAINTS = (
     *((key, taints.NO_SCHEDULE) for key in taints.PRESSURE_TAINTS.values()),
 )
 """The taints that this controller maintains, as (key, effect)."""
+_REPLACING_BYTES = unreachable.REPLACING.encode()
 
 
 class NodeLifecycleController:
@@ -141,6 +142,8 @@ class NodeLifecycleController:
         This waits for the node's own report on the pod. Otherwise the ReplicaSet would see a
         surplus while the pod still looks unready, and might delete it.
         """
+        if _REPLACING_BYTES not in entry.data:  # Otherwise a new leader would decode every pod.
+            return None
         pod: core.Pod = entry.message
         if unreachable.replacing_since(pod) is None:
             return None
