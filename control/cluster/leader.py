@@ -252,6 +252,7 @@ class LeaderComponents:
             self._recorder,
             LocalCsiDriver(deps.cache, deps.volume_agents, deps.drivers, deps.clock),
             deps.sessions.subscribe_metrics,
+            is_congested=deps.sessions.write_gate.is_congested,
         )
         objectives = next(item for item in controllers if isinstance(item, ObjectiveController))
         routing = deps.routing.term

@@ -40,6 +40,7 @@ from holdfast.control.controllers.reconcile import (
 )
 from holdfast.control.controllers.workqueue import ReconcileResult, WorkQueue
 from holdfast.control.informer import Informer
+from holdfast.control.registry.intents import IntentVerb
 from holdfast.control.sessions.drivers import CsiCaller, CsiDriverError
 from holdfast.control.timeslice import SLICE_S
 
@@ -59,6 +60,10 @@ WEBHOOK_WAITS_MAX = 64
 
 Further keys that need webhooks back off, so that keys that need none can proceed.
 """
+CONGESTED_PODS_PER_S = 200
+"""How fast one workload gets new pods while the nodes' writes are congested."""
+PACED_PODS_MIN = 100
+"""A decision that creates fewer pods than this is never followed by a pause."""
 COMMITS_MAX = 2
 """The most commits of one controller in flight: one is prepared while another is written."""
 CONFLICTS = (Reason.CONFLICT, Reason.ALREADY_EXISTS, Reason.NOT_FOUND)
@@ -117,8 +122,15 @@ class ControllerRunner:
         recorder: EventRecorder,
         drivers: CsiCaller | None = None,
         subscribe: Callable[[object, MetricSubscription], None] | None = None,
+        *,
+        is_congested: Callable[[], bool] = lambda: False,
     ) -> None:
-        """Create the runner. `drivers` performs CSI calls, and may be None if none are made."""
+        """Create the runner. `drivers` performs CSI calls, and may be None if none are made.
+
+        While `is_congested` reports that the nodes' writes have to wait, the scheduler binds pods
+        slowly. Large workloads then grow slowly too, so that they do not fill its queue.
+        """
+        self._is_congested = is_congested
         self._drivers = drivers
         self.follow = subscribe
         """The callback that sets the pod metrics subscription of an autoscaler's key.
@@ -353,7 +365,7 @@ class ControllerRunner:
         except Exception:
             worker.counters.exceptions += 1
             log.exception("commit failed", controller=worker.controller.name, writes=len(intents))
-        now = self._clock()
+        now, is_congested = self._clock(), self._is_congested()
         start = 0
         for key, decision in decisions:
             result = ReconcileResult.FAILED
@@ -361,7 +373,8 @@ class ControllerRunner:
                 end = start + len(decision.actions)
                 result = self._process_results(worker, key, decision.actions, responses[start:end])
                 start = end
-            worker.queue.finish(key, result, now, decision.requeue_at)
+            pause_s = _congestion_pause_s(decision) if is_congested else 0.0
+            worker.queue.finish(key, result, now, decision.requeue_at, pause_s=pause_s)
 
     def _process_results(
         self,
@@ -408,6 +421,15 @@ class ControllerRunner:
         """Return the time until the next key is due, or None if no key has a deadline."""
         deadlines = [d for worker in self._workers if (d := worker.queue.deadline()) is not None]
         return min(deadlines) - self._clock() if deadlines else None
+
+
+def _congestion_pause_s(decision: Decision) -> float:
+    """Return how long a key must rest after this decision while the nodes' writes are congested."""
+    created = sum(
+        intent.verb is IntentVerb.CREATE and intent.resource == "pods"
+        for intent in decision.intents
+    )
+    return created / CONGESTED_PODS_PER_S if created >= PACED_PODS_MIN else 0.0
 
 
 def _has_more_work(decision: Decision | None, now: float) -> bool:

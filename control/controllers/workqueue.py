@@ -114,11 +114,14 @@ class WorkQueue:
         result: ReconcileResult,
         now: float,
         requeue_at: float | None = None,
+        *,
+        pause_s: float = 0.0,
     ) -> None:
         """Mark a key as processed.
 
         `requeue_at` is when to reconcile the key again, or None to wait until it is next added. It
-        is ignored unless the result is DONE, because a failed key is always retried.
+        is ignored unless the result is DONE, because a failed key is always retried. After DONE,
+        nothing makes the key ready for `pause_s`, and then it is reconciled in any case.
         """
         dirty = self._busy.pop(key)
         self.work_durations_s.observe(now - self._taken_at.pop(key))
@@ -126,6 +129,10 @@ class WorkQueue:
             self._back_off(key, result, now)
             return
         self._failures.pop(key, None)
+        if pause_s:
+            self._backoff_until[key] = now + pause_s
+            self._add_at(key, now + pause_s)
+            return
         if requeue_at is not None and requeue_at <= now:
             self._make_ready(key, now)
             return

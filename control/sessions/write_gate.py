@@ -2,7 +2,7 @@
 
 The other batches wait in order of arrival, and a waiting node collects further writes for its next
 batch. A node gives up on a batch after 30 s, reconnects and sends more. So the gate also reports
-when batches wait for long, and the scheduler then starts fewer pods.
+when batches wait for long, and the scheduler and the controllers then start fewer pods.
 """
 
 from __future__ import annotations
@@ -14,8 +14,11 @@ from contextlib import asynccontextmanager
 
 WRITES_AT_ONCE = 16
 """The most large batches that are committed at once."""
-SMALL_BATCHES_AT_ONCE = 96
-"""The same limit for small batches. It is higher, because a commit costs as much as five writes."""
+SMALL_BATCHES_AT_ONCE = 512
+"""The same limit for small batches.
+
+It exceeds the pods that controllers and the scheduler start in the time of one commit.
+"""
 SMALL_BATCH_WRITES_MAX = 12
 """The size of a small batch: the statuses of three pods that have started, and their Events."""
 CONGESTED_AFTER_S = 1.0

@@ -100,3 +100,14 @@ def test_idle_keys_leave_no_state() -> None:
     drain(work, 4.0)
     state = {name: len(value) for name, value in vars(work).items() if hasattr(value, "__len__")}
     assert set(state.values()) == {0}
+
+
+def test_a_paused_key_waits_even_if_it_is_added_or_asks_to_continue() -> None:
+    queue, key = WorkQueue(), ReconcileKey("default", "large")
+    queue.add(key, 0.0)
+    assert queue.take(0.0) == key
+    queue.add(key, 0.5)
+    queue.finish(key, ReconcileResult.DONE, 1.0, 1.0, pause_s=2.0)
+    queue.add(key, 1.5)
+    assert queue.take(2.9) is None
+    assert queue.take(3.0) == key

@@ -30,7 +30,7 @@ async def test_the_gate_is_congested_only_while_a_batch_waits() -> None:
         await asyncio.sleep(0)
         assert gate.is_congested()
         cancelled.cancel()
-        await asyncio.wait([cancelled])
+        await asyncio.gather(cancelled, return_exceptions=True)
         assert not gate.is_congested()
         waiting = asyncio.create_task(commit(LARGE))
         await asyncio.sleep(0)
