@@ -18,7 +18,6 @@ from holdfast.api import grpc_status, traceparent
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
 from holdfast.api.tls.assertion import METADATA_KEY
-from holdfast.api.transport.servercall import ServerCall
 from holdfast.control.access import RequestCredentials
 from holdfast.control.access.impersonation import PREFIX
 from holdfast.control.audit import recording
@@ -112,8 +111,8 @@ def streaming_handler(
         try:
             identity = await authenticate(context)
             arguments: list[Any] = [decode(data), identity, lambda: authenticate(context)]
-            if sends_directly and isinstance(context, ServerCall):
-                arguments.append(context.write_now)
+            if sends_directly:
+                arguments.append(getattr(context, "write_now", None))  # grpc.aio has none
             async for reply in method(*arguments):
                 yield reply
         except grpc.aio.AbortError:
