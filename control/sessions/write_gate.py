@@ -14,13 +14,15 @@ from contextlib import asynccontextmanager
 
 WRITES_AT_ONCE = 16
 """The most large batches that are committed at once."""
-SMALL_BATCHES_AT_ONCE = 512
-"""The same limit for small batches.
+MEDIUM_BATCHES_AT_ONCE = 96
+MEDIUM_BATCH_WRITES_MAX = 12
+SMALL_BATCHES_AT_ONCE = 384
+"""The limit for small batches, which are the usual ones in a large cluster.
 
-It exceeds the pods that controllers and the scheduler start in the time of one commit.
+It must keep up with the pods that the scheduler binds in the time of one commit.
 """
-SMALL_BATCH_WRITES_MAX = 12
-"""The size of a small batch: the statuses of three pods that have started, and their Events."""
+SMALL_BATCH_WRITES_MAX = 4
+"""The size of a small batch: the status of a pod that has started, and its Events."""
 CONGESTED_AFTER_S = 1.0
 """The gate is congested while a batch has waited for longer than this."""
 
@@ -31,14 +33,14 @@ class NodeWriteGate:
     def __init__(self, congested_after_s: float = CONGESTED_AFTER_S) -> None:
         self._congested_after_s = congested_after_s
         self._large_batches = asyncio.Semaphore(WRITES_AT_ONCE)
+        self._medium_batches = asyncio.Semaphore(MEDIUM_BATCHES_AT_ONCE)
         self._small_batches = asyncio.Semaphore(SMALL_BATCHES_AT_ONCE)
         self._waiting_since: OrderedDict[object, float] = OrderedDict()
 
     @asynccontextmanager
     async def admit(self, writes: int) -> AsyncIterator[None]:
         """Wait for the turn of a batch with this many writes, and hold its place in the context."""
-        places = self._small_batches if writes <= SMALL_BATCH_WRITES_MAX else self._large_batches
-        waiter = object()
+        places, waiter = self._places(writes), object()
         self._waiting_since[waiter] = asyncio.get_running_loop().time()
         try:
             await places.acquire()
@@ -48,6 +50,11 @@ class NodeWriteGate:
             yield
         finally:
             places.release()
+
+    def _places(self, writes: int) -> asyncio.Semaphore:
+        if writes <= SMALL_BATCH_WRITES_MAX:
+            return self._small_batches
+        return self._medium_batches if writes <= MEDIUM_BATCH_WRITES_MAX else self._large_batches
 
     def is_congested(self) -> bool:
         """Return whether the nodes send writes faster than they are committed."""

@@ -19,6 +19,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.control.controllers import create_controllers
 from holdfast.control.controllers import runner as runner_module
 from holdfast.control.controllers.reconcile import (
+    WRITES_MAX,
     ClusterView,
     Controller,
     CsiCall,
@@ -27,16 +28,17 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
     own_key,
 )
+from holdfast.control.controllers.replicaset import ReplicaSetController
 from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.event_budget import EventBudget
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import IdGenerator, Intent, IntentVerb
-from tests.control.controllers.world import World, deployment
+from tests.control.controllers.world import World, deployment, replica_set
 
 
 @asynccontextmanager
 async def running(
-    world: World, controllers: Sequence[Controller], drivers: Any = None
+    world: World, controllers: Sequence[Controller], drivers: Any = None, **options: Any
 ) -> AsyncIterator[tuple[ControllerRunner, EventRecorder]]:
     """Run the controllers in the background, and yield their runner and its Event recorder."""
     recorder = EventRecorder(
@@ -46,7 +48,7 @@ async def running(
         IdGenerator(random.Random(1)),
     )
     runner = ControllerRunner(
-        world.cache, world.registry, controllers, lambda: world.now, recorder, drivers
+        world.cache, world.registry, controllers, lambda: world.now, recorder, drivers, **options
     )
     task = asyncio.create_task(runner.run())
     try:
@@ -237,3 +239,27 @@ async def test_a_csi_callback_can_requeue_its_key() -> None:
         (worker,) = runner._workers
         await asyncio.gather(*worker.csi_calls)
         assert worker.queue.deadline() == world.now + 60
+
+
+async def test_congestion_pauses_a_large_workload_but_not_a_small_one() -> None:
+    world = await World().boot()
+    await world.create("replicasets.apps", replica_set("large", 600))
+    controller = ReplicaSetController()
+    controller.interval_s = 0.0
+    async with running(world, [controller], is_congested=lambda: True) as (runner, _):
+        pods_changed = asyncio.Event()
+        world.cache.subscribe("pods", lambda _: pods_changed.set())
+
+        async def until_pods(count: int) -> None:
+            while world.cache.count("pods") < count:
+                await pods_changed.wait()
+                pods_changed.clear()
+
+        await until_pods(WRITES_MAX - 1)
+        await world.create("replicasets.apps", replica_set("small", 2))
+        await until_pods(WRITES_MAX + 1)
+        assert world.cache.count("pods") == WRITES_MAX + 1
+        while world.cache.count("pods") < 602:
+            world.now += 1
+            await asyncio.sleep(0.01)
+            runner.enqueue(controller, ())  # The runner does not notice that the clock has jumped.

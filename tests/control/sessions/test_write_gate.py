@@ -6,12 +6,12 @@ import asyncio
 from contextlib import AsyncExitStack
 
 from holdfast.control.sessions.write_gate import (
-    SMALL_BATCH_WRITES_MAX,
+    MEDIUM_BATCH_WRITES_MAX,
     WRITES_AT_ONCE,
     NodeWriteGate,
 )
 
-LARGE = SMALL_BATCH_WRITES_MAX + 1
+LARGE = MEDIUM_BATCH_WRITES_MAX + 1
 
 
 async def test_the_gate_is_congested_only_while_a_batch_waits() -> None:
