@@ -252,6 +252,7 @@ class LeaderComponents:
             self._recorder,
             LocalCsiDriver(deps.cache, deps.volume_agents, deps.drivers, deps.clock),
             deps.sessions.subscribe_metrics,
+            is_congested=deps.sessions.write_gate.is_congested,
         )
         objectives = next(item for item in controllers if isinstance(item, ObjectiveController))
         routing = deps.routing.term
@@ -288,6 +289,7 @@ class LeaderComponents:
             deps.new_rng(),
             SmallestChangeAdvisor(deps.new_rng()),
             packs=self._config.packs,  # whether to pack pods onto few nodes
+            is_congested=deps.sessions.write_gate.is_congested,
         )
         self._node_table = scheduler.table
         deps.planner.lead(scheduler.table)

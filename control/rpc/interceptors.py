@@ -97,18 +97,23 @@ def streaming_handler(
     authenticate: Authenticate,
     request_type: type[Message],
     method: Callable[..., AsyncIterator[bytes]],
+    *,
+    sends_directly: bool = False,
 ) -> grpc.RpcMethodHandler[Any, Any]:
     """Return a handler for a generator `method(request, identity, reauthenticate)`.
 
     The generator yields serialized replies. It can call `reauthenticate()`, because a stream may
-    outlive the caller's certificate.
+    outlive the caller's certificate. With `sends_directly`, it also gets `ServerCall.write_now`.
     """
     decode = request_decoder(request_type)
 
     async def handle(data: bytes, context: Context) -> AsyncIterator[bytes]:
         try:
             identity = await authenticate(context)
-            async for reply in method(decode(data), identity, lambda: authenticate(context)):
+            arguments: list[Any] = [decode(data), identity, lambda: authenticate(context)]
+            if sends_directly:
+                arguments.append(getattr(context, "write_now", None))  # grpc.aio has none
+            async for reply in method(*arguments):
                 yield reply
         except grpc.aio.AbortError:
             raise
