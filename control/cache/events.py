@@ -128,3 +128,7 @@ class EventBatch(NamedTuple):
 
     It is 0 until the initial state has been sent in full.
     """
+
+    def serialize(self) -> bytes:
+        """Return the batch as a serialized rpc.v1.WatchReply."""
+        return b"".join([event.encoded for event in self.events])

@@ -12,8 +12,9 @@ watcher from falling behind the ring's oldest record. Create the hub after the e
 from __future__ import annotations
 
 import asyncio
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from weakref import WeakValueDictionary
 
 from holdfast.api.crd.definitions import CRD_RESOURCE
@@ -25,7 +26,7 @@ from holdfast.control.cache.events import ChangeRecord
 from holdfast.control.cache.indexes import NAME, NODE_AT, ON_NODES
 from holdfast.control.cache.ring import BYTES_MAX, RECORDS_MAX, ChangeRing
 from holdfast.control.cache.selections import ANY_COMMIT, Topic, WatchFilter, WatchSelection
-from holdfast.control.cache.watcher import AsyncFilter, CacheWatcher
+from holdfast.control.cache.watcher import AsyncFilter, CacheWatcher, SharedDelivery
 from holdfast.control.store.commands import Change
 
 WAKES_MAX = 32
@@ -36,7 +37,8 @@ WAKES_EVERY_S = 0.006
 """The pause between two rounds of a large fan-out while commits keep arriving.
 
 The fan-out then uses half of the event loop instead of all of it, and watchers that are still
-queued receive the new changes in the same message.
+queued receive the new changes in the same message. A single commit, such as a heartbeat, causes no
+pause.
 """
 BOOKMARK_S = 60.0
 HISTORY_READERS_MAX = 4
@@ -66,9 +68,10 @@ class WatchHub:
         )
         self.ring = self._new_ring()
         self.history_readers = asyncio.Semaphore(HISTORY_READERS_MAX)
-        self._waiting: dict[Topic, dict[CacheWatcher, None]] = {}
+        self._waiting = defaultdict[Topic, dict[CacheWatcher, None]](dict)
         self._due: deque[CacheWatcher] = deque()  # `_publish` appends, `_wake_some` pops
         self._last_round_revision = 0  # the revision at the fan-out's start or latest round
+        self._busy_rounds = 0  # the rounds of this fan-out that were preceded by a new commit
         self._watchers: dict[CacheWatcher, None] = {}
         # The filters of the open watchers, by selection and `latest_only`.
         self._filters = WeakValueDictionary[tuple[WatchSelection, bool], WatchFilter]()
@@ -127,7 +130,7 @@ class WatchHub:
 
     def wait(self, watcher: CacheWatcher, topic: Topic) -> None:
         """Wake `watcher` at the next commit that touches `topic`. Only watchers call this."""
-        self._waiting.setdefault(topic, {})[watcher] = None
+        self._waiting[topic][watcher] = None
 
     def leave(self, watcher: CacheWatcher, topic: Topic) -> bool:
         """Remove `watcher` from the waiters of `topic`, and return whether it was still among them.
@@ -194,22 +197,32 @@ class WatchHub:
     def _fan_out(self) -> None:
         """Start waking the queued watchers."""
         if self._due:
-            self._last_round_revision = self.ring.revision
+            self._last_round_revision, self._busy_rounds = self.ring.revision, 0
             asyncio.get_running_loop().call_soon(self._wake_some)
 
-    def _wake_some(self) -> None:
+    def _wake_some(self, *, may_wait_for_batch: bool = True) -> None:
+        """Run one round of the fan-out."""
+        loop, due = asyncio.get_running_loop(), self._due
+        shared = SharedDelivery(loop.time())
         deliveries_left = WAKES_MAX * DELIVERIES_PER_WAKE
-        while self._due and deliveries_left > 0:
-            watcher = self._due.popleft()
-            if watcher.deliver_shared_batch():
+        if may_wait_for_batch and len(due) > 1 and due[0].builds_batch_for(due[1]):
+            # The first watcher's task runs before the round, so that the others need not be woken.
+            due.popleft().wake()
+            loop.call_soon(partial(self._wake_some, may_wait_for_batch=False))
+            return
+        while due and deliveries_left > 0:
+            watcher = due.popleft()
+            if watcher.deliver_shared_batch(shared):
                 deliveries_left -= 1
             else:
                 watcher.wake()
                 deliveries_left -= DELIVERIES_PER_WAKE
-        pause_s = 0 if self._last_round_revision == self.ring.revision else WAKES_EVERY_S
+        is_busy = self._last_round_revision != self.ring.revision
         self._last_round_revision = self.ring.revision
-        if self._due:
-            asyncio.get_running_loop().call_later(pause_s, self._wake_some)
+        self._busy_rounds += is_busy
+        if due:
+            pause_s = WAKES_EVERY_S if is_busy and self._busy_rounds > 1 else 0
+            loop.call_later(pause_s, self._wake_some)
 
     def _tick(self) -> None:
         """Wake the watchers that have been idle for long enough to send a bookmark."""

@@ -14,8 +14,9 @@ with the revision after which that batch starts. Its `passed` holds the stored o
 asynchronous pre-filter accepted.
 
 Waking a task costs more than sending it a small event. So if the next batch of a waiting watcher
-has already been built, the hub first offers it to the watcher's `deliver` callback. If that takes
-it, the task keeps waiting.
+has already been built, the hub first offers it to the watcher's `DirectOutput`. If that takes it,
+the task keeps waiting. A large fan-out is limited by CPU cache misses, so this path touches as few
+objects of each watcher as it can.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Reason
@@ -44,12 +46,69 @@ REVISION_WAIT_S = 3.0
 """How long a watch waits for a start revision that this node has not reached yet."""
 AsyncFilter = Callable[[Sequence[bytes]], Awaitable[set[bytes]]]
 """An asynchronous pre-filter. Returns those stored objects that match, and may raise ApiError."""
-DeliverBatch = Callable[[EventBatch], bool]
-"""Sends a batch at once and returns True, or does nothing and returns False. It must not raise."""
+EncodeBatch = Callable[[EventBatch], bytes | None]
+"""Encodes a batch, or returns None to leave it to the watcher's task. It must not raise."""
+WriteEncoded = Callable[[bytes], bool]
+"""Writes the bytes and returns True, or does nothing and returns False. It must not raise."""
+
+
+@dataclass(slots=True)
+class DirectOutput:
+    """A way to send a watcher's batches without waking its task."""
+
+    encode: EncodeBatch
+    """Watchers that have the same function object share its result."""
+    write: WriteEncoded | None = None
+    """None if the client's connection cannot be written to directly."""
+
+    def attach(self, write: WriteEncoded) -> None:
+        """Set `write`. Call this before the watch starts."""
+        self.write = write
+
+
+@dataclass(slots=True)
+class SharedDelivery:
+    """The batch that was last encoded for a `DirectOutput`, which the next watcher may reuse.
+
+    It is valid only within one event loop callback, because a commit outdates it.
+    """
+
+    now: float
+    """The event loop's time."""
+    watch_filter: WatchFilter | None = None
+    """The filter that selected the events, or None before the first batch."""
+    after: int = 0
+    """The revision after which the batch starts."""
+    revision: int = 0
+    """The revision that the batch reaches."""
+    encode: EncodeBatch | None = None
+    """The function that encoded it."""
+    has_events: bool = False
+    """Whether the filter selected any event."""
+    encoded: bytes | None = None
+    """None if the batch has to be left to the watchers' tasks."""
 
 
 class CacheWatcher:
     """One open watch, created by `WatchHub.watch`. Only one task at a time may await `next`."""
+
+    __slots__ = (
+        "_async_filter",
+        "_awaited",
+        "_closed",
+        "_cursor",
+        "_direct_until",
+        "_encode",
+        "_end_revision",
+        "_filter",
+        "_hub",
+        "_initial",
+        "_initial_index",
+        "_latest_only",
+        "_quiet_since",
+        "_woken",
+        "_write",
+    )
 
     def __init__(
         self,
@@ -65,8 +124,9 @@ class CacheWatcher:
         `initial` holds the objects to send first as ADDED events, or is None to send none.
         `latest_only` coalesces the events of a batch to one for each object.
         """
-        self.deliver: DeliverBatch | None = None
-        """If set, it is offered a batch while `next` waits, in place of `next` returning it."""
+        self._encode: EncodeBatch | None = None  # these three are set by `deliver_to`
+        self._write: WriteEncoded | None = None
+        self._direct_until = 0.0
         self._async_filter = async_filter
         self._hub = hub
         self._filter = watch_filter
@@ -95,6 +155,13 @@ class CacheWatcher:
         self._quiet_since = asyncio.get_running_loop().time()
         return batch
 
+    def deliver_to(self, output: DirectOutput, until: float = math.inf) -> None:
+        """Offer batches to `output` while `next` waits, up to the event loop's time `until`.
+
+        `next` does not return a batch that `output` has taken.
+        """
+        self._encode, self._write, self._direct_until = output.encode, output.write, until
+
     def close(self) -> None:
         """End the watch. A pending `next` raises."""
         self._closed = True
@@ -114,31 +181,48 @@ class CacheWatcher:
         if self._woken is not None and not self._woken.done():
             self._woken.set_result(None)
 
-    def deliver_shared_batch(self) -> bool:
-        """Pass a batch that another watcher has built to `deliver`, and wait for the next commit.
+    def deliver_shared_batch(self, shared: SharedDelivery) -> bool:
+        """Write a batch that another watcher has built, and wait for the next commit.
 
         Returns False if the watcher must be woken instead. Only `WatchHub` calls this.
         """
-        woken, topic = self._woken, self._filter.wake_topic
-        if self.deliver is None or woken is None or woken.done() or self._awaited is not topic:
+        woken, write, topic = self._woken, self._write, self._filter.wake_topic
+        if write is None or woken is None or woken.done() or self._awaited is not topic:
             return False
-        batch = self._shared_batch()
-        if batch is None or not self._cursor < batch.revision < self._end_revision:
+        if shared.now >= self._direct_until:
             return False
-        if batch.events:
-            if not self.deliver(batch):
+        is_encoded = (
+            shared.watch_filter is self._filter
+            and shared.after == self._cursor
+            and shared.encode is self._encode
+        )
+        if not (is_encoded or self._encode_shared_batch(shared)):
+            return False
+        if shared.encoded is None or shared.revision >= self._end_revision:
+            return False
+        if shared.has_events:
+            if not write(shared.encoded):
                 return False
-            self._quiet_since = woken.get_loop().time()
-        self._cursor = batch.revision
+            self._quiet_since = shared.now
+        self._cursor = shared.revision
         self._hub.wait(self, topic)
         return True
+
+    def builds_batch_for(self, other: CacheWatcher) -> bool:
+        """Return whether this watcher's task will build a batch that can be written to `other`.
+
+        Only `WatchHub` calls this.
+        """
+        is_same = other._filter is self._filter and other._cursor == self._cursor
+        return is_same and other._write is not None and self._shared_batch() is None
 
     def missed_nothing_upto(self, revision: int) -> None:
         """Advance the cursor to `revision`, up to which no commit touched the watcher's topic.
 
         Only `WatchHub` calls this.
         """
-        self._cursor = max(self._cursor, revision)
+        if self._cursor < revision:  # faster than `max`, and a commit waits for every call
+            self._cursor = revision
 
     def bookmark_due(self) -> bool:
         """Return whether the watch has been idle for the bookmark interval."""
@@ -218,6 +302,16 @@ class CacheWatcher:
             batch = EventBatch(batch.events, ring.revision)  # later commits were on other topics
             self._filter.newest = after, batch
         return batch
+
+    def _encode_shared_batch(self, shared: SharedDelivery) -> bool:
+        """Put this watcher's next batch into `shared`. Return False if it has not been built."""
+        batch, encode = self._shared_batch(), self._encode
+        if batch is None or encode is None or batch.revision <= self._cursor:
+            return False
+        shared.watch_filter, shared.after, shared.encode = self._filter, self._cursor, encode
+        shared.revision, shared.has_events = batch.revision, bool(batch.events)
+        shared.encoded = encode(batch) if batch.events else b""
+        return True
 
     async def _gather(self) -> EventBatch:
         """Return a batch, possibly empty, that ends when it is full or the watch has caught up."""

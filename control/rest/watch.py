@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import AsyncGenerator, Awaitable, Callable
-from functools import lru_cache, partial
+from functools import lru_cache
 from typing import Any
 
 import orjson
@@ -25,9 +25,11 @@ from holdfast.api.identity import Identity
 from holdfast.api.kinds import Kind, is_custom
 from holdfast.api.meta.v1 import meta_pb2
 from holdfast.api.rpc.v1 import resources_pb2 as wire
+from holdfast.control.cache.events import EventBatch
+from holdfast.control.cache.watcher import DirectOutput, EncodeBatch
 from holdfast.control.offload import LARGE_BYTES
 from holdfast.control.rest import bodies, documents, negotiation, options, statuses, tables
-from holdfast.control.rest.messages import JSON, RestRequest, RestResponse, WritePart
+from holdfast.control.rest.messages import JSON, RestRequest, RestResponse
 from holdfast.control.rest.negotiation import MediaEncoding, ResponseFormat
 from holdfast.control.rest.objects import ResourceRequest
 from holdfast.control.rest.paths import ResourceTarget
@@ -76,7 +78,12 @@ class RestWatchHandler:
         if not revision and "sendInitialEvents" in request.query:
             revision = self._verbs.revision  # 0 would start with the existing objects
         form = _negotiate(request, target.kind)
-        direct = _DirectWriter()
+        direct = None
+        if form == ResponseFormat() and not _needs_conversion(target.kind):
+            # An invalid flag is rejected below, after the request has been authorized.
+            with contextlib.suppress(ApiError):
+                bookmarks = request.flag("allowWatchBookmarks")
+                direct = DirectOutput(_direct_encoder(target.kind, bookmarks))
         batches = self._verbs.watch(
             wire.WatchRequest(
                 resource=target.kind.resource,
@@ -88,38 +95,15 @@ class RestWatchHandler:
             ),
             asked.identity,
             lambda: self._authenticate(request.credentials),
-            direct.send,
+            direct,
         )
         duration_s = min(request.number("timeoutSeconds") or WATCH_S_MAX, WATCH_S_MAX)
         encoder_type = _FrameEncoder if form.encoding is MediaEncoding.PROTOBUF else _EventEncoder
         events_encoder = encoder_type(self._encoder, request, target, form)
         events_encoder.marks_end = initial and request.flag("allowWatchBookmarks")
         body = _lines(batches, events_encoder, self._verbs)
-        attach = partial(direct.attach, events_encoder)
+        attach = None if direct is None else direct.attach
         return RestResponse(body, events_encoder.content_type, duration_s=duration_s, attach=attach)
-
-
-class _DirectWriter:
-    """Writes a watch's shared lines to its connection, on behalf of the connection's task."""
-
-    def __init__(self) -> None:
-        self._attached: tuple[_EventEncoder, WritePart] | None = None
-
-    def attach(self, events_encoder: _EventEncoder, write: WritePart) -> None:
-        """Begin to accept batches, unless a webhook has to convert them."""
-        if not _needs_conversion(events_encoder.kind):
-            self._attached = events_encoder, write
-
-    def send(self, batch: bytes) -> bool:
-        """Send a batch and return True, or return False to leave it to the connection's task."""
-        if self._attached is None:
-            return False
-        events_encoder, write = self._attached
-        try:
-            lines = events_encoder.shared_lines(batch)
-            return lines is not None and write(lines)
-        except Exception:  # the task will fail in the same way, without stopping the fan-out
-            return False
 
 
 class _EventEncoder:
@@ -150,15 +134,9 @@ class _EventEncoder:
 
     def lines(self, batch: bytes) -> bytes:
         """Encode a batch of events, omitting bookmarks unless the client asked for them."""
-        if (lines := self.shared_lines(batch)) is not None:
-            return lines
-        return b"".join(map(self._line, wire.WatchReply.FromString(batch).events))
-
-    def shared_lines(self, batch: bytes) -> bytes | None:
-        """Like `lines`, but return None unless other watchers can share the result."""
         if self.whole and not self.marks_end and len(batch) <= SHARED_BYTES_MAX:
             return _shared_lines(self._target.kind, batch, self._bookmarks)
-        return None
+        return b"".join(map(self._line, wire.WatchReply.FromString(batch).events))
 
     async def large_lines(self, batch: bytes) -> bytes:
         """Like `lines`, for whole objects. Other tasks run meanwhile."""
@@ -278,6 +256,23 @@ def _shared_lines(kind: Kind, batch: bytes, bookmarks: bool) -> bytes:
             text = codec.to_json_bytes(_bookmark(kind, event.revision), kind)
             lines.append(_line("BOOKMARK", text))
     return b"".join(lines)
+
+
+@lru_cache(maxsize=SHARED)
+def _direct_encoder(kind: Kind, bookmarks: bool) -> EncodeBatch:
+    """Return the function that encodes small batches for all waiting watchers of whole objects.
+
+    A watcher waits only after its initial objects, so no bookmark here has to mark their end.
+    """
+
+    def encode(batch: EventBatch) -> bytes | None:
+        try:
+            reply = batch.serialize()
+            return _shared_lines(kind, reply, bookmarks) if len(reply) <= SHARED_BYTES_MAX else None
+        except Exception:  # the task will fail in the same way, without stopping the fan-out
+            return None
+
+    return encode
 
 
 async def _lines(

@@ -21,6 +21,7 @@ from holdfast.control.audit import recording
 from holdfast.control.cache import Cache
 from holdfast.control.cache.hub import WatchHub
 from holdfast.control.cache.served_kinds import by_resource, established_crds
+from holdfast.control.cache.watcher import DirectOutput
 from holdfast.control.event_budget import EventBudget
 from holdfast.control.registry import Registry
 from holdfast.control.store.engine import Engine
@@ -32,7 +33,7 @@ from holdfast.control.verbs.read import ReadHandler
 from holdfast.control.verbs.request_stats import RequestStats
 from holdfast.control.verbs.reviews import ReviewHandler
 from holdfast.control.verbs.token_requests import TokenRequestHandler, is_token_request
-from holdfast.control.verbs.watch import SendReply, WatchHandler
+from holdfast.control.verbs.watch import WatchHandler
 from holdfast.control.verbs.write import WriteHandler
 
 RequireLeader = Callable[[], Awaitable[None]]
@@ -165,15 +166,15 @@ class ApiVerbs:
         request: wire.WatchRequest,
         identity: Identity,
         reauthenticate: Callable[[], Awaitable[Identity]],
-        send_now: SendReply | None = None,
+        direct: DirectOutput | None = None,
     ) -> AsyncGenerator[bytes, None]:
         """Return a stream of serialized WatchReply messages.
 
         `reauthenticate` checks the caller again, because a watch can outlive its credentials. See
-        `WatchHandler.watch` for `send_now`.
+        `WatchHandler.watch` for `direct`.
         """
         recording.record_request("watch", request)
-        replies = self._watches.watch(request, identity, reauthenticate, send_now)
+        replies = self._watches.watch(request, identity, reauthenticate, direct)
         recording.record_started()
         return replies
 

@@ -9,14 +9,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from functools import partial
-from operator import attrgetter
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import resources_pb2
 from holdfast.control.access.attributes import AccessAttributes
-from holdfast.control.cache.events import EventBatch
 from holdfast.control.cache.hub import WatchHub
+from holdfast.control.cache.watcher import DirectOutput
 from holdfast.control.verbs.flowcontrol.controller import FlowController, SeatReservation
 from holdfast.control.verbs.read import ReadHandler
 from holdfast.control.verbs.selection import RequestSelection
@@ -29,13 +28,6 @@ INITIAL_SEATS_S = 10.0
 """How long a watch may hold its seats while it sends the initial objects.
 
 After that the seats are released, but a slow client can continue to read.
-"""
-_ENCODED = attrgetter("encoded")
-
-SendReply = Callable[[bytes], bool]
-"""Sends a serialized WatchReply at once and returns True, or does nothing and returns False.
-
-It must not raise.
 """
 
 
@@ -60,14 +52,14 @@ class WatchHandler:
         request: resources_pb2.WatchRequest,
         identity: Identity,
         reauthenticate: Callable[[], Awaitable[Identity]],
-        send_now: SendReply | None = None,
+        direct: DirectOutput | None = None,
     ) -> AsyncGenerator[bytes, None]:
         """Return a stream of serialized WatchReply messages.
 
         It ends when the client leaves, loses access, or falls behind the retained history (ApiError
         Expired). Invalid or forbidden requests raise here, before the stream starts.
 
-        While the caller waits for the next reply, that may be offered to `send_now` first. If it is
+        While the caller waits for the next reply, that may be offered to `direct` first. If it is
         sent there, the stream omits it.
         """
         selection = RequestSelection(request, self._hub.cache, request.version)
@@ -78,7 +70,7 @@ class WatchHandler:
         if request.after_revision < 0:
             message = f"after_revision must not be negative, not {request.after_revision}"
             raise ApiError(Reason.BAD_REQUEST, message)
-        return self._replies(identity, request, selection, reauthenticate, send_now)
+        return self._replies(identity, request, selection, reauthenticate, direct)
 
     async def _replies(
         self,
@@ -86,14 +78,10 @@ class WatchHandler:
         request: resources_pb2.WatchRequest,
         selection: RequestSelection,
         reauthenticate: Callable[[], Awaitable[Identity]],
-        send_now: SendReply | None,
+        direct: DirectOutput | None,
     ) -> AsyncGenerator[bytes, None]:
         loop = asyncio.get_running_loop()
         reauthenticate_at = loop.time() + REAUTHENTICATE_S
-
-        def deliver(send: SendReply, batch: EventBatch) -> bool:
-            return loop.time() < reauthenticate_at and send(_serialize(batch))
-
         with (
             self._flow_control.acquire_long_running(identity),
             await self._acquire_initial_seats(identity, request, selection) as reservation,
@@ -109,15 +97,15 @@ class WatchHandler:
                 if selection.converted
                 else None,
             )
-            if send_now is not None:
-                watcher.deliver = partial(deliver, send_now)
             try:
                 while True:
+                    if direct is not None:
+                        watcher.deliver_to(direct, until=reauthenticate_at)
                     batch = await watcher.next()
                     if loop.time() >= reauthenticate_at:
                         await reauthenticate()
                         reauthenticate_at = loop.time() + REAUTHENTICATE_S
-                    yield _serialize(batch)
+                    yield batch.serialize()
                     if batch.revision:  # the initial objects have all been sent
                         reservation.release()
             finally:
@@ -134,11 +122,6 @@ class WatchHandler:
         reservation = await self._flow_control.acquire(identity, seats, _attributes, selection)
         asyncio.get_running_loop().call_later(INITIAL_SEATS_S, reservation.release)
         return reservation
-
-
-def _serialize(batch: EventBatch) -> bytes:
-    """Return a batch as a serialized WatchReply."""
-    return b"".join(map(_ENCODED, batch.events))
 
 
 def _attributes(selection: RequestSelection) -> AccessAttributes:

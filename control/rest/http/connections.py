@@ -20,6 +20,8 @@ BODY_BYTES_MAX = 3 << 20
 """The same limit as in Kubernetes. An object is at most 1.5 MiB."""
 BODY_S = 60.0
 """The time limit for receiving a request's body."""
+CHUNK = b"%x\r\n%s\r\n"
+"""The format of a chunk of a streamed body, given its length and its bytes."""
 FIRST_REQUEST_S = 20.0
 """A new connection that sends no request within this time is closed."""
 IDLE_S = 120.0
@@ -50,6 +52,7 @@ class ServerConnection(asyncio.Protocol):
         self._unconsumed = 0  # bytes received since the task last waited for input
         self._writable = asyncio.Event()
         self._writable.set()
+        self._is_behind = False  # the opposite of `_writable`, which is slower to read
         self._timeout_s = FIRST_REQUEST_S
         self._due_at = math.inf  # the loop time at which the client is timed out
         self._task: asyncio.Task[None] | None = None  # None while not connected
@@ -64,7 +67,7 @@ class ServerConnection(asyncio.Protocol):
         """Return the next request. Raises ApiError BadRequest if it cannot be parsed."""
         parser = self._parser
         self._due_at = self._loop.time() + self._timeout_s
-        if not self._writable.is_set():
+        if self._is_behind:
             await self.drain()
         while not parser.waiting:
             await self.wait_for_input()
@@ -124,11 +127,13 @@ class ServerConnection(asyncio.Protocol):
             raise ConnectionResetError
         self.transport.write(data)
 
-    def write_if_ready(self, data: bytes) -> bool:
-        """Write bytes, unless the client is behind or gone. Return whether they were written."""
-        if not self._writable.is_set() or self.transport.is_closing():
+    def write_chunk_if_ready(self, part: bytes) -> bool:
+        """Write a part of a chunked body, or return False if the client is behind or gone."""
+        transport = self.transport
+        if self._is_behind or transport.is_closing():
             return False
-        self.transport.write(data)
+        if part:  # an empty chunk would end the body
+            transport.write(CHUNK % (len(part), part))
         return True
 
     async def drain(self) -> None:
@@ -170,11 +175,13 @@ class ServerConnection(asyncio.Protocol):
             self.transport.pause_reading()
 
     def pause_writing(self) -> None:
+        self._is_behind = True
         self._writable.clear()
         if self._successor is not None:
             self._successor.pause_writing()
 
     def resume_writing(self) -> None:
+        self._is_behind = False
         self._writable.set()
         if self._successor is not None:
             self._successor.resume_writing()
@@ -182,6 +189,7 @@ class ServerConnection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._timer.cancel()
         self._parser.close()
+        self._is_behind = False
         self._writable.set()
         assert self._task is not None
         self._task.cancel()

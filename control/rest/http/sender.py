@@ -14,7 +14,7 @@ from email.utils import formatdate
 from functools import lru_cache
 
 from holdfast.control.rest.http import heads
-from holdfast.control.rest.http.connections import ServerConnection
+from holdfast.control.rest.http.connections import CHUNK, ServerConnection
 from holdfast.control.rest.http.parser import IncomingRequest
 from holdfast.control.rest.messages import RestResponse
 
@@ -141,19 +141,15 @@ async def _stream(
         if not _has_body(incoming, response):
             return
         if response.attach is not None and chunked:
-            response.attach(lambda part: not part or connection.write_if_ready(_chunk(part)))
+            response.attach(connection.write_chunk_if_ready)
         try:
             async with asyncio.timeout(response.duration_s) as limit:
                 async for part in parts:
                     if part:  # an empty chunk would end the body
-                        connection.write(_chunk(part) if chunked else part)
+                        connection.write(CHUNK % (len(part), part) if chunked else part)
                         await connection.drain()
         except TimeoutError:
             if not limit.expired():
                 raise
         if chunked:
             connection.write(b"0\r\n\r\n")
-
-
-def _chunk(part: bytes) -> bytes:
-    return b"%x\r\n%s\r\n" % (len(part), part)

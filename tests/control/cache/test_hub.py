@@ -21,6 +21,7 @@ from holdfast.api.selectors import FieldSelector, parse_fields, parse_labels
 from holdfast.api.selectors.fields import FieldSelectorTerm
 from holdfast.control.cache import CacheEvent, CacheEventType, CacheWatcher, EventBatch, watcher
 from holdfast.control.cache.ring import ChangeRing
+from holdfast.control.cache.watcher import DirectOutput
 from holdfast.control.store.commands import ANY, Key, StoreWrite
 from tests.control.cache.fakes import CachedStore, drop, on_node, open_store, pod, put
 
@@ -332,18 +333,26 @@ async def test_waiting_watchers_get_each_event_once_whether_delivered_or_woken(
 ) -> None:
     delivered = asyncio.Event()
 
+    def encode(batch: EventBatch) -> bytes | None:
+        # The last event must end the loop of `follow`.
+        return None if "ADDED last" in describe(batch) else ",".join(describe(batch)).encode()
+
+    def encode_reversed(batch: EventBatch) -> bytes | None:
+        return (encoded := encode(batch)) and encoded[::-1]
+
     async def follow(number: int, watch: CacheWatcher) -> list[str]:
         events: list[str] = []
 
-        def deliver(batch: EventBatch) -> bool:
-            # Some decline, and the last event must end the loop below.
-            if number % 3 == 0 or "ADDED last" in describe(batch):
+        def write(encoded: bytes) -> bool:
+            if number % 3 == 0:  # this client is behind
                 return False
             delivered.set()
-            events.extend(describe(batch))
+            text = encoded.decode()
+            events.extend((text[::-1] if is_reversed else text).split(","))
             return True
 
-        watch.deliver = deliver
+        is_reversed = number % 5 == 0
+        watch.deliver_to(DirectOutput(encode_reversed if is_reversed else encode, write))
         while "ADDED last" not in events:
             batch = await watch.next()
             events.extend(describe(batch))
@@ -360,6 +369,25 @@ async def test_waiting_watchers_get_each_event_once_whether_delivered_or_woken(
         await store.commit(put(pod(name)))
     expected = ["ADDED a", "ADDED b", "ADDED c", "ADDED last"]
     assert await asyncio.gather(*tasks) == [expected] * len(tasks)
+
+
+async def test_nothing_is_written_directly_after_the_deadline(store: CachedStore) -> None:
+    written: list[bytes] = []
+
+    def write(encoded: bytes) -> bool:
+        written.append(encoded)
+        return True
+
+    await store.commit(put(pod("first")))
+    output = DirectOutput(EventBatch.serialize, write)
+    watches = [store.hub.watch("pods", after=1) for _ in range(100)]
+    for watch in watches:
+        watch.deliver_to(output, until=asyncio.get_running_loop().time())
+    tasks = [asyncio.create_task(next_batch(watch)) for watch in watches]
+    await asyncio.sleep(0)
+    await store.commit(put(pod("a")))
+    assert [describe(batch) for batch in await asyncio.gather(*tasks)] == [["ADDED a"]] * 100
+    assert not written
 
 
 async def test_a_batch_that_is_ahead_of_the_ring_keeps_its_revision(store: CachedStore) -> None:
