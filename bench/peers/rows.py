@@ -165,7 +165,7 @@ def watches(control_plane: ControlPlane, sizes: Sizes) -> Samples:
 
 
 def lists(control_plane: ControlPlane, sizes: Sizes) -> Samples:
-    """Measure a list of all pods, after a first one that fills the server's caches."""
+    """Measure a list of all pods, after two that fill the server's caches."""
     server = control_plane.server
     pods = (codec.to_json_bytes(rest.gated_pod(f"pod-{number}")) for number in range(sizes.pods))
 
@@ -175,8 +175,8 @@ def lists(control_plane: ControlPlane, sizes: Sizes) -> Samples:
 
     uvloop.run(create_pods())
     control_plane.settle()
-    runs = [uvloop.run(rest.listing(server, PODS_PATH)) for _ in range(1 + sizes.runs)]
-    return {("list", "took_s"): [run["took_s"] for run in runs[1:]]}
+    runs = [uvloop.run(rest.listing(server, PODS_PATH)) for _ in range(2 + sizes.runs)]
+    return {("list", "took_s"): [run["took_s"] for run in runs[2:]]}
 
 
 REQUEST_ROWS: dict[str, Callable[[ControlPlane, Sizes], Samples]] = {
