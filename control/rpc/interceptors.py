@@ -103,7 +103,8 @@ def streaming_handler(
     """Return a handler for a generator `method(request, identity, reauthenticate)`.
 
     The generator yields serialized replies. It can call `reauthenticate()`, because a stream may
-    outlive the caller's certificate. With `sends_directly`, it also gets `ServerCall.write_now`.
+    outlive the caller's certificate. With `sends_directly`, it also gets a fourth argument: the
+    call's `write_now` method, or None if the transport has none.
     """
     decode = request_decoder(request_type)
 

@@ -6,7 +6,7 @@ seats, the unit of concurrency of API Priority and Fairness.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 from typing import Any
 
@@ -16,6 +16,8 @@ from holdfast.api import kinds
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import resources_pb2
 from holdfast.control.access.attributes import AccessAttributes
+from holdfast.control.cache.events import EventBatch
+from holdfast.control.cache.watcher import DirectOutput, WriteEncoded
 from holdfast.control.planning.readiness.waiter import ReadinessWaiter
 from holdfast.control.rpc.interceptors import (
     Authenticate,
@@ -82,7 +84,7 @@ class ResourcesService:
             "Resources/Watch",
             authenticate,
             resources_pb2.WatchRequest,
-            verbs.watch,
+            partial(_watch, verbs),
             sends_directly=True,
         )
         if self._waiter is not None:
@@ -151,3 +153,14 @@ async def _kinds(
                 subresources=kind.subresources,
             )
     return reply
+
+
+def _watch(
+    verbs: ApiVerbs,
+    request: resources_pb2.WatchRequest,
+    identity: Identity,
+    reauthenticate: Callable[[], Awaitable[Identity]],
+    write_now: WriteEncoded | None,
+) -> AsyncIterator[bytes]:
+    direct = DirectOutput(EventBatch.serialize, write_now)
+    return verbs.watch(request, identity, reauthenticate, direct)
