@@ -25,10 +25,28 @@ GATHER_POLL_S = 0.001
 GATHER_POLLS_MAX = 10
 GATHER_IDLE_POLLS_MAX = 3
 """How long a commit waits for more writes: in all, and since the last one arrived."""
+GATHER_S_MAX = 0.02
+"""The limit of that wait if other work makes the event loop's iterations long."""
 
 CommitResults = list[WriteResult | ApiError]
 _GroupKey = tuple[Identity | None, str]
 """The key of a group: the caller (None for any node) and the field manager."""
+
+
+class _Polling(NamedTuple):
+    """How a commit waits for more writes."""
+
+    interval_s: float
+    """With 0, each poll takes one iteration of the event loop."""
+    idle_polls_max: int
+    """The wait ends after this many consecutive polls without a new write."""
+
+
+_TIMED = _Polling(GATHER_POLL_S, GATHER_IDLE_POLLS_MAX)
+_WHILE_BUSY = _Polling(0, 6)
+"""Takes microseconds on an idle event loop. A busy one needs four iterations to encode and send the
+responses, and to read and handle the next requests.
+"""
 
 
 class _QueuedRequest(NamedTuple):
@@ -101,8 +119,8 @@ class GroupCommitter:
             ]:
                 self._queued_by_group[group_key] = []
                 await self._commit(requests, identity, group_key[1])
-                if self._registry.prefers_large_commits:
-                    await _gather(self._queued_by_group[group_key], len(requests))
+                polling = _TIMED if self._registry.prefers_large_commits else _WHILE_BUSY
+                await _gather(self._queued_by_group[group_key], len(requests), polling)
         finally:
             del self._queued_by_group[group_key]
 
@@ -125,12 +143,16 @@ class GroupCommitter:
                 request.answers.set_result(results[start:end])
 
 
-async def _gather(queued: list[_QueuedRequest], answered: int) -> None:
+async def _gather(queued: list[_QueuedRequest], answered: int, polling: _Polling) -> None:
     """Wait briefly for the next requests of the clients that have just been answered."""
     expected, idle_polls = len(queued) + answered, 0
+    clock = asyncio.get_running_loop().time
+    ends_at = clock() + GATHER_S_MAX
     for _ in range(GATHER_POLLS_MAX if expected >= GATHER_WRITES_MIN else 0):
         count = len(queued)
-        if count >= expected or idle_polls == GATHER_IDLE_POLLS_MAX:
+        if count >= expected or idle_polls == polling.idle_polls_max:
             return
-        await asyncio.sleep(GATHER_POLL_S)
+        await asyncio.sleep(polling.interval_s)
+        if clock() >= ends_at:
+            return
         idle_polls = 0 if len(queued) > count else idle_polls + 1

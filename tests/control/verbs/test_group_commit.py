@@ -77,6 +77,20 @@ async def test_each_request_gets_its_own_result(client: WriteClient) -> None:
     assert client.commits == [["a", "b"], ["c"]]
 
 
+async def test_next_requests_of_answered_clients_join_a_waiting_one(client: WriteClient) -> None:
+    async def create_twice(name: str) -> None:
+        await client.create(name)
+        await client.create(name * 2)
+
+    async def create_late() -> None:
+        await asyncio.sleep(0)
+        await asyncio.sleep(0)  # The first commit has started.
+        await client.create("late")
+
+    await asyncio.gather(*map(create_twice, "abc"), create_late())
+    assert client.commits == [["a", "b", "c"], ["late", "aa", "bb", "cc"]]
+
+
 async def test_requests_with_different_users_or_options_are_not_grouped(
     client: WriteClient,
 ) -> None:
