@@ -58,6 +58,14 @@ def to_json(kind: Kind, data: bytes, is_change: bool = False) -> bytes:
     return _JSON_CACHE.text(kind, data, is_change)
 
 
+def written_json(kind: Kind, data: bytes) -> bytes:
+    """Return the JSON for the response to a write, without adding it to the cache.
+
+    Watchers get a change before its writer does, so nobody else is likely to need this encoding.
+    """
+    return (_JSON_CACHE.find(kind, data) or encode_uncached(kind, data)).text
+
+
 def to_protobuf(kind: Kind, data: bytes, is_change: bool = False) -> bytes:
     """Return an object's protobuf bytes as clients see them. `data` is the stored form."""
     return _PROTOBUF_CACHE.text(kind, data, is_change)
@@ -242,9 +250,14 @@ class EncodingCache:
         self._encoded_before.add(mark)
         return document.text
 
+    def find(self, kind: Kind, data: bytes) -> EncodedObject | None:
+        """Return an object's cached encoding, or None. This does not count as a use."""
+        key = kind, data
+        return self._recent.get(key) or self._lasting.get(key)
+
     def has(self, kind: Kind, data: bytes) -> bool:
         """Return whether an object is cached."""
-        return (kind, data) in self._lasting or (kind, data) in self._recent
+        return self.find(kind, data) is not None
 
     def keep(
         self, kind: Kind, data: bytes, text: EncodedObject, *, is_lasting: bool = True

@@ -82,7 +82,7 @@ class ResponseEncoder:
             data = bodies.wrap_protobuf(_to_protobuf(kind, form, reply.object, is_change), *names)
             return RestResponse(data, MediaEncoding.PROTOBUF, status, warnings=warnings)
         if not form.as_:
-            data = documents.to_json(kind, reply.object, is_change)
+            data = (documents.written_json if is_change else documents.to_json)(kind, reply.object)
         elif form.as_ == "Table":
             head = documents.list_head(f"{_META}/{form.version}", "Table", reply.revision)
             rows = [self.row(request, target, reply.object)]

@@ -46,6 +46,14 @@ def test_only_objects_that_are_read_repeatedly_stay_cached() -> None:
     assert all(cache.has(kind, data) for data in objects)
 
 
+def test_the_response_to_a_write_uses_the_cache_but_does_not_fill_it() -> None:
+    kind, data = kinds.by_resource("configmaps"), serialized_config_map("written")
+    text = documents.written_json(kind, data)
+    assert not documents.is_cached(kind, data)
+    assert documents.to_json(kind, data, is_change=True) == text
+    assert documents.written_json(kind, data) is documents.to_json(kind, data)
+
+
 def test_an_encoding_that_is_added_directly_stays_cached() -> None:
     kind, data = kinds.by_resource("configmaps"), serialized_config_map("a")
     cache = EncodingCache(6000)  # Its small queue has room for no object.
