@@ -44,6 +44,8 @@ class DecodedBody(NamedTuple):
     """The serialized message."""
     warnings: tuple[str, ...] = ()
     """One warning for each field that was ignored."""
+    message: Any = None
+    """The message that was serialized, or None if the client sent protobuf."""
 
 
 def decode_body(
@@ -74,7 +76,7 @@ def decode_body(
     else:
         message, causes = codec.from_json(message_type, tree)
     if not causes and not duplicates:
-        return DecodedBody(message.SerializeToString())
+        return DecodedBody(message.SerializeToString(), (), message)
     errors = [cause for cause in causes if not codec.is_unknown(cause)]
     if errors:
         raise codec.refusal(errors, kind[1], _name(tree))
@@ -85,7 +87,7 @@ def decode_body(
     if causes and validation is FieldValidation.STRICT:
         raise _strict_decoding_error(causes, kind[1], _name(tree))
     warnings = tuple(map(_cause_message, causes)) if validation is FieldValidation.WARN else ()
-    return DecodedBody(message.SerializeToString(), warnings)
+    return DecodedBody(message.SerializeToString(), warnings, message)
 
 
 def load(body: bytes, encoding: MediaEncoding, duplicates: list[str] | None = None) -> Any:

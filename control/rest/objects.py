@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Awaitable, Callable, Sequence
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, NamedTuple
 
 import orjson
@@ -156,7 +156,8 @@ class ObjectHandler:
             object=body.data,
             options=options.write_options(request),
         )
-        reply = await self._on_leader("Create", self._verbs.create, message, resource_request)
+        create = partial(self._verbs.create, decoded=body.message)
+        reply = await self._on_leader("Create", create, message, resource_request)
         warnings = (*body.warnings, *reply.warnings[:])
         return await self._object_response(request, target, reply, 201, warnings)
 

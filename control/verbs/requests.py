@@ -10,8 +10,9 @@ from __future__ import annotations
 from functools import cache
 from typing import TYPE_CHECKING
 
-from holdfast.api import kinds
+from holdfast.api import codec, kinds
 from holdfast.api.core.v1 import core_pb2
+from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.grpc_status import status_bytes
 from holdfast.api.objects.conditions import BY_EVICTION
@@ -35,14 +36,23 @@ _BATCH_SUBRESOURCES = ("", "status")
 _BATCH_VERBS = {resources_pb2.CREATE: IntentVerb.CREATE, resources_pb2.UPDATE: IntentVerb.UPDATE}
 
 
-def create_intent(request: resources_pb2.CreateRequest, view: CrdSource) -> Intent:
-    """Return the intent for a create. Creating a Binding updates the pod's node."""
+def create_intent(
+    request: resources_pb2.CreateRequest, view: CrdSource, decoded: Message | None = None
+) -> Intent:
+    """Return the intent for a create. Creating a Binding updates the pod's node.
+
+    `decoded` is the message of which `request.object` is the serialization, if the caller has it.
+    """
     resource = request.resource
     kind = by_resource(view, resource)
     if not request.subresource:
-        message = decode(kind.message, request.object)
+        # A CRD's schema is recursive, and only parsing shows whether it is too deep to read back.
+        if not isinstance(decoded, kind.message) or resource == CRD_RESOURCE:
+            decoded = decode(kind.message, request.object)
+        else:
+            codec.normalize(decoded, request.object)
         namespace, name = request.namespace, request.name
-        return Intent(IntentVerb.CREATE, resource, namespace, name, message, owns_message=True)
+        return Intent(IntentVerb.CREATE, resource, namespace, name, decoded, owns_message=True)
     if request.subresource != "binding" or kind.resource != "pods":
         detail = f'{kind.resource} have no subresource "{request.subresource}" that can be created'
         raise ApiError(Reason.NOT_FOUND, detail, kind.kind)

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from typing import NamedTuple
 
+from google.protobuf.message import Message
+
 from holdfast.api.crd.kind import CustomKind
 from holdfast.api.errors import ApiError
 from holdfast.api.identity import Identity
@@ -177,8 +179,14 @@ class ApiVerbs:
         recording.record_started()
         return replies
 
-    async def create(self, request: wire.CreateRequest, identity: Identity) -> wire.ObjectReply:
-        """Create an object, a pod's Binding or a service account token, or evaluate a review."""
+    async def create(
+        self, request: wire.CreateRequest, identity: Identity, decoded: Message | None = None
+    ) -> wire.ObjectReply:
+        """Create an object, a pod's Binding or a service account token, or evaluate a review.
+
+        If you have decoded the object from JSON and serialized it as `request.object`, pass the
+        message as `decoded` to save parsing it. It may be modified.
+        """
         recording.record_request("create", request)
         if self.reviews.handles(request):
             await self._engine.barrier()
@@ -186,7 +194,7 @@ class ApiVerbs:
         await self._require()
         if self._tokens is not None and is_token_request(request):
             return recording.record_response(await self._tokens.create(request, identity))
-        return recording.record_response(await self._writer.create(request, identity))
+        return recording.record_response(await self._writer.create(request, identity, decoded))
 
     async def update(self, request: wire.UpdateRequest, identity: Identity) -> wire.ObjectReply:
         """Replace an object or subresource."""

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Sequence
 from functools import partial
 
+from google.protobuf.message import Message
+
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import ADMINS, Identity
 from holdfast.api.objects.conditions import BY_EVICTION
@@ -74,11 +76,14 @@ class WriteHandler:
         self._event_budget = event_budget
 
     async def create(
-        self, request: resources_pb2.CreateRequest, identity: Identity
+        self,
+        request: resources_pb2.CreateRequest,
+        identity: Identity,
+        decoded: Message | None = None,
     ) -> resources_pb2.ObjectReply:
-        """Create an object, or bind a pod to a node."""
+        """Create an object, or bind a pod to a node. See `ApiVerbs.create` for `decoded`."""
         requested = await run_offloaded(
-            len(request.object), requests.create_intent, request, self._cache
+            len(request.object), requests.create_intent, request, self._cache, decoded
         )
         intent = self.authorize(identity, "create", requested)
         return await self.write(intent, identity, request.options)

@@ -12,6 +12,8 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any
 
+from google.protobuf.message import Message
+
 from holdfast.api.errors import ApiError, Reason, not_leader
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import resources_pb2 as wire
@@ -140,11 +142,14 @@ class WorkerVerbs(ApiVerbs):
         replies = super().watch(request, identity, *callbacks, **options)
         return replies if is_exempt(identity) else self._counted(replies, identity)
 
-    async def create(self, request: wire.CreateRequest, identity: Identity) -> wire.ObjectReply:
+    async def create(
+        self, request: wire.CreateRequest, identity: Identity, decoded: Message | None = None
+    ) -> wire.ObjectReply:
         """See ApiVerbs.create."""
         if self.reviews.handles(request):
             return await super().create(request, identity)
-        return await self._write("create", super().create, request, identity)
+        create = partial(super().create, decoded=decoded)
+        return await self._write("create", create, request, identity)
 
     async def update(self, request: wire.UpdateRequest, identity: Identity) -> wire.ObjectReply:
         """See ApiVerbs.update."""
