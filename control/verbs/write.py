@@ -273,14 +273,17 @@ class WriteHandler:
         """
         if ADMINS in identity.groups:
             return intent
-        resource, namespace, name = key_of(intent)
         subresource = intent.subresource
         if not identity.node:
             if verb == "create" and not subresource:
-                name = ""  # as in Kubernetes, a rule with resourceNames never allows create
+                # As in Kubernetes, a rule with resourceNames never allows create.
+                namespace, name = intent.namespace or key_of(intent).namespace, ""
+            else:
+                _, namespace, name = key_of(intent)
             authorizer = self._reader.authorizer
-            authorizer.authorize(identity, verb, resource, namespace, name, subresource)
+            authorizer.authorize(identity, verb, intent.resource, namespace, name, subresource)
             return intent
+        resource, namespace, name = key_of(intent)
         existing = self._cache.get(resource, namespace, name)
         old = None if existing is None else existing.message
         authorize(
