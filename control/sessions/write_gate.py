@@ -23,8 +23,11 @@ It must keep up with the pods that the scheduler binds in the time of one commit
 """
 SMALL_BATCH_WRITES_MAX = 4
 """The size of a small batch: the status of a pod that has started, and its Events."""
-CONGESTED_AFTER_S = 1.0
-"""The gate is congested while a batch has waited for longer than this."""
+CONGESTED_AFTER_S = 5.0
+"""The gate is congested while a batch has waited for longer than this.
+
+Waiting nodes collect larger batches, which cost less per write, so a lower limit slows down a burst.
+"""
 
 
 class NodeWriteGate:
