@@ -14,6 +14,7 @@ import signal
 import statistics
 import sys
 from collections.abc import Mapping, Sequence
+from functools import partial
 
 from bench import results
 from bench.peers import control_planes, rows
@@ -30,12 +31,15 @@ def parse(words: Sequence[str]) -> tuple[list[str], list[str], Sizes]:
     parser.add_argument("rows", nargs="*", metavar="ROW", help=", ".join(ROWS))
     parser.add_argument("--only", choices=SYSTEMS, help="measure only this system")
     for name, default in Sizes()._asdict().items():
-        parser.add_argument(f"--{name}", type=int, default=default, help=f"default: {default}")
+        flag = f"--{name.replace('_', '-')}"
+        parser.add_argument(flag, type=int, default=default, help=f"default: {default}")
     options = parser.parse_intermixed_args(words)
     sizes = Sizes(*(getattr(options, name) for name in Sizes._fields))
     if unknown := [name for name in options.rows if name not in ROWS]:
         parser.error(f"no row named {', '.join(unknown)}; there are: {', '.join(ROWS)}")
-    if min(sizes) < 1:
+    if sizes.api_workers < 0:
+        parser.error("--api-workers must not be negative")
+    if min(sizes._replace(api_workers=1)) < 1:
         parser.error("every size must be at least 1")
     if sizes.pods > rows.PODS_PER_NODE_MAX * sizes.nodes:
         parser.error(f"--pods must be at most {rows.PODS_PER_NODE_MAX} times --nodes")
@@ -46,12 +50,15 @@ def parse(words: Sequence[str]) -> tuple[list[str], list[str], Sizes]:
 def measure(system: str, selected: Sequence[str], sizes: Sizes) -> Samples:
     """Measure one system, on a new cluster for the Deployment and another for the requests."""
     samples: Samples = {}
+    start = SYSTEMS[system]
+    if system == "holdfast":
+        start = partial(control_planes.holdfast, api_workers=sizes.api_workers)
     if {"pods", "memory"} & set(selected):
         print(f"{system}: {sizes.pods} pods on {sizes.nodes} nodes", file=sys.stderr, flush=True)
-        with SYSTEMS[system](sizes.nodes) as control_plane:
+        with start(sizes.nodes) as control_plane:
             samples |= rows.deployment(control_plane, sizes)
     if request_rows := [name for name in rows.REQUEST_ROWS if name in selected]:
-        with SYSTEMS[system](1) as control_plane:
+        with start(1) as control_plane:
             for name in request_rows:
                 print(f"{system}: {name}", file=sys.stderr, flush=True)
                 samples |= rows.REQUEST_ROWS[name](control_plane, sizes)

@@ -87,9 +87,9 @@ def call(server: Server, method: str, path: str, body: bytes | None = None) -> b
 
 
 @contextlib.contextmanager
-def holdfast(nodes: int) -> Iterator[ControlPlane]:
-    """Run `holdfast up` with its default settings and `nodes` hollow nodes."""
-    with cluster.hollow(nodes) as local_cluster:
+def holdfast(nodes: int, api_workers: int = 0) -> Iterator[ControlPlane]:
+    """Run `holdfast up` with hollow nodes, and default settings except for `api_workers`."""
+    with cluster.hollow(nodes, api_workers=api_workers) as local_cluster:
         control = local_cluster.process("control")
         admin = Server(*rest.admin(local_cluster.kubeconfig), control)
         yield _prepare(admin, (control,), nodes)

@@ -39,6 +39,8 @@ class Sizes(NamedTuple):
     """The duration of one run of wrk."""
     runs: int = 3
     """How often a row other than `pods` and `memory` is measured."""
+    api_workers: int = 0
+    """The number of Holdfast's API workers. With 0, it has as many as by default."""
 
 
 class Row(NamedTuple):

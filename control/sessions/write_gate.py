@@ -26,7 +26,7 @@ SMALL_BATCH_WRITES_MAX = 4
 CONGESTED_AFTER_S = 5.0
 """The gate is congested while a batch has waited for longer than this.
 
-Waiting nodes collect larger batches, which cost less per write, so a lower limit slows down a burst.
+Waiting nodes collect larger batches, which cost less per write, so a lower limit slows a burst.
 """
 
 

@@ -18,6 +18,7 @@ def test_default_is_five_rows_of_both_systems_at_full_size() -> None:
 def test_rows_systems_and_sizes_can_be_selected() -> None:
     selection = peers.parse(["watch", "--watchers", "10", "get", "--only", "holdfast"])
     assert selection == (["holdfast"], ["get", "watch"], rows.Sizes(watchers=10))
+    assert peers.parse(["--api-workers", "2"])[2] == rows.Sizes(api_workers=2)
 
 
 @pytest.mark.parametrize(
