@@ -108,7 +108,7 @@ class StatusWriter:
             self._timers.at(self._timers.now(), self._on_gone, machine.uid)
             self._timers.at(self._timers.now(), self._on_static_pod_changed)
             return
-        if _needs_final_status(machine):  # The status goes in the same batch, before the deletion.
+        if self._needs_final_status(machine):  # It goes in the same batch, before the deletion.
             self._statuses[machine.uid] = (0.0, machine)
         self._deletes[machine.uid] = machine
         self._arm(self._timers.now())
@@ -233,10 +233,8 @@ class StatusWriter:
         writes = []
         for machine in due:
             del self._statuses[machine.uid]
-            if machine.lifecycle in (
-                PodLifecycle.CLEANING,
-                PodLifecycle.GONE,
-            ) and not _needs_final_status(machine):
+            is_cleaning = machine.lifecycle in (PodLifecycle.CLEANING, PodLifecycle.GONE)
+            if is_cleaning and not self._needs_final_status(machine):
                 continue
             message = core.Pod()
             pod_status = message.status
@@ -247,6 +245,19 @@ class StatusWriter:
                 self._unverified.discard(machine.uid)
                 writes.append((machine, _status_write(machine, message)))
         return writes
+
+    def _needs_final_status(self, machine: PodMachine) -> bool:
+        """Return whether a pod that is being deleted needs one more status.
+
+        It does if a finalizer holds its object, or if watchers would last see it running. A pod
+        that was never reported as running is deleted without a status, which saves a write.
+        """
+        pod = machine.pod
+        if machine.removed:
+            return False
+        sent = core.PodStatus.FromString(self._sent.get(machine.uid, b""))
+        is_held = bool(pod.metadata.finalizers) and not pod_finished(pod)
+        return is_held or _shows_running(pod.status) or _shows_running(sent)
 
     def _take_deletes(self) -> list[tuple[PodMachine, Write]]:
         due = list(self._deletes.values())[:WRITES_MAX]
@@ -288,13 +299,11 @@ class StatusWriter:
                 self._statuses.setdefault(machine.uid, (0.0, machine))
 
 
-def _needs_final_status(machine: PodMachine) -> bool:
-    """Return whether a finalizer holds the pod's object and its final status is still unwritten.
-
-    A pod without a finalizer is deleted without a final status, which saves a write.
-    """
-    pod = machine.pod
-    return bool(pod.metadata.finalizers) and not machine.removed and not pod_finished(pod)
+def _shows_running(pod_status: core.PodStatus) -> bool:
+    containers = (*pod_status.initContainerStatuses, *pod_status.containerStatuses)
+    return pod_status.phase == "Running" or any(
+        container.state.HasField("running") for container in containers
+    )
 
 
 def _status_write(machine: PodMachine, message: core.Pod) -> Write:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
 
+from holdfast.api.client import EventType
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.node.machine import events
 from holdfast.node.machine.instructions import RecordPodEvent
@@ -182,3 +183,31 @@ async def test_deleted_pod_with_a_finalizer_gets_its_final_status(tmp_path):
 
         await harness.until(deleted)
         assert (await harness.stored()).status.phase == "Succeeded"
+
+
+async def test_a_pod_is_not_shown_as_running_when_it_is_removed(tmp_path):
+    async with writer_harness(tmp_path) as harness:
+        harness.run()
+
+        async def running():
+            return (await harness.stored()).status.phase == "Running"
+
+        await harness.until(running)
+        await harness.at.client.delete("pods", "web", "default")
+        terminating = await harness.stored()
+        for event in (
+            events.PodChanged(terminating),
+            events.ServicesLeft(),
+            events.ContainerExited("main", "c", 1, "Error", "", 1000.0, 1001.0),
+            events.PodCleaned(),
+        ):
+            harness.machine.handle(event, 1001.0)
+        harness.writer.delete(harness.machine)
+        revision = int(terminating.metadata.resourceVersion)
+        watch = harness.at.client.watch("pods", "default", after=revision)
+        async with asyncio.timeout(8), aclosing(watch) as batches:
+            async for batch in batches:
+                if deleted := [event for event in batch if event.type is EventType.DELETED]:
+                    break
+        assert deleted[0].object.status.phase == "Failed"
+        assert deleted[0].object.status.containerStatuses[0].state.terminated.exitCode == 1
