@@ -252,7 +252,6 @@ class LeaderComponents:
             self._recorder,
             LocalCsiDriver(deps.cache, deps.volume_agents, deps.drivers, deps.clock),
             deps.sessions.subscribe_metrics,
-            is_congested=deps.sessions.write_gate.is_congested,
         )
         objectives = next(item for item in controllers if isinstance(item, ObjectiveController))
         routing = deps.routing.term
@@ -260,7 +259,7 @@ class LeaderComponents:
         async def run() -> None:
             self._objectives = objectives
             try:
-                await runner.run(term, routing)
+                await runner.run(term, routing, deps.sessions.write_gate.is_congested)
             finally:
                 self._objectives = None
 
@@ -289,11 +288,10 @@ class LeaderComponents:
             deps.new_rng(),
             SmallestChangeAdvisor(deps.new_rng()),
             packs=self._config.packs,  # whether to pack pods onto few nodes
-            is_congested=deps.sessions.write_gate.is_congested,
         )
         self._node_table = scheduler.table
         deps.planner.lead(scheduler.table)
-        return scheduler.run(term)
+        return scheduler.run(term, deps.sessions.write_gate.is_congested)
 
     def _run_operations(self, term: int) -> Coroutine[Any, Any, None]:
         deps = self._deps

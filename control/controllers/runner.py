@@ -122,15 +122,9 @@ class ControllerRunner:
         recorder: EventRecorder,
         drivers: CsiCaller | None = None,
         subscribe: Callable[[object, MetricSubscription], None] | None = None,
-        *,
-        is_congested: Callable[[], bool] = lambda: False,
     ) -> None:
-        """Create the runner. `drivers` performs CSI calls, and may be None if none are made.
-
-        While `is_congested` reports that the nodes' writes have to wait, the scheduler binds pods
-        slowly. Large workloads then grow slowly too, so that they do not fill its queue.
-        """
-        self._is_congested = is_congested
+        """Create the runner. `drivers` performs CSI calls, and may be None if none are made."""
+        self._is_congested: Callable[[], bool] = lambda: False
         self._drivers = drivers
         self.follow = subscribe
         """The callback that sets the pod metrics subscription of an autoscaler's key.
@@ -174,9 +168,18 @@ class ControllerRunner:
             for worker in self._workers
         }
 
-    async def run(self, term: int = 0, routing: RoutingSink | None = None) -> None:
-        """Reconcile until cancelled. Every commit carries `term`, the leader's term."""
-        self._term = term
+    async def run(
+        self,
+        term: int = 0,
+        routing: RoutingSink | None = None,
+        is_congested: Callable[[], bool] = lambda: False,
+    ) -> None:
+        """Reconcile until cancelled. Every commit carries `term`, the leader's term.
+
+        While `is_congested` reports that the nodes' writes have to wait, the scheduler binds pods
+        slowly. Large workloads then grow slowly too, so that they do not fill its queue.
+        """
+        self._term, self._is_congested = term, is_congested
         self._routing, self._awaits_sync = routing, routing is not None
         await self._informer.run(self._round, self._timeout_s)
 

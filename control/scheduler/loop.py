@@ -57,9 +57,6 @@ class SchedulerLoop:
 
     `clock` returns Unix seconds. `rng` breaks ties between nodes. `advice` adds suggestions to the
     messages of unschedulable pods. `packs` selects bin packing instead of spreading.
-
-    Every binding causes writes from a node. While `is_congested` reports that those have to wait,
-    pods are bound slowly, so that the statuses of the running pods stay current.
     """
 
     def __init__(
@@ -72,7 +69,6 @@ class SchedulerLoop:
         advice: FitAdvisor | None = None,
         *,
         packs: bool = False,
-        is_congested: Callable[[], bool] = lambda: False,
     ) -> None:
         self.counters = SchedulerCounters()
         self.attempt_durations_s = {
@@ -88,7 +84,7 @@ class SchedulerLoop:
         self._informer = Informer(cache, RESOURCES, self._handle_updates)
         self._identity = identity.for_controller("scheduler")
         self._term = 0
-        self._is_congested = is_congested
+        self._is_congested: Callable[[], bool] = lambda: False
         self._bound_at = -math.inf  # when the latest bindings were made, on the event loop's clock
         self._is_paused = False  # whether the latest step was skipped because of congestion
 
@@ -107,9 +103,13 @@ class SchedulerLoop:
         """Return the scheduler's core, for reading its metrics."""
         return self._scheduler
 
-    async def run(self, term: int = 0) -> None:
-        """Schedule until cancelled. Every commit carries `term`, the leader's term."""
-        self._term = term
+    async def run(self, term: int = 0, is_congested: Callable[[], bool] = lambda: False) -> None:
+        """Schedule until cancelled. Every commit carries `term`, the leader's term.
+
+        Every binding causes writes from a node. While `is_congested` reports that those have to
+        wait, pods are bound slowly, so that the statuses of the running pods stay current.
+        """
+        self._term, self._is_congested = term, is_congested
         await self._informer.run(self._step, self._timeout_s)
 
     def _handle_updates(self, resource: str, updates: Sequence[CacheUpdate]) -> None:

@@ -48,9 +48,9 @@ async def running(
         IdGenerator(random.Random(1)),
     )
     runner = ControllerRunner(
-        world.cache, world.registry, controllers, lambda: world.now, recorder, drivers, **options
+        world.cache, world.registry, controllers, lambda: world.now, recorder, drivers
     )
-    task = asyncio.create_task(runner.run())
+    task = asyncio.create_task(runner.run(**options))
     try:
         yield runner, recorder
         assert not task.done()

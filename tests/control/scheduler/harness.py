@@ -27,10 +27,8 @@ async def run_scheduler(
         lambda: world.now,
         IdGenerator(random.Random(1)),
     )
-    loop = SchedulerLoop(
-        world.cache, world.registry, recorder, lambda: world.now, rng(), is_congested=is_congested
-    )
-    task = asyncio.create_task(loop.run())
+    loop = SchedulerLoop(world.cache, world.registry, recorder, lambda: world.now, rng())
+    task = asyncio.create_task(loop.run(is_congested=is_congested))
     try:
         yield loop, recorder
     finally:
