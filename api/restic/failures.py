@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import re
+import signal
 from collections.abc import Sequence
 from enum import StrEnum
 
@@ -114,8 +115,14 @@ _RETRY = re.compile(
 )
 
 
-def explain(url: str, lines: Sequence[str]) -> ResticError:
-    """Return the error for the lines that restic wrote to its standard error."""
+def explain(url: str, lines: Sequence[str], exit_code: int = 1) -> ResticError:
+    """Return the error for the lines that restic wrote to its standard error.
+
+    A negative `exit_code` is the signal that ended restic, as in `subprocess`.
+    """
+    if exit_code == -signal.SIGKILL:
+        message = f"restic was killed while using the repository {url}, perhaps for lack of memory"
+        return ResticError(ResticCause.OTHER, message)
     texts = [text for line in lines if (text := _text_of(line))]
     for cause, pattern, sentence in _CAUSES:
         if matching := [text for text in texts if pattern.search(text)]:

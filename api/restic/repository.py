@@ -252,8 +252,8 @@ class Restic:
             raise ResticError(ResticCause.READ_ONLY, message)
 
     async def _require_success(self, restic: ResticProcess) -> None:
-        if await restic.wait() != 0:
-            raise failures.explain(self._access.url, list(restic.errors))
+        if (code := await restic.wait()) != 0:
+            raise failures.explain(self._access.url, list(restic.errors), code)
 
     def _parse(self, output: bytes) -> Any:
         try:
@@ -268,7 +268,7 @@ class Restic:
         unreadable = _unreadable_files(list(restic.errors)) if code == _INCOMPLETE else ()
         knows_all_errors = unreadable and len(restic.errors) < process.ERROR_LINES_MAX
         if not summary.get("snapshot_id") or (code != 0 and not knows_all_errors):
-            raise failures.explain(self._access.url, list(restic.errors))
+            raise failures.explain(self._access.url, list(restic.errors), code)
         return SavedSnapshot(
             await self._full_id(summary["snapshot_id"]),
             summary["total_files_processed"],

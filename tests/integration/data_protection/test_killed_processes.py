@@ -85,6 +85,13 @@ def kill_during_restic(lab: Cluster, victim: str, rng: random.Random, runs: int)
     until(lambda: lab.attempt(HOLDFAST, "get", "nodes").returncode == 0, "the API", WAIT_S)
 
 
+def is_restored(lab: Cluster, command: tuple[str, ...]) -> bool:
+    """Run a restore again. It reports a killed restic until the cluster's next attempt."""
+    result = lab.attempt(*command, timeout_s=WAIT_S)
+    assert result.returncode == 0 or "restic was killed" in result.stderr, result.stderr
+    return result.returncode == 0
+
+
 def phases(lab: Cluster) -> dict[str, str]:
     backups = json.loads(lab.holdfast("get", "backups", "-o", "json"))["items"]
     return {backup["metadata"]["name"]: backup["status"]["phase"] for backup in backups}
@@ -124,7 +131,7 @@ def test_nothing_bad_is_marked_good(lab: Cluster, tmp_path: Path) -> None:
         ) as command:
             kill_during_restic(lab, victim, rng, runs=2)
             command.kill()
-        lab.run(*restore, timeout_s=WAIT_S)
+        until(lambda restore=restore: is_restored(lab, restore), "the restore", WAIT_S)
         ready = ("wait", "--for=condition=Ready", f"--timeout={WAIT_S}s", "-n", name, "pod/app")
         lab.run(HOLDFAST, *ready, timeout_s=WAIT_S)
         logs = (HOLDFAST, "logs", "-n", name, "app")
