@@ -5,7 +5,7 @@ more than 10 ms. A timer that fires every 5 ms records its own delay. When a ste
 ms, a watchdog thread logs the loop thread's stack once. Neither affects the loop's work.
 
 Waking 200 times a second would be most of an idle control node's CPU time, so the timer fires every
-50 ms while the loop is idle. The first stall after an idle period can appear that much shorter.
+0.2 s while the loop is idle. The first stall after an idle period can appear that much shorter.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from collections.abc import Callable
 import structlog
 
 INTERVAL_S = 0.005
-IDLE_INTERVALS = 10
+IDLE_INTERVALS = 40
 """How many intervals pass between two timers while the loop is idle."""
-BUSY_CPU_S = 0.003
+BUSY_CPU_S = 0.012
 """The loop is busy if it uses this much CPU time within that many intervals."""
-BUSY_HOLD_S = 0.25
+BUSY_HOLD_S = 0.5
 """How long the timer keeps its short interval after the loop was busy."""
 STALL_S = 0.05
 STACK_LINES_MAX = 12

@@ -20,9 +20,9 @@ async def lag() -> AsyncIterator[LoopLag]:
 
 
 async def test_stall_of_an_idle_loop_is_measured(lag: LoopLag) -> None:
-    while sum(lag.counts) < 10 * IDLE_INTERVALS:  # noqa: ASYNC110
+    while sum(lag.counts) < 3 * IDLE_INTERVALS:  # noqa: ASYNC110
         await asyncio.sleep(0.05)
-    stall_s = 0.2
+    stall_s = 0.35
     time.sleep(stall_s)  # noqa: ASYNC251
     samples = sum(lag.counts)
     while sum(lag.counts) == samples:  # noqa: ASYNC110
