@@ -47,6 +47,7 @@ SETTLE_S = 15.0
 """How long pods are observed after the recovery. It exceeds a new leader's grace period."""
 POLL_S = 0.25
 TIMEOUT_S = 900
+RECOVERY_TIMEOUT_S = 300
 END_MARKER = "end-marker"
 
 
@@ -189,17 +190,21 @@ async def recover(name: str, local_cluster: cluster.Cluster, client: Client) -> 
 
 
 async def measure(part: str, local_cluster: cluster.Cluster) -> bool:
-    """Run one part, and return whether all pods survived."""
+    """Run one part, and return whether the cluster recovered with all its pods."""
     name = f"envelope.{part}"
     async with Client.connect(kubeconfig.load((local_cluster.kubeconfig,))) as client:
         async with asyncio.timeout(TIMEOUT_S):
             await start_pods(name, local_cluster, client)
-        async with asyncio.timeout(TIMEOUT_S):
-            return await recover(name, local_cluster, client)
+        try:
+            async with asyncio.timeout(RECOVERY_TIMEOUT_S):
+                return await recover(name, local_cluster, client)
+        except TimeoutError:
+            print(f"{name}: no recovery within {RECOVERY_TIMEOUT_S} s", file=sys.stderr)
+            return False
 
 
 def main() -> int:
-    """Return 1 if a pod did not survive, 2 for an unknown part, and otherwise 0."""
+    """Return 1 if a recovery failed, 2 for an unknown part, and otherwise 0."""
     parts = sys.argv[1:] or os.environ.get("HOLDFAST_BENCH_PARTS", "").split() or list(PARTS)
     if unknown := [part for part in parts if part not in PARTS]:
         print(f"no part named {unknown[0]}; there are: {', '.join(PARTS)}", file=sys.stderr)
