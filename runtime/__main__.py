@@ -133,7 +133,11 @@ def remove_host_ports() -> None:
 
 
 def _iptables(*argv: str, stdin: str = "") -> str:
-    result = subprocess.run(argv, input=stdin, capture_output=True, text=True, check=False)
+    try:
+        result = subprocess.run(argv, input=stdin, capture_output=True, text=True, check=False)
+    except FileNotFoundError:
+        click.echo(f"{argv[0]} was not found: install the iptables package", err=True)
+        sys.exit(1)
     if result.returncode:
         click.echo(f"{argv[0]} failed: {result.stderr.strip()}", err=True)
         sys.exit(1)
