@@ -10,7 +10,7 @@ from holdfast.api import release
 from holdfast.api.identity import Identity
 from holdfast.api.objects import conditions
 from holdfast.api.rpc.v1 import cluster_pb2
-from holdfast.control.cache import Cache
+from holdfast.control.cache import Cache, CacheEntry, CacheUpdate
 from holdfast.control.rpc import members
 from holdfast.control.rpc.interceptors import Authenticate, flow_controlled, leader_only, unary
 from holdfast.control.store import formats
@@ -20,6 +20,10 @@ from holdfast.control.verbs.flowcontrol.controller import FlowController
 from holdfast.control.verbs.verbs import RequireLeader, always_leader
 
 NAME = "holdfast.api.rpc.v1.Cluster"
+
+
+def _is_ready(node: CacheEntry | None) -> bool:
+    return node is not None and conditions.is_true(node.message.status.conditions, "Ready")
 
 
 class ClusterService:
@@ -48,6 +52,13 @@ class ClusterService:
         self._group = group
         self._require = require
         self._version = release.version()
+        # Every agent asks for the status once a minute, so a call must not read every Node.
+        self._ready_nodes = sum(map(_is_ready, cache.list("nodes")))
+        cache.subscribe("nodes", self._nodes_changed)
+
+    def _nodes_changed(self, updates: list[CacheUpdate]) -> None:
+        for update in updates:
+            self._ready_nodes += _is_ready(update.new) - _is_ready(update.old)
 
     def handler(self) -> grpc.GenericRpcHandler:
         """Return the handler to register with the gRPC server."""
@@ -72,8 +83,6 @@ class ClusterService:
     ) -> cluster_pb2.ClusterStatusReply:
         """Return the cluster's current status. Any authenticated caller may ask."""
         status = self._engine.status()
-        nodes = [entry.message for entry in self._cache.list("nodes")]
-        ready = sum(conditions.is_true(node.status.conditions, "Ready") for node in nodes)
         member_statuses = self._group.members()
         return cluster_pb2.ClusterStatusReply(
             cluster_id=status.cluster_id,
@@ -83,8 +92,8 @@ class ClusterService:
             term=status.term,
             objects=status.objects,
             database_bytes=status.database_bytes,
-            nodes=len(nodes),
-            nodes_ready=ready,
+            nodes=self._cache.count("nodes"),
+            nodes_ready=self._ready_nodes,
             leader=next((member.member.name for member in member_statuses if member.leads), ""),
             members=[members.to_message(member) for member in member_statuses],
             format=formats.current(self._engine.row),
