@@ -1,7 +1,7 @@
 """Time slices: how long a piece of work may hold the control node's event loop.
 
 Everything on a control node shares one event loop, so long work stops when its slice is used up
-and lets other tasks run. All slice lengths of the control node are defined here.
+and lets other tasks run. The slice lengths are defined here, except for those of the transport.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ Item = TypeVar("Item")
 SLICE_S = 0.002
 """The ordinary slice: controllers, scheduler, planning, admission and the preparation of writes."""
 SERVING_SLICE_S = 0.003
-"""The slice for serving clients: reading and encoding lists, and TLS handshakes."""
+"""The slice for serving clients: reading and encoding lists."""
 STORE_SLICE_S = 0.004
 """The slice for the store: stepping Raft messages, applying changes and reloading the cache."""
 

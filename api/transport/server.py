@@ -20,6 +20,8 @@ import grpc
 import structlog
 
 from holdfast.api.transport import metadata
+from holdfast.api.transport.acceptor import Acceptor, ProtocolFactory, close_all
+from holdfast.api.transport.handshakes import HandshakeQueue
 from holdfast.api.transport.http2.connection import Http2Connection
 from holdfast.api.transport.http2.events import (
     DataReceived,
@@ -29,10 +31,11 @@ from holdfast.api.transport.http2.events import (
 )
 from holdfast.api.transport.link import Http2Link
 from holdfast.api.transport.messages import MessageError
+from holdfast.api.transport.pacing import CallPacer
 from holdfast.api.transport.servercall import ServerCall
 
 HANDSHAKE_TIMEOUT_S = 10.0
-BACKLOG = 1024
+BACKLOG = 4096
 HANDLERS_END_S = 2.0
 """How long `stop` waits for cancelled handlers. Any that keep running are logged."""
 
@@ -63,6 +66,7 @@ class GrpcServer:
     """A gRPC server on any number of addresses. Add handlers, then `listen`, and finally `stop`."""
 
     def __init__(self, bounds: GrpcServerLimits = GrpcServerLimits()) -> None:  # noqa: B008  # immutable
+        self.pacer = CallPacer()
         self._limits = bounds
         self._generic: list[grpc.GenericRpcHandler] = []
         self._methods: dict[str, Any] = {}
@@ -71,7 +75,8 @@ class GrpcServer:
         self._handshaking: weakref.WeakSet[Http2Link] = (
             weakref.WeakSet()
         )  # links still in the TLS handshake
-        self._listeners: list[asyncio.Server] = []
+        self._handshake_queues: list[HandshakeQueue] = []
+        self._listeners: list[Acceptor] = []
         self._ended = asyncio.Event()  # set when `stop` has finished
         self._all_ended = asyncio.Event()  # set when no handler is left
         self._idle: asyncio.Event | None = None  # during `stop`: set when no link is left
@@ -91,17 +96,20 @@ class GrpcServer:
         Port 0 picks a free port. Raises OSError if the address cannot be bound.
         """
         loop = asyncio.get_running_loop()
-        options: dict[str, Any] = {"ssl": tls, "backlog": BACKLOG}
+        accept: ProtocolFactory = self._link
         if tls is not None:
-            options["ssl_handshake_timeout"] = HANDSHAKE_TIMEOUT_S
+            accept = HandshakeQueue(tls, self._link, HANDSHAKE_TIMEOUT_S)
+            self._handshake_queues.append(accept)
         if address.startswith("unix:"):
             path = address.removeprefix("unix:")
-            server = await loop.create_unix_server(self._link, path, **options)
+            server = await loop.create_unix_server(accept, path, start_serving=False)
         else:
             host, _, port = address.rpartition(":")
-            server = await loop.create_server(self._link, host.strip("[]"), int(port), **options)
+            server = await loop.create_server(
+                accept, host.strip("[]"), int(port), start_serving=False
+            )
             address = f"{host}:{server.sockets[0].getsockname()[1]}"
-        self._listeners.append(server)
+        self._listeners.append(Acceptor(server, accept, BACKLOG))
         return address
 
     async def stop(self, grace_s: float | None = None) -> None:
@@ -112,15 +120,8 @@ class GrpcServer:
         """
         if self._idle is None:
             self._idle = asyncio.Event()
-        # A connection that was just accepted becomes a link in the next loop iteration, and asyncio
-        # leaks it if the listener is closed by then. So first only stop accepting.
         listeners, self._listeners = self._listeners, []
-        for listener in listeners:
-            for accepting in listener.sockets:
-                asyncio.get_running_loop().remove_reader(accepting.fileno())
-        await asyncio.sleep(0)
-        for listener in listeners:
-            listener.close()
+        await close_all(listeners)
         for link in list(self._links):
             link.drain()
         if self._links and grace_s:
@@ -133,6 +134,8 @@ class GrpcServer:
             for call in list(link.streams.values()):
                 assert isinstance(call, ServerCall)
                 call.end(grpc.StatusCode.UNAVAILABLE, "the server is stopping")
+        for queue in self._handshake_queues:
+            queue.close()
         links = [*self._links, *self._handshaking]
         for link in links:
             link.close("the server is stopping")

@@ -1,7 +1,8 @@
 """The server side of one gRPC call, which its handler sees as a grpc.aio ServicerContext.
 
 The handler of a method with a single request starts once that request is complete. A handler with a
-request stream starts immediately. However the handler ends, the client gets exactly one status.
+request stream does not wait for it. Both may wait for their turn (see `pacing`). However the
+handler ends, the client gets exactly one status.
 
 A link (`Http2Link`) is one HTTP/2 connection on an asyncio transport.
 """
@@ -29,6 +30,7 @@ from holdfast.api.transport.metadata import (
     metadata_fields,
     status_fields,
 )
+from holdfast.api.transport.pacing import CallPacer
 from holdfast.api.transport.stream import CallStream
 
 BACKLOG_BYTES_MAX = 64 << 20
@@ -48,6 +50,8 @@ log = structlog.get_logger()
 
 class HandlerTracker(Protocol):
     """The part of the server that calls use."""
+
+    pacer: CallPacer
 
     def handler_started(self, task: Task[None], link: Http2Link) -> None:
         """Keep a reference to a handler's task until it finishes."""
@@ -74,6 +78,7 @@ class ServerCall(CallStream):
         "_handler",
         "_head_sent",
         "_status",
+        "_submitted",
         "_tracker",
         "_trailing",
         "request",
@@ -93,6 +98,7 @@ class ServerCall(CallStream):
         self.task: Task[None] | None = None
         self._tracker = tracker
         self._handler: Any = None
+        self._submitted = False  # the handler has started, or waits for its turn
         self._head_sent = False
         self._finished = False  # the status was sent, or the client is gone
         self._deadline: asyncio.TimerHandle | None = None
@@ -111,7 +117,7 @@ class ServerCall(CallStream):
         if self.link.connection.unsent_bytes > BACKLOG_BYTES_MAX:
             self.end(grpc.StatusCode.RESOURCE_EXHAUSTED, "read the replies to earlier calls first")
         elif handler.request_streaming:
-            self._start(self._run_streaming(None))
+            self.maybe_start()
 
     @property
     def is_streaming(self) -> bool:
@@ -120,9 +126,19 @@ class ServerCall(CallStream):
         return handler is not None and (handler.request_streaming or handler.response_streaming)
 
     def maybe_start(self) -> None:
-        """Start the handler of a single-request method, if the request is complete."""
+        """Have the handler started, unless it waits for a single request that is incomplete."""
         handler = self._handler
-        if handler is None or self.task is not None or not self.over or self._finished:
+        if handler is None or self._submitted or self._finished:
+            return
+        if self.over or handler.request_streaming:
+            self._submitted = True
+            self._tracker.pacer.submit(self)
+
+    def start(self) -> None:
+        """Start the handler. Only the pacer calls this."""
+        handler = self._handler
+        if handler.request_streaming:
+            self._start(self._run_streaming(None))
             return
         data = self.take()
         if data is None:
@@ -368,6 +384,8 @@ class ServerCall(CallStream):
 
     def _close(self) -> None:
         self._finished = True
+        if self.task is None:
+            self._tracker.pacer.withdraw(self)
         if self._deadline is not None:
             self._deadline.cancel()
         self.link.forget(self.number)

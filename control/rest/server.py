@@ -21,13 +21,14 @@ from multidict import CIMultiDict, CIMultiDictProxy
 
 from holdfast.api import traceparent
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.transport.acceptor import Acceptor, ProtocolFactory, close_all, serve_socket
+from holdfast.api.transport.handshakes import HandshakeQueue
 from holdfast.control.access.impersonation import PREFIX
 from holdfast.control.access.request_credentials import RequestCredentials, canonical_authorization
 from holdfast.control.audit.auditor import Auditor
 from holdfast.control.rest import statuses
 from holdfast.control.rest.handler import ApiServerHandler, empty_body
 from holdfast.control.rest.http.connections import ServerConnection
-from holdfast.control.rest.http.handshakes import HandshakeQueue
 from holdfast.control.rest.http.parser import IncomingRequest
 from holdfast.control.rest.http.sender import send
 from holdfast.control.rest.http.upgrades import upgrade
@@ -52,7 +53,6 @@ _UNREADABLE = IncomingRequest(
 """The stand-in request for responding to bytes that cannot be parsed."""
 
 
-ProtocolFactory = Callable[[], asyncio.Protocol]
 Divert = Callable[[ServerConnection, IncomingRequest, RequestCredentials], Awaitable[bool]]
 """Gets each request before the handler does, and returns True if it has answered the request."""
 
@@ -73,7 +73,7 @@ class RestServer:
         self._serving: dict[ServerConnection, asyncio.Task[None]] = {}
         # The credentials of the callers of watches and streams.
         self._long_running: dict[ServerConnection, RequestCredentials] = {}
-        self._listeners: list[asyncio.Server] = []
+        self._listeners: list[Acceptor] = []
         self._handshakes: HandshakeQueue | None = None
         self._stopped = False
         self._adopting: set[asyncio.Task[object]] = set()
@@ -98,18 +98,16 @@ class RestServer:
         protocol_factory = partial(ServerConnection, self._serve, self._handler.clock)
         self._handshakes = None if tls is None else HandshakeQueue(tls, protocol_factory)
         accept: ProtocolFactory = self._handshakes or protocol_factory
-        create_server = partial(
-            asyncio.get_running_loop().create_server,
-            partial(dispatch, accept) if dispatch else accept,
-        )
+        if dispatch is not None:
+            accept = partial(dispatch, accept)
+        bind = partial(asyncio.get_running_loop().create_server, accept, start_serving=False)
         try:
             for host, port in addresses:
-                self._listeners.append(await create_server(host, port, backlog=BACKLOG))
+                self._listeners.append(Acceptor(await bind(host, port), accept, BACKLOG))
             if floating is not None:
                 host, port = floating
-                self._listeners.append(
-                    await create_server(sock=_bind_nonlocal(floating), backlog=BACKLOG)
-                )
+                server = await bind(sock=_bind_nonlocal(floating))
+                self._listeners.append(Acceptor(server, accept, BACKLOG))
         except OSError as error:
             await self.stop()
             reason = "the port is taken" if error.errno == errno.EADDRINUSE else error.strerror
@@ -123,7 +121,7 @@ class RestServer:
         serve = partial(self._serve, credentials=credentials)
         plain = partial(ServerConnection, serve, self._handler.clock)
         factory = plain if credentials or self._handshakes is None else self._handshakes
-        task = asyncio.create_task(_connect(factory, client))
+        task = asyncio.create_task(serve_socket(factory, client))
         self._adopting.add(task)
         task.add_done_callback(self._adopting.discard)
 
@@ -144,8 +142,8 @@ class RestServer:
     async def stop(self) -> None:
         """Stop the server, giving requests in progress STOP_S to finish."""
         self._stopped = True
-        while self._listeners:
-            self._listeners.pop().close()
+        listeners, self._listeners = self._listeners, []
+        await close_all(listeners)
         if self._handshakes is not None:
             self._handshakes.close()
         serving = dict(self._serving)
@@ -236,13 +234,6 @@ class RestServer:
             with continue_trace(request.headers[traceparent.HEADER]):
                 return await self._handler.handle(request, read_body)
         return await self._handler.handle(request, read_body)
-
-
-async def _connect(factory: ProtocolFactory, client: socket.socket) -> None:
-    try:
-        await asyncio.get_running_loop().connect_accepted_socket(factory, client)
-    except OSError:  # the client has disconnected
-        client.close()
 
 
 def _bind_nonlocal(address: tuple[str, int]) -> socket.socket:

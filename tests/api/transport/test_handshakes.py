@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 import ssl
+import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -13,8 +15,7 @@ import pytest
 import uvloop
 
 from bench.transport import certify
-from holdfast.control.rest.http import handshakes as module
-from holdfast.control.rest.http.handshakes import HandshakeQueue
+from holdfast.api.transport.handshakes import HANDSHAKE_S, OVERLOADED_S, HandshakeQueue
 
 pytestmark = pytest.mark.parametrize("loop", [asyncio.new_event_loop, uvloop.new_event_loop])
 
@@ -34,12 +35,14 @@ class _Echo(asyncio.Protocol):
 
 
 @contextlib.asynccontextmanager
-async def listen(folder: Path) -> AsyncIterator[tuple[int, ssl.SSLContext]]:
+async def listen(
+    folder: Path, timeout_s: float = HANDSHAKE_S
+) -> AsyncIterator[tuple[int, ssl.SSLContext]]:
     """Run a TLS echo server, and yield its port and a client context that trusts it."""
     certify(folder)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(folder / "cert.pem", folder / "key.pem")
-    handshakes = HandshakeQueue(tls, _Echo)
+    handshakes = HandshakeQueue(tls, _Echo, timeout_s)
     listener = await asyncio.get_running_loop().create_server(handshakes, "127.0.0.1", 0)
     port = listener.sockets[0].getsockname()[1]
     yield port, ssl.create_default_context(cafile=folder / "cert.pem")
@@ -91,12 +94,58 @@ def test_stalled_or_failed_handshakes_do_not_block_others(
     assert not caplog.records
 
 
-def test_silent_connection_is_closed(
-    tmp_path: Path, loop: Any, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_silent_connection_is_closed(tmp_path: Path, loop: Any) -> None:
     async def stay_silent() -> None:
-        async with listen(tmp_path) as (port, _):
+        async with listen(tmp_path, timeout_s=0.01) as (port, _):
             await wait_until_closed(*await asyncio.open_connection("127.0.0.1", port))
 
-    monkeypatch.setattr(module, "HANDSHAKE_S", 0.01)
     run(loop, stay_silent())
+
+
+def client_hello(name: str) -> bytes:
+    """Return the first bytes that a TLS client sends to the server of this name."""
+    outgoing = ssl.MemoryBIO()
+    client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(
+        ssl.MemoryBIO(), outgoing, server_hostname=name
+    )
+    with contextlib.suppress(ssl.SSLWantReadError):
+        client.do_handshake()
+    return outgoing.read()
+
+
+def test_overloaded_queue_serves_the_newest_and_skips_clients_that_left(
+    tmp_path: Path, loop: Any
+) -> None:
+    served: list[str] = []
+
+    def record(_socket: Any, name: str | None, _context: Any) -> None:
+        time.sleep(0.01 if served else OVERLOADED_S + 0.05)
+        served.append(name or "")
+        if len(served) == 1:
+            clients.pop("c").close()
+
+    async def connect_at_once() -> None:
+        running = asyncio.get_running_loop()
+        queue = HandshakeQueue(tls, _Echo)
+        for name in "abcdef":
+            clients[name], accepted = socket.socketpair()
+            _, handshake = await running.connect_accepted_socket(queue, accepted)
+            handshakes[name] = handshake
+        for name, handshake in handshakes.items():
+            handshake.data_received(client_hello(name))
+        async with asyncio.timeout(10):
+            while "b" not in served:  # noqa: ASYNC110 - no event to wait for
+                await asyncio.sleep(0.01)
+        queue.close()
+        await asyncio.sleep(0)
+
+    certify(tmp_path)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(tmp_path / "cert.pem", tmp_path / "key.pem")
+    tls.sni_callback = record
+    clients: dict[str, socket.socket] = {}
+    handshakes: dict[str, Any] = {}
+    run(loop, connect_at_once())
+    for client in clients.values():
+        client.close()
+    assert served == ["a", "f", "e", "d", "b"]
