@@ -11,14 +11,14 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from holdfast.control.cache import CacheEventType, CacheUpdate
 from holdfast.control.timeslice import SLICE_S
 
 if TYPE_CHECKING:
-    from holdfast.control.cache import Cache
+    from holdfast.control.cache import Cache, CacheEntry
 
 BATCH_MAX = 32
 """How many updates of one commit are delivered together: few enough to fit into a time slice, and
@@ -26,6 +26,16 @@ enough to share the work that is the same for all of them."""
 
 UpdateHandler = Callable[[str, "Sequence[CacheUpdate]"], None]
 """Receives a resource name and updates of that resource, in order. It must not raise."""
+_Batch = tuple[str, "Sequence[CacheUpdate]"]
+
+
+def _as_added(listed: list[tuple[str, list[CacheEntry]]]) -> Iterator[_Batch]:
+    """Yield existing objects as ADDED updates, which are created only when they are needed."""
+    added = CacheEventType.ADDED
+    for resource, entries in listed:
+        for start in range(0, len(entries), BATCH_MAX):
+            batch = entries[start : start + BATCH_MAX]
+            yield resource, [CacheUpdate(added, None, entry, entry.revision) for entry in batch]
 
 
 class Informer:
@@ -36,7 +46,9 @@ class Informer:
         self._cache = cache
         self._resources = tuple(resources)
         self._handler = handler
-        self._waiting: deque[tuple[str, Sequence[CacheUpdate]]] = deque()
+        # The objects that existed at the start. They precede `_waiting`.
+        self._existing: Iterator[_Batch] = iter(())
+        self._waiting: deque[_Batch] = deque()
         self._unsubscribes: list[Callable[[], None]] = []  # empty unless the loop runs
         self._tasks: dict[asyncio.Task[None], None] = {}
 
@@ -92,29 +104,23 @@ class Informer:
     def _subscribe(self) -> None:
         """Queue the existing objects and subscribe to changes, with no await in between."""
         assert not self._unsubscribes, "the informer is already running"
+        self._existing = _as_added([(name, self._cache.list(name)) for name in self._resources])
         for resource in self._resources:
-            listener = self._listener(resource)
-            existing = self._cache.list(resource)
-            listener(
-                [
-                    CacheUpdate(CacheEventType.ADDED, None, entry, entry.revision)
-                    for entry in existing
-                ]
-            )
-            self._unsubscribes.append(self._cache.subscribe(resource, listener))
+            self._unsubscribes.append(self._cache.subscribe(resource, self._listener(resource)))
 
     def _unsubscribe(self) -> None:
         for unsubscribe in self._unsubscribes:
             unsubscribe()
         self._unsubscribes.clear()
+        self._existing = iter(())
         self._waiting.clear()
 
     async def _drain(self) -> None:
         """Deliver all queued updates in time slices. On return the consumer has caught up."""
         time = asyncio.get_running_loop().time
         until = time() + SLICE_S
-        while self._waiting:
-            self._handler(*self._waiting.popleft())
+        while batch := next(self._existing, None) or (self._waiting and self._waiting.popleft()):
+            self._handler(*batch)
             if time() >= until:
                 await asyncio.sleep(0)
                 until = time() + SLICE_S

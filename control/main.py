@@ -161,6 +161,7 @@ class ControlNode:
         self.engine = EncryptingEngine(self._store.engine, cipher)
         self._encryption = DataKeyManager(self.engine, secrets.token_bytes)
         self.cache = Cache(self.engine)
+        self._store.scale_timeouts(self.cache)
         self._records = Observability(config, self.cache, time.time, random.Random())  # noqa: S311
         self._revocations = Revocations(self.engine, self.cache)
         self._accounts = ServiceAccountTokens(self.engine, self.cache, time.time, self._rng)

@@ -159,6 +159,9 @@ class EtcdBackend:
         """Return whether this control node is a quorum by itself: never, because it needs etcd."""
         return False
 
+    def scale_timeouts(self, _cache: Cache) -> None:
+        """Do nothing, because the leader holds a lease in etcd, whose duration is fixed."""
+
     def member_source(self, _cache: Cache) -> EtcdBackend:
         """Return the object that reports changes of the member list."""
         return self

@@ -17,6 +17,7 @@ from holdfast.control.access.ca import CertificateAuthority
 from holdfast.control.access.listeners import ServerCertificate
 from holdfast.control.cache import Cache
 from holdfast.control.cluster import joiner, marker, peers
+from holdfast.control.cluster.election_timeout import timeout_factor
 from holdfast.control.cluster.joiner import JoinResult
 from holdfast.control.config import DEFAULT_NAME, ControlConfig
 from holdfast.control.raft.wire.transport import GrpcRaftTransport
@@ -100,6 +101,12 @@ class RaftBackend:
     def alone(self) -> bool:
         """Return whether this control node is a quorum by itself."""
         return self.engine.alone
+
+    def scale_timeouts(self, cache: Cache) -> None:
+        """Let the election timeout follow the number of nodes and pods in the cache."""
+        self.engine.timeout_factor = lambda: timeout_factor(
+            cache.count("nodes"), cache.count("pods")
+        )
 
     def member_source(self, cache: Cache) -> Cache:
         """Return the object that reports changes of the member list: with Raft, the cache."""

@@ -86,6 +86,10 @@ class RawNode:
         """Advance the logical clock by one tick."""
         self.raft.tick()
 
+    def send_heartbeats(self) -> None:
+        """Send heartbeats now, if this node is the leader."""
+        self.raft.step(RaftMessage(MessageType.SEND_HEARTBEATS))
+
     def campaign(self) -> None:
         """Start an election now, if this node is eligible."""
         self.raft.step(RaftMessage(MessageType.HUP))

@@ -54,6 +54,11 @@ STALL_S = 1.0
 """A longer gap between two evaluations means that the leader's own event loop stalled."""
 GRACE_S = 10.0
 """How long a node that has had no session in this term has to find the leader."""
+GRACE_INTERVALS = 5
+"""The grace period is at least this many heartbeat intervals, so it grows with the cluster.
+
+A new leader needs a few milliseconds for each node that reconnects.
+"""
 
 
 def interval_s(nodes: int) -> float:
@@ -138,11 +143,15 @@ class LivenessMonitor:
     _evaluated_at: float | None = None
     _suspended_since: float | None = None
 
-    def expect(self, name: str, now: float) -> None:
-        """Start tracking a Node, which is lost unless it sends a heartbeat within `GRACE_S`."""
+    def expect(self, name: str, now: float, nodes: int = 0) -> None:
+        """Start tracking a Node, which is lost unless it sends a heartbeat in its grace period.
+
+        `nodes` is the number of nodes that have to find the leader at the same time.
+        """
         if name not in self._nodes:
-            grace_s = max(GRACE_S, self.silent_s)
-            node = self._nodes[name] = _Node(now, grace_s, GRACE_S / 2)
+            connecting_s = max(GRACE_S, GRACE_INTERVALS * interval_s(nodes))
+            grace_s = max(connecting_s, self.silent_s)
+            node = self._nodes[name] = _Node(now, grace_s, connecting_s / 2)
             self._set_deadline(name, node, now + grace_s)
 
     def forget(self, name: str) -> None:

@@ -223,8 +223,9 @@ class NodeSessions:
         """Monitor nodes until cancelled, and then end all sessions. Commits carry `term`."""
         now = asyncio.get_running_loop().time()
         self._reset(term, now)
-        for entry in self._cache.list("nodes"):
-            self._liveness.expect(entry.key.name, now)
+        nodes = self._cache.list("nodes")
+        for entry in nodes:
+            self._liveness.expect(entry.key.name, now, len(nodes))
         self._slices_changed(
             [
                 CacheUpdate(CacheEventType.ADDED, None, slice_entry, slice_entry.revision)

@@ -105,6 +105,8 @@ class RaftEngine:
         """
         self.disk = FileDisk(location) if isinstance(location, Path) else location
         self.transport: RaftTransport = transport or NullTransport()
+        self.timeout_factor: Callable[[], int] = lambda: 1
+        """Returns the factor of the election timeout, as in `DriverConfig`."""
         self._randomness = randomness
         self._cluster_id = cluster_id
         self._options = options or RaftEngineOptions()
@@ -152,7 +154,9 @@ class RaftEngine:
 
     async def _begin(self, store: OpenStore) -> None:
         """Build and start the components. A sole voter also waits until it is the leader."""
-        driver_config = DriverConfig(store.member, self._randomness, self._options.tuning)
+        driver_config = DriverConfig(
+            store.member, self._randomness, self._options.tuning, lambda: self.timeout_factor()
+        )
         await store.writer.run(snapshot_tables.abandon_incomplete)
         self._was_leader = False
         self._components = components = EngineComponents(

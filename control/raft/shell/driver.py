@@ -257,8 +257,8 @@ class RaftDriver:
                 self._wake.clear()
                 self._drain_inbox(loop.time)
                 if timer.due:
-                    self._tick()
-                    timer.reschedule(SOLE_TICK_INTERVALS if self._leads_alone() else 1)
+                    self._tick(is_late=timer.is_late)
+                    timer.reschedule(self._tick_intervals())
                 self._process_ready()
                 if self._inbox:
                     self._wake.set()
@@ -273,13 +273,20 @@ class RaftDriver:
             if not self._paused:
                 self._step(message)
 
-    def _leads_alone(self) -> bool:
-        return self.view.leads and len(self._node.raft.tracker.progress) == 1
+    def _tick_intervals(self) -> int:
+        """Return the number of intervals until the next tick. Elections are never slowed down."""
+        if self.view.leads and len(self._node.raft.tracker.progress) == 1:
+            return SOLE_TICK_INTERVALS
+        return 1 if self.view.leader == NONE else self._setup.timeout_factor()
 
-    def _tick(self) -> None:
-        if not self._paused:
-            self._node.tick()
-            self._reads.tick()
+    def _tick(self, *, is_late: bool) -> None:
+        if self._paused:
+            return
+        self._node.tick()
+        self._reads.tick()
+        if is_late and self._node.raft.heartbeat_elapsed:
+            # A busy leader misses ticks, but its followers do not, and they would depose it.
+            self._node.send_heartbeats()
 
     def _step(self, message: RaftMessage) -> None:
         try:

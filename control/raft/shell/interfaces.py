@@ -204,3 +204,8 @@ class DriverConfig:
     member: int
     randomness: Randomness
     tuning: RaftTuning = RaftTuning()
+    timeout_factor: Callable[[], int] = lambda: 1
+    """Returns by how much the election timeout and the heartbeat interval are longer at present.
+
+    The factor applies only while the member knows a leader.
+    """

@@ -24,6 +24,11 @@ class TickTimer:
         self._next_tick_at = self._loop.time() + tick_s
         self._timer = self._loop.call_at(self._next_tick_at, self._fire)
 
+    @property
+    def is_late(self) -> bool:
+        """Whether the due tick is late by a whole interval, so that a tick was missed."""
+        return self._loop.time() - self._next_tick_at >= self._tick_s
+
     def reschedule(self, intervals: int = 1) -> None:
         """Schedule the next tick `intervals` after the last, or one from now if that is past."""
         self.due = False

@@ -6,7 +6,8 @@ The driver is the asyncio layer that ticks the Raft core and performs its disk w
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+import time
+from collections.abc import AsyncIterator, Callable, Sequence
 from random import Random
 
 import pytest
@@ -179,17 +180,36 @@ class RecordingMachine:
         raise error
 
 
+class RecordingTransport(NullTransport):
+    """A transport that keeps the messages that it is given."""
+
+    def __init__(self) -> None:
+        self.sent: list[RaftMessage] = []
+
+    def send(self, messages: Sequence[RaftMessage]) -> None:
+        self.sent += messages
+
+    def count(self, kind: MessageType) -> int:
+        return sum(message.type is kind for message in self.sent)
+
+
 class IsolatedDriver:
     """A running driver for one member, without a network. `pace` overrides the default tuning."""
 
-    def __init__(self, voters: Sequence[int] = (1,), pace: RaftTuning | None = None) -> None:
+    def __init__(
+        self,
+        voters: Sequence[int] = (1,),
+        pace: RaftTuning | None = None,
+        timeout_factor: Callable[[], int] = lambda: 1,
+    ) -> None:
         self.log = Log()
         self.log.apply_snapshot(RaftSnapshot(1, 1, ConfState(voters=tuple(voters))))
         self.log.set_hard_state(HardState(1, 0, 1))
         self.disk, self.state_machine = Disk(self.log), RecordingMachine(self.log)
-        setup = DriverConfig(1, Random(1).randrange, pace or RaftTuning())
+        setup = DriverConfig(1, Random(1).randrange, pace or RaftTuning(), timeout_factor)
+        self.transport = RecordingTransport()
         self.driver = RaftDriver(
-            setup, self.log, self.disk, self.state_machine, NullTransport(), self.state_machine
+            setup, self.log, self.disk, self.state_machine, self.transport, self.state_machine
         )
         self.tasks = [asyncio.create_task(job()) for job in self.driver.jobs]  # type: ignore[arg-type,var-annotated]
 
@@ -292,3 +312,36 @@ async def test_messages_beyond_the_inbox_limit_are_dropped() -> None:
     isolated.driver.halt()
     await asyncio.gather(*isolated.tasks)
     assert isolated.driver.view.term == 4
+
+
+async def test_busy_leader_sends_heartbeats_although_it_misses_ticks() -> None:
+    pace = RaftTuning(tick_s=0.005, election_ticks=10_000, heartbeat_ticks=1_000)
+    isolated = IsolatedDriver(voters=(1, 2, 3), pace=pace)
+    isolated.driver.start()
+    isolated.driver.receive(RaftMessage(MessageType.TIMEOUT_NOW, to=1, sender=2, term=1))
+    async with asyncio.timeout(5):
+        await isolated.driver.wait_for_state(lambda view: view.role is RaftRole.CANDIDATE)
+        isolated.driver.receive(RaftMessage(MessageType.VOTE_RESP, to=1, sender=2, term=2))
+        await isolated.driver.wait_for_state(lambda view: view.role is RaftRole.LEADER)
+    for _ in range(10):
+        time.sleep(3 * pace.tick_s)  # noqa: ASYNC251 - a long iteration of the event loop
+        await asyncio.sleep(0)
+    assert isolated.transport.count(MessageType.HEARTBEAT) >= 4
+    isolated.driver.halt()
+    await asyncio.gather(*isolated.tasks)
+
+
+async def test_timeout_factor_delays_deposing_a_leader_but_not_an_election() -> None:
+    pace = RaftTuning(tick_s=0.002, election_ticks=5, heartbeat_ticks=1)
+    isolated = IsolatedDriver(voters=(1, 2, 3), pace=pace, timeout_factor=lambda: 10_000)
+    isolated.driver.start()
+    async with asyncio.timeout(5):
+        await isolated.driver.wait_for_state(lambda view: view.role is RaftRole.PRE_CANDIDATE)
+        isolated.driver.receive(RaftMessage(MessageType.HEARTBEAT, to=1, sender=2, term=2))
+        await isolated.driver.wait_for_state(lambda view: view.leader == 2)
+        await asyncio.sleep(10 * pace.election_ticks * pace.tick_s)
+        assert isolated.driver.view.leader == 2
+        isolated.driver.connection_refused(2)
+        await isolated.driver.wait_for_state(lambda view: view.role is RaftRole.PRE_CANDIDATE)
+    isolated.driver.halt()
+    await asyncio.gather(*isolated.tasks)

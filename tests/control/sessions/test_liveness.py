@@ -243,6 +243,13 @@ def test_node_without_a_session_gets_a_grace_period() -> None:
     assert cluster.lost == ["late"]
 
 
+@pytest.mark.parametrize(("nodes", "grace_s"), [(2_000, GRACE_S), (5_000, 40.0)])
+def test_grace_period_grows_with_the_nodes_that_reconnect(nodes: int, grace_s: float) -> None:
+    monitor = LivenessMonitor()
+    monitor.expect("late", 0.0, nodes)
+    assert monitor.deadline() == grace_s
+
+
 def test_a_deleted_node_is_forgotten() -> None:
     cluster = Cluster(2)
     cluster.run(5)
