@@ -7,9 +7,10 @@ The steps are:
 3. For each namespace: run the before hooks, have the nodes save the volumes, run the after hooks.
 4. Commit the backup with its manifest. Only then does the status say Completed.
 
-Each result is stored in the status before the next step, and each step is safe to repeat. Losing
-leadership cancels the run and leaves the nodes' tasks to the next leader. Anything else that ends
-it early first stops those tasks, and then runs the after hooks that are owed.
+Steps 2 and 3 overlap if there are no hooks and this leader has used the repositories before. Each
+result is stored in the status, and each step is safe to repeat. Losing leadership cancels the run
+and leaves the nodes' tasks to the next leader. Anything else that ends it early first stops those
+tasks, and then runs the after hooks that are owed.
 """
 
 from __future__ import annotations
@@ -44,6 +45,8 @@ if TYPE_CHECKING:
     from holdfast.control.backups.repository import OpenedRepository
     from holdfast.control.backups.term import BackupTerm
     from holdfast.control.cache import CacheEntry
+
+    _Selection = Sequence[tuple[Kind, Sequence[CacheEntry]]]
 
 NODES_AT_ONCE_MAX = 8
 PREPARED_MAX = 10_000
@@ -131,15 +134,33 @@ class BackupRun:
             )
             if committed is not None:
                 return committed
+        selected = None
         if not backup.status.objectsSnapshot:
-            await progress.retrying(self._save_objects)
+            selected = await progress.retrying(self._select_objects)
+        saving_objects = asyncio.create_task(self._save_selected(selected))
+        try:
+            return await self._save_and_commit(saving_objects)
+        finally:
+            saving_objects.cancel()
+            await asyncio.gather(saving_objects, return_exceptions=True)
+
+    async def _save_and_commit(self, saving_objects: asyncio.Task[None]) -> Backup | None:
+        backup, progress = self._backup, self._progress
         with_hooks = {backups.hook_namespace(backup.spec, hook) for hook in backup.spec.hooks}
         namespaces = sorted(with_hooks | {item.namespace for item in backup.status.volumes})
+        # Hooks and new repositories have effects, so they wait until the repository has worked.
+        if with_hooks or not all(map(self._is_prepared, namespaces)):
+            await saving_objects
         async with prepared_commit(self._repository, backup) as commit:
-            for namespace in namespaces:
-                await self._save_namespace(namespace)
-                if progress.has_failed:  # An after command has failed.
-                    return None
+            try:
+                for namespace in namespaces:
+                    await self._save_namespace(namespace)
+                    if progress.has_failed:  # An after command has failed.
+                        return None
+            except BackupFailedError:
+                await saving_objects  # If the repository is at fault, its error is more precise.
+                raise
+            await saving_objects
             progress.describe("committing the backup")
             final = progress.finished()
             await progress.retrying(lambda: commit(final))
@@ -175,7 +196,8 @@ class BackupRun:
         if ready is None or ready.status != "True":  # Otherwise its worker has just listed it.
             await self._repository().open()
 
-    async def _save_objects(self) -> None:
+    async def _select_objects(self) -> _Selection:
+        """Return the objects at this revision, and list their claims in the status."""
         cache, backup, status = self._term.cache, self._backup, self._backup.status
         if problem := archive.scope_problem(cache, backup.spec.namespaces):
             raise BackupFailedError(problem)
@@ -187,19 +209,10 @@ class BackupRun:
             raise BackupFailedError(f"{message}: divide the namespaces among several backups")
         status.id = backup.metadata.uid.replace("-", "")
         status.cluster = backups.cluster_uid(cache)
-        status.startTime.seconds = int(self._term.clock())
-        self._progress.describe("saving the objects")
-        await self._progress.store()  # With the ID, deleting the Backup finds its snapshots.
-        repository, tags = self._repository(), manifest.tags(backup)
-        try:
-            snapshot = await repository.save(partial(_encode, selected), archive.FILE_NAME, tags)
-        except ResticError:
-            await repository.open()  # Its error is more precise.
-            raise
-        if not backup.spec.namespaces:
-            await self._save_cluster_file(repository)
-        status.objectsSnapshot = snapshot
+        status.startTime.seconds = status.startTime.seconds or int(self._term.clock())
         status.objects = sum(len(entries) for entries in by_resource.values())
+        # An earlier leader may have listed other claims, and not saved the objects.
+        del status.namespaces[:], status.volumes[:], status.skipped[:]
         status.namespaces.extend(entry.key.name for entry in by_resource["namespaces"])
         for entry in all_claims:
             _, namespace, name = entry.key
@@ -209,6 +222,26 @@ class BackupRun:
                 )
             else:
                 status.volumes.add(namespace=namespace, claim=name)
+        self._progress.describe("saving the objects")
+        await self._progress.store()  # With the ID, deleting the Backup finds its snapshots.
+        return selected
+
+    async def _save_selected(self, selected: _Selection | None) -> None:
+        """Save the selected objects. None means that an earlier leader has saved them."""
+        if selected is not None:
+            await self._progress.retrying(partial(self._save_objects, selected))
+
+    async def _save_objects(self, selected: _Selection) -> None:
+        backup = self._backup
+        repository, tags = self._repository(), manifest.tags(backup)
+        try:
+            snapshot = await repository.save(partial(_encode, selected), archive.FILE_NAME, tags)
+        except ResticError:
+            await repository.open()  # Its error is more precise.
+            raise
+        if not backup.spec.namespaces:
+            await self._save_cluster_file(repository)
+        backup.status.objectsSnapshot = snapshot
         await self._progress.store()
 
     async def _save_cluster_file(self, repository: OpenedRepository) -> None:
@@ -242,6 +275,14 @@ class BackupRun:
             self._term.prepared.pop((self._backup.spec.repository, namespace), None)
             raise
         await self._hooks.finish(namespace)
+
+    def _is_prepared(self, namespace: str) -> bool:
+        """Return whether this leader has opened the namespace's repository with its settings."""
+        name = self._backup.spec.repository
+        prepared = self._term.prepared.get((name, namespace))
+        with contextlib.suppress(ApiError):  # The steps that need the settings report it.
+            return prepared == access.settings(self._term.cache, name)
+        return False
 
     async def _prepare_volumes(self, namespace: str) -> None:
         name, prepared = self._backup.spec.repository, self._term.prepared
@@ -350,9 +391,7 @@ def _record_result(volume: BackupVolumeStatus, node: str, result: VolumeBackupRe
         volume.warning = operations.printable(result.warning)[:WARNING_CHARACTERS_MAX]
 
 
-async def _encode(
-    selected: Sequence[tuple[Kind, Sequence[CacheEntry]]],
-) -> AsyncGenerator[bytes, None]:
+async def _encode(selected: _Selection) -> AsyncGenerator[bytes, None]:
     slices, chunk = Slices(), bytearray()
     for kind, entries in selected:
         for entry in entries:

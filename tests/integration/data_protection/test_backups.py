@@ -160,17 +160,26 @@ def test_a_new_leader_resumes_a_backup_without_repeating_a_hook(lab: Cluster) ->
 
 
 @pytest.mark.parametrize(
-    ("victim", "step"), [("leader", "objects"), ("leader", "volumes"), ("agent", "volumes")]
+    ("victim", "step"),
+    [
+        ("leader", "objects"),
+        ("leader", "volumes"),
+        ("agent", "volumes"),
+        ("leader", "objects-and-volumes"),
+        ("agent", "objects-and-volumes"),
+    ],
 )
 def test_a_killed_process_leaves_no_bad_backup(lab: Cluster, victim: str, step: str) -> None:
     until(lambda: len(lab.pids("holdfast.control")) == 3, "all control nodes run", WAIT_S)
     name = f"{victim}-{step}"
+    if step == "objects-and-volumes":  # A leader that has used the repository saves both at once.
+        backup(lab, "create", f"before-{name}", "-n", "shop")
     pid = pid_of(lab, leader(lab)) if victim == "leader" else lab.pids("holdfast.node")[0]
     backup(lab, "create", name, "-n", "shop", "--no-wait")
 
     def has_reached_step() -> bool:
         status = status_of(lab, name)
-        return "id" in status if step == "objects" else "objectsSnapshot" in status
+        return "objectsSnapshot" in status if step == "volumes" else "id" in status
 
     until(has_reached_step, f"the backup saves the {step}", WAIT_S)
     os.kill(pid, signal.SIGKILL)
