@@ -119,11 +119,16 @@ class Informer:
         """Deliver all queued updates in time slices. On return the consumer has caught up."""
         time = asyncio.get_running_loop().time
         until = time() + SLICE_S
-        while batch := next(self._existing, None) or (self._waiting and self._waiting.popleft()):
+        for batch in self._queued_batches():
             self._handler(*batch)
             if time() >= until:
                 await asyncio.sleep(0)
                 until = time() + SLICE_S
+
+    def _queued_batches(self) -> Iterator[_Batch]:
+        yield from self._existing
+        while self._waiting:
+            yield self._waiting.popleft()
 
     async def _sleep(self, timeout_s: float | None) -> None:
         if timeout_s is None:
