@@ -88,6 +88,10 @@ class AuditLogBackend:
         self._enqueued_bytes += size
         self._items.put(_Item(line, size))
 
+    def count_dropped(self, count: int) -> None:
+        """Count events that an API worker had to drop."""
+        self._overflowed += count
+
     def stop(self) -> None:
         """Flush the queue and stop the thread, blocking for at most STOP_S."""
         self._items.put(None)

@@ -122,6 +122,11 @@ class WorkerLink(asyncio.Protocol):
             if not self._transport.is_closing():
                 self._transport.write(_frame(messages))
 
+    @property
+    def backlog_bytes(self) -> int:
+        """The size of the frames that wait for the other end to read."""
+        return self._transport.get_write_buffer_size()
+
     async def drain(self) -> None:
         """Wait until the other end has read most of what was sent."""
         await self._writable.wait()

@@ -160,9 +160,9 @@ class WorkerServices:
         if (reservation := self._reservations.pop(ticket, None)) is not None:
             reservation.release()
 
-    def _audit(self, line: bytes) -> None:
+    def _audit(self, line: bytes, dropped_before: int) -> None:
         assert self._deps.audit_log is not None, "a worker audits only if its control process does"
-
+        self._deps.audit_log.count_dropped(dropped_before)
         self._deps.audit_log.put(lambda: line, len(line))
 
     def _note_certificate(self, certificate: bytes) -> None:

@@ -19,6 +19,7 @@ from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import resources_pb2 as wire
 from holdfast.api.side_work import log_failure
 from holdfast.control.audit import recording
+from holdfast.control.audit.log_backend import BYTES_WAITING_MAX
 from holdfast.control.cache.hub import WatchHub
 from holdfast.control.event_budget import EventBudget
 from holdfast.control.registry import Intent, IntentVerb, Registry, WriteResult
@@ -42,11 +43,19 @@ class WorkerAuditBackend:
 
     def __init__(self, link: WorkerLink) -> None:
         self._link = link
+        self._dropped = 0  # since the latest event that was sent
 
     def put(self, line: Callable[[], bytes], _size: int) -> None:
-        """Send an event at once, so that it outlives the worker if the response does."""
+        """Send an event at once, so that it outlives the worker if the response does.
+
+        The event is dropped if the control process is too far behind. The next one reports that.
+        """
+        if self._link.backlog_bytes > BYTES_WAITING_MAX:
+            self._dropped += 1
+            return
         with log_failure("audit event not written"):
-            self._link.notify("audit", line())
+            self._link.notify("audit", line(), self._dropped)
+            self._dropped = 0
             self._link.flush()
 
 
