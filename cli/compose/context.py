@@ -30,6 +30,8 @@ class ConvertOptions:
     """The built image of each service that has one."""
     users: Mapping[str, str] = field(default_factory=dict)
     """The "UID:GID" of each service whose `user` is a name that was looked up in its image."""
+    claim_sizes: Mapping[str, str] = field(default_factory=dict)
+    """The requested storage of each claim that the project already has."""
 
 
 @dataclass(slots=True)

@@ -51,6 +51,13 @@ class ProjectObject(NamedTuple):
         return self.kind in ("Job", "Deployment")
 
 
+def claim_sizes(objects: Sequence[ProjectObject]) -> dict[str, str]:
+    """Return the requested storage of each claim, by name."""
+    claims = (item for item in objects if item.kind == CLAIM)
+    requests = {item.name: item.message.spec.resources.requests for item in claims}
+    return {name: amounts.get("storage").string for name, amounts in requests.items()}
+
+
 def stop_order(objects: Sequence[ProjectObject]) -> list[list[ProjectObject]]:
     """Return the workloads in groups, each before the groups that it depends on."""
     workloads = {f"{item.kind.lower()}/{item.name}": item for item in objects if item.is_workload}

@@ -82,6 +82,7 @@ class ProjectStartup:
             self._nodes = (await self._client.list("nodes")).objects
         live = await cluster.objects()
         target = ConvertOptions(cluster.namespace, self._shares_files(), TOOLS_IMAGE)
+        target = replace(target, claim_sizes=inventory.claim_sizes(live))
         await self._check_ownership(_manifests(self._convert(target)))
         target = replace(target, images=await self._images(live))
         await self._create_namespace()

@@ -10,13 +10,14 @@ import json
 import posixpath
 import re
 
+from holdfast.api import quantity
 from holdfast.cli.compose import names, short_forms, support
 from holdfast.cli.compose.context import ComposeConversion, PodDraft, Tree, compact
 from holdfast.cli.compose.errors import invalid, located
 from holdfast.cli.compose.loader import COPY_BYTES_MAX, BoundFile
 
 CLAIM_SIZE = "1Gi"
-"""Compose volumes have no size. The built-in storage class does not enforce this one."""
+"""The size of a new volume without `driver_opts.size`."""
 TOOLS_DIRECTORY = "/.compose/tools"
 _ENGINE_SOCKETS = ("docker.sock", "podman.sock", "containerd.sock")
 _PRIVATE_PATH = re.compile(r"\.(env|key)\b|secret|passw|credential|token", re.IGNORECASE)
@@ -118,11 +119,25 @@ def _mount_tmpfs(pod: PodDraft, entry: str) -> None:
     _mount_memory(pod, target, size)
 
 
-def _claim(pod: PodDraft, origin: str, name: str, service: str = "") -> Tree:
-    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": CLAIM_SIZE}}}
+def _claim(pod: PodDraft, origin: str, name: str, service: str = "", size: str = "") -> Tree:
+    size = size or pod.conversion.options.claim_sizes.get(name, CLAIM_SIZE)
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
     pod.conversion.add(origin, "PersistentVolumeClaim", name, {"spec": spec}, service)
     pod.is_exclusive = True
     return {"persistentVolumeClaim": {"claimName": name}}
+
+
+def _declared_size(conversion: ComposeConversion, key: str, claim_name: str, text: str) -> str:
+    """Return the request for a volume's `driver_opts.size`. An existing claim never shrinks."""
+    option = f"volumes.{key}.driver_opts.size"
+    with located(f"{conversion.project.source}: {option}"):
+        if (size_bytes := short_forms.size_bytes(text)) <= 0:
+            raise ValueError(f'"{text}" is not a size above zero')
+    current = conversion.options.claim_sizes.get(claim_name, "0")
+    if size_bytes < quantity.to_int(current):
+        conversion.warn(option, f"ignored: the volume has {current}, and cannot shrink")
+        return current
+    return quantity.canonical(f"{-(-size_bytes // 1024)}Ki")
 
 
 def _mount_volume(pod: PodDraft, mount: Tree) -> Tree | None:
@@ -156,9 +171,11 @@ def _mount_volume(pod: PodDraft, mount: Tree) -> Tree | None:
         _mount(pod, {"nfs": {"server": server[1], "path": path}}, target, **options)
         return None
     else:
-        if driver:
-            pod.conversion.warn(f"volumes.{key}.driver_opts", "ignored: only bind and nfs work")
-        source = _claim(pod, f'the volume "{volume["name"]}"', name)
+        if driver.keys() - {"size"}:
+            reason = "ignored: only bind, nfs and size work"
+            pod.conversion.warn(f"volumes.{key}.driver_opts", reason)
+        size = _declared_size(pod.conversion, key, name, driver["size"]) if "size" in driver else ""
+        source = _claim(pod, f'the volume "{volume["name"]}"', name, size=size)
     return _mount(pod, source, target, **options)
 
 

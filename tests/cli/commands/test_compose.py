@@ -137,6 +137,38 @@ def test_published_ports_follow_the_file(local_cluster: Cluster, files: Path) ->
         assert "deployment.apps/dns unchanged" in again
 
 
+@pytest.mark.timeout(180)
+def test_a_volume_grows_and_never_shrinks(local_cluster: Cluster, files: Path) -> None:
+    cluster = local_cluster.inside("compose-sizes")
+    up = ("compose", "up", "--wait", "-n", cluster.namespace)
+
+    def write_project(**driver_opts: str) -> None:
+        volume = f"{{data: {json.dumps({'driver_opts': driver_opts})}}}"
+        (files / "compose.yaml").write_text(PROJECT.replace("{data: }", volume))
+
+    def size() -> str:
+        path = "jsonpath={.spec.resources.requests.storage}"
+        return cluster.run("get", "pvc/shop-data", "-o", path).strip()
+
+    write_project()
+    cluster.run(*up)
+    assert size() == "1Gi"
+    patch = {"spec": {"resources": {"requests": {"storage": "3Gi"}}}}
+    cluster.run("patch", "pvc/shop-data", "-p", json.dumps(patch))
+    cluster.run(*up)
+    assert size() == "3Gi"
+
+    write_project(size="20G")
+    assert "driver_opts" not in cluster.attempt(*up).err
+    assert size() == "20Gi"
+    write_project(size="2g")
+    assert "volumes.data.driver_opts.size: ignored: the volume has 20Gi" in cluster.attempt(*up).err
+    for wrong in ("large", "0", "-1"):
+        write_project(size=wrong)
+        assert f'volumes.data.driver_opts.size: "{wrong}" is not a size' in cluster.refused(*up)
+    assert size() == "20Gi"
+
+
 def test_an_invalid_dns_alias_is_rejected(local_cluster: Cluster) -> None:
     metadata = {"name": "db", "annotations": {"holdfast.dev/dns-aliases": "my_db,a..b"}}
     service = {"apiVersion": "v1", "kind": "Service", "metadata": metadata}
