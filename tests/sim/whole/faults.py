@@ -169,7 +169,7 @@ class Faults:
             overtake=rng.choice((0.0, 0.3)),
         )
         self._schedule_end(
-            0.5, 4.0, lambda: setattr(self._stage.network, "degraded links", LinkQuality())
+            0.5, 4.0, lambda: setattr(self._stage.network, "link_quality", LinkQuality())
         )
 
     def _slow_disk(self) -> None:
