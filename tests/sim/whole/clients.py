@@ -13,7 +13,16 @@ from collections.abc import Mapping, Sequence
 
 from holdfast.api.errors import ApiError
 from holdfast.control.cache import CacheEntry
-from holdfast.control.store.commands import ABSENT, ANY, Commit, Compare, Key, StoreRow, StoreWrite
+from holdfast.control.store.commands import (
+    ABSENT,
+    ANY,
+    Commit,
+    CommitResult,
+    Compare,
+    Key,
+    StoreRow,
+    StoreWrite,
+)
 from holdfast.control.store.engine import (
     ExpiredError,
     StoreError,
@@ -113,11 +122,25 @@ class Client:
         commit = Commit(rng.randbytes(16), filled, compares, atomic)
         operation.commit = commit
         had_no_effect = True  # no attempt so far can have taken effect
+        # The network may deliver an attempt twice, and the client sees only the first response.
+        unrefused_copies = 0
+
+        async def serve_copy(member: Member) -> CommitResult:
+            nonlocal unrefused_copies
+            unrefused_copies += 1
+            operation.failed = False
+            try:
+                return await member.engine.commit(commit)
+            except (ApiError, StoreError) as error:
+                if not isinstance(error, UnknownOutcomeError):
+                    unrefused_copies -= 1
+                raise
+
         while operation.tries < TRIES_MAX and not self.terminating:
             operation.tries += 1
             try:
                 member = self._target
-                result = await self._ask(lambda member: member.engine.commit(commit))
+                result = await self._ask(serve_copy)
             except (UnknownOutcomeError, LostError):
                 had_no_effect = False
                 self._stage.counts["outcome unknown"] += 1
@@ -131,7 +154,7 @@ class Client:
                 if not had_no_effect:
                     self._stage.counts["retry completed"] += 1
                 return True
-        operation.failed = had_no_effect
+        operation.failed = had_no_effect and not unrefused_copies
         self._stage.counts["write abandoned"] += 1
         return False
 
