@@ -18,6 +18,7 @@ from holdfast.node.volumedata import changes, directories, pause
 from holdfast.node.volumedata.context import ReportBytes, VolumeContext
 from holdfast.node.volumedata.mirror import DirectoryMirror
 from holdfast.node.volumedata.threads import run_to_end
+from holdfast.node.volumes import roots
 
 LIVE_PASSES_MAX = 3
 """How many passes run before the pods are paused. Each has less to copy than the one before."""
@@ -36,7 +37,9 @@ async def copy(context: VolumeContext, task: VolumeTask, _report: ReportBytes) -
         async with context.copy_slots, directories.staging(target) as stage:
             if await asyncio.to_thread(source.is_dir):
                 await _fill(context, request, source, stage)
-            elif not request.source_may_be_missing:
+            elif request.source_may_be_missing:
+                await run_to_end(lambda: stage.chmod(roots.INITIAL_MODE))
+            else:
                 raise _missing(context, source)
             await run_to_end(lambda: directories.publish(stage, target))
     except OSError as error:

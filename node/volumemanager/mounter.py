@@ -33,6 +33,7 @@ from holdfast.node.volumes import (
     mountpoints,
     nfs,
     ownership,
+    roots,
     service_accounts,
 )
 from holdfast.node.volumes.files import VolumeError, VolumeFile
@@ -342,16 +343,18 @@ def _project(path: Path, desired_files: Mapping[str, VolumeFile], group: int) ->
 
 
 def _empty_dir(path: Path, source: core.EmptyDirVolumeSource, pod: core.Pod) -> None:
+    """Create an emptyDir. One that exists, as after a restart of the agent, stays as it is."""
+    roots.create(path, ownership.fs_group(pod))
+    if not source.medium or path.is_mount():
+        return
     limit = quantity.to_int(source.sizeLimit.string) if source.HasField("sizeLimit") else 0
     if source.medium == "Memory":
-        _tmpfs(path, limit, mode=0o1777)  # The kubelet keeps the sticky bit of a new tmpfs.
+        # The kubelet keeps the sticky bit of a new tmpfs.
+        _tmpfs(path, limit, mode=stat.S_ISVTX | roots.INITIAL_MODE)
     else:
-        path.mkdir(parents=True, exist_ok=True)
-        if source.medium and not path.is_mount():
-            size = f",size={limit}" if limit else ""
-            page = hugepages.page_bytes(pod, source.medium)
-            mountpoints.huge_pages(path, f"pagesize={page}{size}")
-        path.chmod(0o777)
+        size = f",size={limit}" if limit else ""
+        page = hugepages.page_bytes(pod, source.medium)
+        mountpoints.huge_pages(path, f"pagesize={page}{size},mode={roots.INITIAL_MODE:04o}")
     ownership.grant_group_access(path, ownership.fs_group(pod))
 
 

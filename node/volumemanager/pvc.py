@@ -24,7 +24,7 @@ from holdfast.api.objects.storage.directories import DirectoryState
 from holdfast.api.objects.storage.size_limits import SizeLimitState
 from holdfast.node.csi import layout, records
 from holdfast.node.object_cache import NodeObjectCache
-from holdfast.node.volumes import mountpoints, project_quotas
+from holdfast.node.volumes import mountpoints, project_quotas, roots
 from holdfast.node.volumes.files import VolumeError
 
 LINKS = "persistentVolumeClaim"
@@ -149,7 +149,7 @@ async def _create_and_record(client: Client, name: str, path: Path) -> None:
 
 def _create(path: Path) -> None:
     """Create a directory durably, so that a power cut does not look like a loss."""
-    path.mkdir(parents=True, exist_ok=True)
+    roots.create(path)
     project_quotas.assign(path)
     for parent in path.parents[:2]:
         descriptor = os.open(parent, os.O_RDONLY | os.O_DIRECTORY)
@@ -177,14 +177,11 @@ def link_volume(volume: core.PersistentVolume, link: Path, data: Path) -> None:
     source = volume.spec.persistentVolumeSource
     # Built-in volumes have a relative path. For an absolute one, pathlib discards `root(data)`.
     path = volumes_dir(data) / (source.hostPath.path or source.local.path)
-    if claims.is_builtin(volume):
-        # Make it writable for any container user, and keep the setgid bit from fsGroup.
-        path.chmod(path.stat().st_mode | 0o777)
-    elif source.HasField("local") and not path.exists():
+    if source.HasField("local") and not path.exists():
         raise VolumeError(
             f'the path "{path}" of the volume "{volume.metadata.name}" does not exist'
         )
-    elif is_device(volume) and not path.is_block_device():
+    if is_device(volume) and not path.is_block_device():
         raise VolumeError(
             f'the path "{path}" of the volume "{volume.metadata.name}" is not a block device'
         )

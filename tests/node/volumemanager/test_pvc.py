@@ -77,6 +77,16 @@ async def test_data_outlives_the_pod_and_is_deleted_with_the_volume(tmp_path: Pa
     assert [*(tmp_path / "volumes").iterdir()] == []
 
 
+async def test_the_mode_of_the_root_is_set_only_when_the_volume_is_created(tmp_path: Path) -> None:
+    cluster, pod = cluster_with_bound_claim(local()), from_json(core.Pod, POD)
+    path = tmp_path / "volumes" / "pvc-u"
+    await mount(pod, tmp_path / "pods" / "first", cluster)
+    assert path.stat().st_mode & 0o7777 == 0o777
+    path.chmod(0o700)
+    await mount(pod, tmp_path / "pods" / "second", cluster)
+    assert path.stat().st_mode & 0o7777 == 0o700
+
+
 async def test_fs_group_is_applied_to_the_data(tmp_path: Path) -> None:
     pv, pod = local(), from_json(core.Pod, POD)
     path = tmp_path / "volumes" / "pvc-u"
