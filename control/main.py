@@ -324,6 +324,14 @@ class ControlNode:
         )
         federation = Membership(local, self._join_tokens, self._rng)
         member_list.subscribe(federation.on_addresses_changed)
+        traffic = TrafficMonitor(
+            cache,
+            routing,
+            time.time,
+            leadership.not_leader_error,
+            self._records.usage.requests if self._records.usage else None,
+            self._records.spans,
+        )
         return ControlCore(
             federation=federation,
             registry=registry,
@@ -333,14 +341,7 @@ class ControlNode:
                 cache, registry, sessions, time.time, leadership.not_leader_error
             ),
             routing=routing,
-            traffic=TrafficMonitor(
-                cache,
-                routing,
-                time.time,
-                leadership.not_leader_error,
-                self._records.usage.requests if self._records.usage else None,
-                self._records.spans,
-            ),
+            traffic=traffic,
             event_budget=EventBudget(lambda: cache.changes, time.monotonic),
             member_list=member_list,
             streams=streams,
@@ -348,7 +349,7 @@ class ControlNode:
             catalog=DiscoveryCatalog(
                 cache, ExtensionServerClient(cache, dial, FrontProxy(self._ca), self._rng)
             ),
-            planner=Planner(cache, simulation, self._tolerations, routing),
+            planner=Planner(cache, simulation, self._tolerations, routing, traffic),
         )
 
     async def _build_leader(self, core: ControlCore) -> LeaderComponents:

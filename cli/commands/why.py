@@ -101,7 +101,9 @@ def _explain_url(target: ClusterTarget, url: str, method: str, headers: tuple[st
     from holdfast.api.rpc.v1 import planning_pb2 as wire
 
     try:
-        request = wire.UrlRequest(url=url, method=method, headers=headers)
+        request = wire.UrlRequest(
+            url=url, method=method, headers=headers, namespace=target.namespace
+        )
     except ValueError:
         raise click.UsageError("the URL, the method and the headers must be UTF-8") from None
 

@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from holdfast.api.rpc.v1 import planning_pb2 as wire
     from holdfast.control.cache import Cache
     from holdfast.control.gateway.distributor import RoutingDistributor
+    from holdfast.control.gateway.metrics.monitor import TrafficMonitor
+    from holdfast.control.gateway.metrics.series import SeriesTable
     from holdfast.control.planning.why import Readable
     from holdfast.control.registry import AddressRanges, IdGenerator
     from holdfast.control.scheduler.table import NodeTable, PodKey
@@ -55,7 +57,9 @@ class Planner:
         dependencies: SimulationDependencies,
         tolerations: DefaultTolerations = DEFAULTS,
         routing: RoutingDistributor | None = None,
+        traffic: TrafficMonitor | None = None,
     ) -> None:
+        self._traffic = traffic
         self._routing = routing
         self._tolerations = tolerations
         self._cache = cache
@@ -83,7 +87,7 @@ class Planner:
         query = WhyQuery(
             self._cache, self.node_table(), rng, readable, permits, now, self._tolerations
         )
-        return await query.answer(resource, namespace, name)
+        return await query.answer(resource, namespace, name, self.request_series())
 
     async def why_connection(
         self, request: wire.ConnectionRequest, permits: Permits = permit_all
@@ -112,7 +116,9 @@ class Planner:
         if term is None or not term.is_synced:
             raise ApiError(Reason.UNAVAILABLE, "the routing table is just being built: try again")
         context = DiagnosisContext(self._cache, self._dependencies.clock(), permits)
-        return await explain_url(context, dict(term.items), dict(term.gateways), request)
+        return await explain_url(
+            context, dict(term.items), dict(term.gateways), request, self.request_series()
+        )
 
     async def moves(self, most: int, readable: Readable) -> wire.MovesReply:
         """Answer `holdfast rebalance` with up to `most` moves. Raises the same error as `why`."""
@@ -127,6 +133,10 @@ class Planner:
         return await drains.find_stranded(
             self._cache, self.node_table(), self._dependencies.rng(), nodes, pods
         )
+
+    def request_series(self) -> SeriesTable | None:
+        """Return the gateways' measurements, to read only, or None if there are none."""
+        return self._traffic.table if self._traffic else None
 
     def node_table(self) -> NodeTable:
         """Return the scheduler's table, to read only. Raises the same error as `why`."""

@@ -35,6 +35,7 @@ from holdfast.control.planning.diagnosis.context import (
     Permits,
     permit_all,
 )
+from holdfast.control.planning.diagnosis.requests import SHOWN_MAX, FailingRequests
 from holdfast.control.planning.steps import AddNode, DeletePods, FixStep
 from holdfast.control.planning.trials import PlacementTrials, copy_table
 from holdfast.control.scheduler import filters, intents, volumebinding
@@ -45,7 +46,9 @@ from holdfast.control.timeslice import Slices, collect
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.control.cache import Cache, CacheEntry
+    from holdfast.control.gateway.metrics.series import SeriesTable
     from holdfast.control.planning.candidates import CandidateFix
+    from holdfast.control.planning.gateway.failures import RequestFailure
     from holdfast.control.scheduler.columns import Slots
     from holdfast.control.scheduler.placement import RejectedNodes
     from holdfast.control.scheduler.shapes import PodShape
@@ -116,10 +119,13 @@ class WhyQuery:
         self._copied = False
         self._slices = Slices()
 
-    async def answer(self, resource: str, namespace: str, name: str) -> wire.WhyReply:
+    async def answer(
+        self, resource: str, namespace: str, name: str, series: SeriesTable | None = None
+    ) -> wire.WhyReply:
         """Return the problems of an object, of the objects it depends on, and of their pods.
 
-        The caller must be allowed to read the object. Raises ApiError (NotFound).
+        The caller must be allowed to read the object. `series` has the gateways' measurements.
+        Raises ApiError (NotFound).
         """
         reply = wire.WhyReply()
         entry = self._cache.get(resource, namespace, name)
@@ -134,7 +140,8 @@ class WhyQuery:
             reply.troubles.add(sentences=[explanation])
             return reply
         is_plain_pod = resource == "pods" and not dependencies.is_gated(entry.message)
-        pods = [entry] if is_plain_pod else await self._examine(entry, reply)
+        failing = FailingRequests(self._context, series)
+        pods = [entry] if is_plain_pod else await self._examine(entry, failing, reply)
         groups = await self._groups(pods)
         this_command = f"holdfast why node/{name}" if resource == "nodes" else None
         for group in groups[:GROUPS_MAX]:
@@ -146,10 +153,13 @@ class WhyQuery:
         await causal_chain.add_chain(self._context, entry, reply)
         return reply
 
-    async def _examine(self, subject: CacheEntry, reply: wire.WhyReply) -> list[CacheEntry]:
+    async def _examine(
+        self, subject: CacheEntry, failing: FailingRequests, reply: wire.WhyReply
+    ) -> list[CacheEntry]:
         """Add the problems of an object and of those that it depends on, and return their pods."""
         pods: dict[object, CacheEntry] = {}
         queue = [subject]
+        explained: set[RequestFailure] = set()
         for entry in queue:
             examination = table_of_kinds.examination_of(self._context, entry)
             own_pods = await collect(examination.pods(self._context, entry), self._slices)
@@ -159,6 +169,12 @@ class WhyQuery:
             else:
                 diagnosis = examination.diagnose(self._context, entry, own_pods)
             dependency_diagnosis.add_waits(self._context, entry, diagnosis)
+            # A route's Service may also serve other routes, whose failures are not this one's.
+            if entry is subject or entry.key.resource in workloads.OWNERS:
+                for failure in failing.of(entry.key)[:SHOWN_MAX]:
+                    if failure not in explained:
+                        explained.add(failure)
+                        failing.explain(failure, diagnosis)
             if deletion := generic.describe_deletion(self._context, entry):
                 rest = [each for each in diagnosis.problems if each != workloads.BEING_DELETED]
                 diagnosis.problems = [deletion, *rest]

@@ -12,6 +12,7 @@ import re
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any
 
+from holdfast.api import kinds
 from holdfast.api.objects import readiness
 from holdfast.api.objects.storage.claims import CLAIMS
 from holdfast.control.planning.event_history import latest_warnings
@@ -26,6 +27,7 @@ DAEMON_SETS = "daemonsets.apps"
 JOBS, CRON_JOBS = "jobs.batch", "cronjobs.batch"
 OWNERS = (DEPLOYMENTS, SETS, STATEFUL_SETS, DAEMON_SETS, JOBS, CRON_JOBS, "replicationcontrollers")
 """The workload resources: those whose objects own pods, directly or through ReplicaSets or Jobs."""
+OWNERS_BY_KIND = {kinds.by_resource(resource).kind: resource for resource in OWNERS}
 BEING_DELETED = "it is being deleted"
 
 WorkloadCheck = Callable[["ClusterView", Any], Iterator[str]]

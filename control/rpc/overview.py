@@ -195,7 +195,9 @@ class OverviewService:
             ).allowed
 
         caller = DiagnosisContext(self._cache, self._clock(), permits)
-        return OverviewScope(self._cache, self._tracker, caller, namespace)
+        return OverviewScope(
+            self._cache, self._tracker, caller, namespace, self._planner.request_series()
+        )
 
     async def _authorize_any(
         self, scope: OverviewScope, identity: Identity, resources: tuple[str, ...]

@@ -45,6 +45,7 @@ class RequestSeries:
         "by_status_class",
         "duration_sum_ms",
         "in_flight",
+        "last_sample",
         "used_at",
     )
 
@@ -55,12 +56,15 @@ class RequestSeries:
         self.duration_sum_ms = 0
         self.in_flight = 0
         self.used_at = 0.0
+        self.last_sample: RequestSample | None = None
+        """The newest sample, even if it has left the window."""
         self._samples: deque[RequestSample] = deque()
 
     def add(self, sample: RequestSample) -> None:
         """Add finished requests."""
         self.drop_samples(sample.end)
         self._samples.append(sample)
+        self.last_sample = sample
         for status_class, count in sample.report.by_status_class.items():
             self.by_status_class[status_class] += count
         for duration_ms, count in sample.report.by_duration_ms.items():

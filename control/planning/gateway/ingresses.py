@@ -22,7 +22,7 @@ from holdfast.control.planning.gateway import entrances, issuance, policies
 from holdfast.control.registry.ingress_claims import stored_claimants, stored_classes
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Collection, Iterator, Sequence
 
     from holdfast.control.cache import CacheEntry
 
@@ -54,12 +54,17 @@ def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheE
                 certificate = certificates.serving_certificate(secret.message)
                 entrances.check_certificates([certificate], host, context.now, diagnosis)
     issuance.check_issuance(context, entry, diagnosis)
-    backends = (path.backend.service for path in claims.paths_of(ingress))
-    ports = ((namespace, item.name, item.port.name or item.port.number) for item in backends)
-    policies.check_backends(context, ports, diagnosis)
+    policies.check_backends(context, backends_of(entry), diagnosis)
     diagnosis.summary = f"it is served at {format_names(entrance.exposure(context).addresses)}"
     generic.add_warnings(context, entry, diagnosis, explained=list(IngressReason))
     return diagnosis
+
+
+def backends_of(entry: CacheEntry) -> Iterator[tuple[str, str, int | str]]:
+    """Yield the namespace, name and port of each Service that an Ingress leads to."""
+    for path in claims.paths_of(entry.message):
+        service = path.backend.service
+        yield entry.key.namespace, service.name, service.port.name or service.port.number
 
 
 def check_class(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:

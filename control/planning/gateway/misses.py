@@ -9,11 +9,8 @@ from difflib import SequenceMatcher, get_close_matches
 from typing import TYPE_CHECKING
 
 from holdfast.api import names
-from holdfast.api.kinds.indexes import INGRESS_HOST
-from holdfast.api.objects.ingress import claims
 from holdfast.api.objects.ingress.classes import INGRESSES
 from holdfast.api.objects.ingress.problems import IngressReason
-from holdfast.control.controllers.gateway.gateway_api import hostnames
 from holdfast.control.controllers.gateway.gateway_api.objects import ROUTES, spec_of
 from holdfast.control.controllers.gateway.ingress import queries
 from holdfast.control.planning.diagnosis.context import (
@@ -22,7 +19,7 @@ from holdfast.control.planning.diagnosis.context import (
     DiagnosisContext,
     format_names,
 )
-from holdfast.control.planning.gateway import gateway_api, ingresses, wording
+from holdfast.control.planning.gateway import gateway_api, host_owners, ingresses, wording
 from holdfast.control.planning.gateway.requests import FrontendResult, ParsedUrl, item_owner
 from holdfast.control.planning.gateway.wording import NOT_FOUND
 from holdfast.control.timeslice import Slices
@@ -31,7 +28,6 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
-    from holdfast.control.cache import CacheEntry
 
 OBJECTS_MAX = 20
 """The most objects that name the host and are examined."""
@@ -49,26 +45,21 @@ _OWN_RESPONSES = {
 
 
 async def unserved_objects(
-    context: DiagnosisContext, url: ParsedUrl, *, is_routed: bool
+    context: DiagnosisContext, url: ParsedUrl, *, is_routed: bool, namespace: str = ""
 ) -> Diagnosis:
     """Return the problems of the readable objects that name the host but do not get to serve it.
 
-    Routes without hostnames count only if the host is not routed, and no object names it.
+    The routes without hostnames of `namespace`, or of all namespaces for "", count only if the host
+    is not routed, and no object names it.
     """
     diagnosis, slices = Diagnosis(), Slices()
-    named: list[CacheEntry] = []
-    unnamed = []
-    for name in filter(None, (url.host, claims.covering_wildcard(url.host))):
-        named += context.by_index(INGRESSES, INGRESS_HOST, name)
-    for resource in ROUTES:
-        for entry in context.list(resource):
+    entries = [entry for _, entry in await host_owners.naming_objects(context, url.host)]
+    for resource in () if entries or is_routed else ROUTES:
+        for entry in context.list(resource, namespace):
             await slices.pause()
-            patterns = spec_of(entry).get("hostnames", ())
-            if any(hostnames.covers(pattern, url.host) for pattern in patterns):
-                named.append(entry)
-            elif not patterns and not is_routed:
-                unnamed.append(entry)
-    for entry in (named or unnamed)[:OBJECTS_MAX]:
+            if not spec_of(entry).get("hostnames"):
+                entries.append(entry)
+    for entry in entries[:OBJECTS_MAX]:
         await slices.pause()
         own = Diagnosis()
         if entry.key.resource != INGRESSES:
@@ -87,12 +78,13 @@ async def explain_miss(
     url: ParsedUrl,
     reached: Sequence[FrontendResult],
     others: Sequence[FrontendResult],
+    namespace: str = "",
 ) -> tuple[str, Diagnosis]:
     """Return the summary and the problems. `reached` are the frontends at the URL's port."""
     routed = [result for result in reached if _readable_routes(context, result)]
     routes = [item for result in routed for item in _readable_routes(context, result)]
     is_open = any(result.selection.listener for result in routed)
-    diagnosis = await unserved_objects(context, url, is_routed=is_open)
+    diagnosis = await unserved_objects(context, url, is_routed=is_open, namespace=namespace)
     cause = "an object with this host is not served as it is written" if diagnosis.problems else ""
     statuses = [result.selection.status for result in routed if not result.answering]
     if routed and not any(result.selection.rule for result in routed) and NOT_FOUND not in statuses:

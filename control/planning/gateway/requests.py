@@ -71,6 +71,11 @@ def item_owner(item: RoutingItem) -> Key:
     return owner_key(item.route.owner if item.HasField("route") else item.tls_host.owner)
 
 
+def hostname_rank(hostname: str, host: str) -> int:
+    """Return how many characters of a host a matching hostname leaves open. "" leaves all."""
+    return len(host) - len(hostname.lstrip("*"))
+
+
 def parse(request: wire.UrlRequest) -> ParsedUrl:
     """Return the request to route. Raises ApiError (BadRequest)."""
     if max(map(len, (request.url, *request.headers))) > CHARACTERS_MAX:
@@ -148,7 +153,7 @@ def _attachments(
     for key, hostnames in attached:
         if frontend := table.get(key):
             accepted = matching.matching_hostnames(host, ingress=frontend.frontend.ingress)
-            ranks = [len(host) - len(name.lstrip("*")) for name in hostnames if name in accepted]
+            ranks = [hostname_rank(name, host) for name in hostnames if name in accepted]
             if ranks:
                 yield key, min(ranks)
 

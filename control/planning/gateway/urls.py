@@ -1,7 +1,7 @@
 """Computes the answer to `holdfast why URL` from the leader's routing table.
 
-No name is resolved, so every frontend with the URL's scheme and port is a candidate, and the one
-with the most specific route is followed. The summary has the first problem on the request's way.
+No name is resolved, so every frontend with the URL's scheme and port is a candidate, and
+`host_owners` chooses the one to follow. The summary has the first problem on the request's way.
 Each step is shown only if the caller may read the object behind it.
 """
 
@@ -20,9 +20,11 @@ from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.control.planning.connections.targets import TargetResolver
 from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext, format_names
+from holdfast.control.planning.diagnosis.requests import SHOWN_MAX, FailingRequests
 from holdfast.control.planning.gateway import (
     entrances,
     gateway_api,
+    host_owners,
     ingresses,
     issuance,
     misses,
@@ -31,12 +33,14 @@ from holdfast.control.planning.gateway import (
     wording,
 )
 from holdfast.control.planning.gateway.requests import FrontendResult, ParsedUrl, item_owner
+from holdfast.control.store.commands import Key
 from holdfast.control.timeslice import Slices, collect
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from holdfast.control.controllers.gateway.endpoints import GatewayState
+    from holdfast.control.gateway.metrics.series import SeriesTable
 
 _BROKEN_RULE = (
     IngressReason.FAILED_CLOSED,
@@ -51,34 +55,54 @@ async def explain_url(
     table: Mapping[str, routing.RoutingItem],
     gateways: Mapping[str, GatewayState],
     request: wire.UrlRequest,
+    series: SeriesTable | None = None,
 ) -> wire.ConnectionReply:
-    """Explain a request. `table` must not change meanwhile. Raises ApiError (BadRequest)."""
+    """Explain a request. Raises ApiError (BadRequest).
+
+    `table` must not change meanwhile. `series` has the gateways' measurements.
+    """
     url = requests.parse(request)
     results = await collect(requests.route_everywhere(table, url), Slices())
     reached = _reached(context, url, results)
     if any(result.selection.challenge for result in reached) and context.may("list", INGRESSES):
         return wire.ConnectionReply(summary="served by the gateway itself, as an ACME challenge")
-    answers = sorted(
-        (min((rank for rank, route in result.routes if route is item), default=0), index, item)
-        for index, result in enumerate(reached)
+    owners = await host_owners.find_owners(context, url, results, request.namespace)
+    answers = [
+        (result, item)
+        for result in reached
         if (item := result.answering) and context.may_read(*item_owner(item))
-    )
-    if not answers:
+    ]
+    answers.sort(key=lambda answer: owners.precedence(*answer))
+    if not answers or not owners.accepts(answers[0][0]):
         others = [result for result in results if all(result is not other for other in reached)]
-        summary, diagnosis = await misses.explain_miss(context, table, url, reached, others)
-        return _reply(summary, diagnosis.problems, diagnosis)
-    _, index, item = answers[0]
-    trace = _RequestTrace(context, table, url, reached[index], item)
+        reached, others = [*filter(owners.accepts, reached)], [*filter(owners.accepts, others)]
+        summary, diagnosis = await misses.explain_miss(
+            context, table, url, reached, others, request.namespace
+        )
+        return _reply(summary, [*diagnosis.problems, *_alternatives(answers)], diagnosis)
+    result, item = answers[0]
+    trace = _RequestTrace(context, table, url, result, item)
     await trace.run(gateways)
-    for _, index, item in answers[1 : policies.BACKENDS_MAX]:
-        owner = wording.object_name(item_owner(item))
-        entrance = _entrance_name(entrances.entrance_of(reached[index].frontend.key))
-        trace.sentences.append(f"note: {owner} also serves it, at the address of {entrance}")
+    trace.check_requests(FailingRequests(context, series))
+    trace.sentences += _alternatives(answers[1:])
     unserved = await misses.unserved_objects(context, url, is_routed=True)
     trace.sentences += (f"note: {problem}" for problem in unserved.problems)
     reply = _reply(trace.summary, trace.sentences, trace.advice)
+    if owners.is_guess(result, item):
+        entrance = _entrance_name(entrances.entrance_of(result.frontend.key))
+        reply.summary = (
+            f"unknown: no Ingress or route names the host {url.host}; if it points at "
+            f"{entrance}: {trace.summary}"
+        )
     reply.manifests.extend(dict.fromkeys(trace.manifests))
     return reply
+
+
+def _alternatives(answers: Sequence[tuple[FrontendResult, routing.RoutingItem]]) -> Iterator[str]:
+    for result, item in answers[: policies.BACKENDS_MAX]:
+        owner = wording.object_name(item_owner(item))
+        entrance = _entrance_name(entrances.entrance_of(result.frontend.key))
+        yield f"note: {owner} would serve it at the address of {entrance}"
 
 
 def _reached(
@@ -139,8 +163,9 @@ class _RequestTrace:
         self._failures: list[str] = []
         self._partial_failures: list[str] = []
         self._doubts: list[str] = []
+        self._backends: set[Key | None] = set()  # None stands for the gateway's own responses.
         self._outcome = ""
-        self._is_incomplete = False
+        self._is_split = self._is_incomplete = False
 
     @property
     def summary(self) -> str:
@@ -166,6 +191,17 @@ class _RequestTrace:
         else:
             self.sentences.append(f"route: {name}, {wording.describe_match(selection.match)}")
             await self._follow_rule(selection.rule)
+
+    def check_requests(self, requests: FailingRequests) -> None:
+        """Report the recent failures of requests that took the same way. Call it after `run`."""
+        failures = [item for item in requests.of(self._owner) if item.service in self._backends]
+        for failure in failures[:SHOWN_MAX]:
+            diagnosis = Diagnosis()
+            requests.explain(failure, diagnosis)
+            if self.manifests:  # The hints would repeat them.
+                diagnosis.hints.clear()
+            is_total = failure.failed == failure.total and not self._is_split
+            self._report("requests", diagnosis, None if is_total else self._partial_failures)
 
     def _report(self, step: str, diagnosis: Diagnosis, results: list[str] | None = None) -> None:
         """Show a step's problems, and add the first to `results`, or else to the failures."""
@@ -233,6 +269,7 @@ class _RequestTrace:
         self.sentences += (f"rule: {step}" for step in wording.admission_steps(rule))
         if rule.external_authentication.HasField("backend"):
             reference = rule.external_authentication.backend
+            self._backends.add(None)
             await self._check_backend("authentication", reference, is_only=True)
         if rule.status:
             self._report_invalid(f"the rule responds with {rule.status}", self._failures)
@@ -273,7 +310,9 @@ class _RequestTrace:
             self._report_invalid("the rule has no valid backend", self._failures)
         elif len(valid) < len(used):
             self._report_invalid("the rule has an invalid backend", self._partial_failures)
-        if len(used) > 1:
+        self._backends.update(Key("services", item.namespace, item.service) for item in valid)
+        self._is_split = len(used) > 1
+        if self._is_split:
             self.sentences.append(f"backends: {names}")
         working = [
             await self._check_backend("backend", reference, is_only=len(used) == 1)

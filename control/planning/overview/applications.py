@@ -94,7 +94,7 @@ def state_of(scope: OverviewScope, entry: CacheEntry, pods: SuspectPods) -> Appl
     has_changing_pods = any(not readiness.pod_finished(pod.message) for pod in pods.unready)
     fault = faults.workload_fault(scope.readiness, entry, has_changing_pods=has_changing_pods)
     is_complete = entry.key.resource == workloads.JOBS and _job_outcome(entry) == "Complete"
-    if fault or (pods.failing and not is_complete):
+    if fault or (pods.failing and not is_complete) or scope.requests.of(entry.key):
         health = HealthState.DEGRADED
     elif _suspension(entry):
         health = HealthState.SUSPENDED
@@ -165,8 +165,9 @@ def summarize(scope: OverviewScope, state: ApplicationState) -> wire.Application
     """Return the message for one workload."""
     entry = state.entry
     desired, ready, updated = pod_counts(entry)
+    summary = describe(entry) + (", requests fail" if scope.requests.of(entry.key) else "")
     return wire.ApplicationSummary(
-        object=scope.health(entry.key, state.health, describe(entry)),
+        object=scope.health(entry.key, state.health, summary),
         desired_pods=desired,
         ready_pods=ready,
         updated_pods=updated,

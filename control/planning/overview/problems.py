@@ -1,7 +1,8 @@
 """Lists what is wrong in a cluster, with each root cause once, at the most useful object.
 
 Failing pods are listed as their workload. If their node or their claim is listed, they are left to
-that. A Service, a route or an objective is listed only for a fault of its own.
+that. A Service, a route or an objective is listed only for a fault of its own. Failing requests
+are listed only if no other problem explains them.
 """
 
 from __future__ import annotations
@@ -160,6 +161,7 @@ async def _find_problems(scope: OverviewScope, reply: wire.ProblemsReply) -> lis
             )
     await _count_pods(scope, unready, reply)
     problems += await _traffic_problems(scope, unready)
+    problems += await _request_problems(scope, degraded, problems)
     async for entry, condition in backups.failures(scope):
         since, summary = condition.lastTransitionTime.seconds, condition.reason
         problems.append(_ListedProblem(_Severity.PARTIAL, entry, summary, since, condition.message))
@@ -294,6 +296,25 @@ async def _traffic_problems(
                 problems.append(_ListedProblem(_Severity.TRAFFIC, entry, "Not served", 0, cause))
     async for entry, summary, cause in service_faults(scope):
         problems.append(_ListedProblem(_Severity.TRAFFIC, entry, summary, 0, cause))
+    return problems
+
+
+async def _request_problems(
+    scope: OverviewScope, degraded: list[ApplicationState], listed: list[_ListedProblem]
+) -> list[_ListedProblem]:
+    """List each unexplained failure at its workload, or else at its Service or its route."""
+    causes = [problem.entry for problem in listed]
+    causes += [state.entry for state in degraded if state.pods.failing]
+    explained = {failure for entry in causes for failure in scope.requests.of(entry.key)}
+    entries, problems = [state.entry for state in degraded], []
+    for resource in ("services", *traffic.ROUTING):
+        entries += [entry async for entry in scope.entries(resource)]
+    for entry in entries:
+        await scope.slices.pause()
+        if failures := [item for item in scope.requests.of(entry.key) if item not in explained]:
+            explained.update(failures)
+            summary, cause = traffic.REQUESTS_FAIL, scope.requests.describe(failures[0])
+            problems.append(_ListedProblem(_Severity.TRAFFIC, entry, summary, 0, cause))
     return problems
 
 

@@ -6,16 +6,17 @@ from collections.abc import AsyncIterator, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING, TypeVar
 
-from holdfast.api import kinds
 from holdfast.api.objects import owners, placements
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.planning import event_history, workloads
+from holdfast.control.planning.diagnosis.requests import FailingRequests
 from holdfast.control.planning.readiness.context import ReadinessContext
 from holdfast.control.timeslice import Slices
 
 if TYPE_CHECKING:
     from holdfast.control.cache import Cache, CacheEntry
+    from holdfast.control.gateway.metrics.series import SeriesTable
     from holdfast.control.planning.diagnosis.context import DiagnosisContext
     from holdfast.control.planning.overview.tracker import SuspectTracker
     from holdfast.control.store.commands import Key
@@ -26,7 +27,6 @@ LIMIT_DEFAULT = 50
 LIMIT_MAX = 200
 TEXT_MAX = 700
 """The most characters of a cause or a summary."""
-_WORKLOAD_RESOURCES = {kinds.by_resource(resource).kind: resource for resource in workloads.OWNERS}
 
 
 class HealthState(StrEnum):
@@ -46,12 +46,18 @@ class OverviewScope:
     """The objects of one namespace, or of all for "", that one caller may list."""
 
     def __init__(
-        self, cache: Cache, tracker: SuspectTracker, caller: DiagnosisContext, namespace: str
+        self,
+        cache: Cache,
+        tracker: SuspectTracker,
+        caller: DiagnosisContext,
+        namespace: str,
+        series: SeriesTable | None = None,
     ) -> None:
         self.cache = cache
         self.tracker = tracker
         self.caller = caller
         self.namespace = namespace
+        self.requests = FailingRequests(caller, series)
         self.slices = Slices()
         revision = cache.revision
         self.readiness = ReadinessContext(caller, event_history.RECENT_S, revision, revision)
@@ -80,7 +86,7 @@ class OverviewScope:
             self._workloads[entry.owner] = None  # This ends a cycle of owners.
             reference = owners.controller_of(entry.message.metadata)
             assert reference is not None, "the index has its owner"
-            resource = _WORKLOAD_RESOURCES.get(reference.kind, "")
+            resource = workloads.OWNERS_BY_KIND.get(reference.kind, "")
             owner = self.cache.get(resource, entry.key.namespace, reference.name)
             if owner is not None and owner.message.metadata.uid == reference.uid:
                 self._workloads[entry.owner] = self.workload_of(owner) or owner

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
 
 ROUTING = (INGRESSES, *ROUTES, gateway.GATEWAYS)
+REQUESTS_FAIL = "Requests fail"
 SAMPLE_MAX = 3
 """The most pods of a Service whose ports are compared with its own."""
 

@@ -106,6 +106,8 @@ class _TreeBuilder:
                 backends, urls = _targets(route)
                 if not backends.isdisjoint(routes) and len(self._reply.items) < RELATED_MAX:
                     state, reason, _ = traffic.route_state(scope.readiness, route)
+                    if scope.requests.of(route.key) and state is not ReadinessState.FAILED:
+                        state, reason = ReadinessState.FAILED, traffic.REQUESTS_FAIL
                     position = self._add(route.key, _HEALTH[state], reason or "Served", (), urls)
                     for name in backends.intersection(routes):
                         routes[name].append(position)
@@ -121,6 +123,8 @@ class _TreeBuilder:
         health, summary = HealthState.HEALTHY, format_count(endpoints, "ready endpoint")
         if fault := traffic.service_fault(scope.readiness, entry, ()):
             health, summary = HealthState.DEGRADED, fault
+        elif scope.requests.of(entry.key):
+            health, summary = HealthState.DEGRADED, traffic.REQUESTS_FAIL
         elif not scope.includes(services.SLICES, entry.key.namespace):
             health, summary = HealthState.UNKNOWN, spec.type
         elif not endpoints:

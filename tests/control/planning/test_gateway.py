@@ -23,6 +23,7 @@ from holdfast.control.certificates.status import certificate_statuses
 from holdfast.control.controllers import create_controllers
 from holdfast.control.controllers.gateway.endpoints import GatewayEndpointsController, GatewayState
 from holdfast.control.gateway.backends import BackendResolver
+from holdfast.control.gateway.metrics.monitor import TrafficMonitor
 from holdfast.control.gateway.table import RoutingTable
 from holdfast.control.planning.diagnosis.context import (
     Diagnosis,
@@ -36,6 +37,7 @@ from holdfast.control.planning.gateway.urls import explain_url
 from holdfast.control.planning.planner import Planner
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.scheduler.placement import PlacementView
+from holdfast.control.store.commands import Key
 from tests.control.controllers.gateway.gateway_api.cluster import (
     GatewayWorld,
     listener,
@@ -61,6 +63,8 @@ STATES = {"n1": GatewayState(connected=True, listening_ports=frozenset(range(300
 
 
 class ExplainedWorld(GatewayWorld):
+    traffic: TrafficMonitor | None = None
+
     async def idle(self) -> None:
         """Run the controllers, including their delayed status writes."""
         await self.settle()
@@ -77,12 +81,15 @@ class ExplainedWorld(GatewayWorld):
         table = RoutingTable(BackendResolver(self.cache, [], lambda _: None))
         table.put("all", self.routing_items.values())
         context = DiagnosisContext(self.cache, self.now, permits)
-        reply = await explain_url(context, table.items, STATES, wire.UrlRequest(url=url, **fields))
+        series = self.traffic.table if self.traffic else None
+        reply = await explain_url(
+            context, table.items, STATES, wire.UrlRequest(url=url, **fields), series
+        )
         return "\n".join(format_connection("", reply)).removeprefix(": ")
 
     async def why(self, resource: str, name: str) -> str:
         await self.idle()
-        planner = Planner(self.cache, dependencies(self))
+        planner = Planner(self.cache, dependencies(self), traffic=self.traffic)
         planner.lead(PlacementView().table)
         return "\n".join(format_diagnosis(name, await planner.why(resource, "default", name, bool)))
 
@@ -317,6 +324,35 @@ async def test_gateway_api_requests_and_objects(routed: ExplainedWorld) -> None:
     assert (await routed.ask("https://shop.example")).startswith("served by service/web:80\n")
     assert "no problems found" in await routed.why(gateway.GATEWAYS, "main")
     assert "it is accepted by gateway/main" in await routed.why(gateway.HTTP_ROUTES, "fine")
+
+
+async def test_the_gateway_of_another_team_does_not_answer_for_a_host(
+    routed: ExplainedWorld,
+) -> None:
+    await routed.route("anything")
+    await routed.add(ingress("other/shop", path("/cart")))
+    assert (await routed.ask()).startswith("fails: no rule matches the request")
+    (address,) = (
+        GatewayEntrance(Key(gateway.GATEWAYS, "default", "main"))
+        .exposure(DiagnosisContext(routed.cache, routed.now))
+        .addresses
+    )
+    assert (await routed.ask(f"http://{address}", headers=["Host: shop.example"])).startswith(
+        "served"
+    )
+    await routed.route("other/lost", hostnames=["lost.example"])
+    assert (await routed.ask("http://lost.example")).startswith("fails: an object with this host")
+    assert (await routed.ask("http://new.example", namespace="other")).startswith("unknown: no")
+    assert (await routed.ask("http://new.example", namespace="default")).startswith("served")
+
+
+async def test_a_host_on_two_gateways_belongs_to_the_caller_or_the_older_route(
+    routed: ExplainedWorld,
+) -> None:
+    await routed.add(ingress("other/shop"))
+    await routed.route("twin", hostnames=["shop.example"])
+    assert "route: ingress/shop (other)" in await routed.ask()
+    assert "route: httproute/twin (default)" in await routed.ask(namespace="default")
 
 
 async def test_a_tls_route_is_followed_and_planned(routed: ExplainedWorld) -> None:

@@ -15,6 +15,7 @@ from holdfast.api.objects import slo
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.controllers.deployment import DeploymentController
 from holdfast.control.controllers.replicaset import ReplicaSetController
+from holdfast.control.gateway.metrics.monitor import TrafficMonitor
 from holdfast.control.planning.planner import Planner
 from holdfast.control.rpc.overview import OverviewService
 from holdfast.control.scheduler.placement import PlacementView
@@ -54,11 +55,13 @@ REPLIES: dict[str, Any] = {
 class OverviewLab:
     """The service over a `World`. Its clock is `age_s` after the objects were created."""
 
-    def __init__(self, world: World, age_s: float = 20) -> None:
+    def __init__(
+        self, world: World, age_s: float = 20, traffic: TrafficMonitor | None = None
+    ) -> None:
         self.age_s = age_s
         self.is_leader = True
         self.flow_control = FlowController()
-        planner, view = Planner(world.cache, dependencies(world)), PlacementView()
+        planner, view = Planner(world.cache, dependencies(world), traffic=traffic), PlacementView()
         for entry in world.cache.list("nodes"):
             view.table.set_node(entry.message)
         planner.lead(view.table)
