@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import StrEnum
 from functools import lru_cache
 from itertools import chain
@@ -93,11 +93,7 @@ class ConfigurationRecord(NamedTuple):
     @property
     def cause(self) -> str:
         """The change cause of the present revision, or "" if no source caused it."""
-        if not self.changed:
-            return ""
-        omitted = len(self.changed) - _NAMED_MAX
-        more = f" and {omitted} more" if omitted > 0 else ""
-        return f"{', '.join(self.changed[:_NAMED_MAX])}{more} changed"
+        return f"{join_labels(self.changed)} changed" if self.changed else ""
 
 
 def record_of(workload: Any) -> ConfigurationRecord:
@@ -221,15 +217,23 @@ def selects(workload: Any, key: SourceKey, *, is_match: bool = True) -> bool:
     return selected is None or key in selected
 
 
+def is_copyable(source: Any) -> bool:
+    """Return whether a source's type and annotations let any workload have a copy of it."""
+    annotations = source.metadata.annotations
+    return (
+        getattr(source, "type", "") != _ACCOUNT_TYPE
+        and COPY_OF not in annotations
+        and annotations.get(ROLL_ON_CHANGE) != "false"
+    )
+
+
 def may_copy(workload: Any, resource: str, source: Any) -> bool:
     """Return whether an existing source's type and annotations let the workload have a copy."""
     annotations = source.metadata.annotations
     is_match = annotations.get(reloader.MATCH) == "true"
     return (
-        getattr(source, "type", "") != _ACCOUNT_TYPE
-        and COPY_OF not in annotations
+        is_copyable(source)
         and annotations.get(reloader.IGNORE) != "true"
-        and annotations.get(ROLL_ON_CHANGE) != "false"
         and selects(workload, (resource, source.metadata.name), is_match=is_match)
     )
 
@@ -260,6 +264,12 @@ def content_of(source: Any, keys: Iterable[str] | None = None) -> Any:
 def label(resource: str, name: str) -> str:
     """Return a source's name as messages show it, such as "configmap/web"."""
     return f"{resource.removesuffix('s')}/{name}"
+
+
+def join_labels(labels: Sequence[str]) -> str:
+    """Return the first few of some sources' labels, and the number of the others."""
+    omitted = len(labels) - _NAMED_MAX
+    return ", ".join(labels[:_NAMED_MAX]) + (f" and {omitted} more" if omitted > 0 else "")
 
 
 def outdated_sources(workload: Any, get: Callable[[str, str], Any]) -> list[str]:

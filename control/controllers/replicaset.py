@@ -18,7 +18,7 @@ from typing import NamedTuple
 from holdfast.api import kinds, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import events, labels, readiness
+from holdfast.api.objects import events, labels, last_good, readiness
 from holdfast.control.controllers import scale_down
 from holdfast.control.controllers.ownership import PodOwner, pod_event_handler
 from holdfast.control.controllers.pod_tally import PodTally, ReplicaGroup, ReplicaState
@@ -163,7 +163,8 @@ class ReplicaSetController:
             return [], False
         batch_size = min(abs(missing), WRITES_MAX - 1)  # leave room for the status write
         if missing > 0:
-            return owner.create_pods(replica_set.spec.template, batch_size), batch_size < missing
+            template = last_good.pod_template(replica_set.spec.template, replica_set)
+            return owner.create_pods(template, batch_size), batch_size < missing
         if missing == 0:
             return [], False
         namespace = replica_set.metadata.namespace

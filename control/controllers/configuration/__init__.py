@@ -1,5 +1,6 @@
 """Makes ConfigMaps and Secrets part of a workload's revision, by keeping immutable copies of them.
 
 `api.objects.configuration` explains the terms. `copies` builds and finds the copies, `bindings`
-decides which of them a workload uses, and `controller` decides when to write.
+decides which of them a workload uses, `pins` decides which of them a rollback returns to, and
+`controller` decides when to write.
 """

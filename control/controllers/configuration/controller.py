@@ -5,18 +5,21 @@ generation, so that no client reports the workload as rolled out. Once the templ
 have been quiet for `QUIET_S`, the copies are created. The record then names them, which starts the
 rollout. Everything that matters is stored, so a new leader only starts the timers again.
 
+A workload with automatic rollbacks also gets copies of the sources that its pods read directly.
+Those are recorded on its revisions, and never delay or start a rollout.
+
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import identity, kinds
 from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.objects import configuration, events
+from holdfast.api.objects import configuration, events, last_good, rollouts
 from holdfast.api.objects.configuration import (
     RECORD,
     ConfigurationRecord,
@@ -24,7 +27,7 @@ from holdfast.api.objects.configuration import (
     SourceKey,
 )
 from holdfast.control.controllers import history
-from holdfast.control.controllers.configuration import bindings
+from holdfast.control.controllers.configuration import bindings, pins
 from holdfast.control.controllers.configuration.bindings import REPLICA_SETS
 from holdfast.control.controllers.configuration.copies import CopySet, origin_of
 from holdfast.control.controllers.reconcile import (
@@ -77,10 +80,13 @@ class _WorkloadTimers:
     may_repoint: bool = True
     """False after a policy has rejected the update of a ReplicaSet."""
     unused_since: dict[SourceKey, float] = field(default_factory=dict)
+    unsettled: pins.UnsettledChanges = field(default_factory=dict)
+    pins_retry_at: float = 0.0
+    """When to try again after a copy for rollbacks was rejected."""
 
 
 class ConfigurationController:
-    """Reconciles the workloads that have opted in, or that still have a record or copies."""
+    """Reconciles the workloads that roll on changes or roll back, or that still have copies."""
 
     name = configuration.CONTROLLER
     interval_s = 0.0
@@ -93,7 +99,7 @@ class ConfigurationController:
         self.event_handlers: Mapping[str, EventHandler] = {
             **dict.fromkeys(configuration.WORKLOADS, self._workload_changed),
             **dict.fromkeys(configuration.KINDS, self._source_changed),
-            **dict.fromkeys((REPLICA_SETS, history.RESOURCE), self._revision_deleted),
+            **dict.fromkeys((REPLICA_SETS, history.RESOURCE), self._revision_changed),
             formats.KEY.resource: lambda _view, _update: sorted(self._reads),
         }
 
@@ -119,15 +125,22 @@ class ConfigurationController:
         timers.inputs, timers.rejection, timers.retry_at = None, "", 0.0
         if desired != recorded:
             return _write_record(view, entry, desired, timers)
-        return _maintain_copies(view, entry, copies, timers, now)
+        pinning = _sync_pins(view, entry, copies, timers, now)
+        if pinning.actions:
+            return pinning
+        upkeep = _maintain_copies(view, entry, copies, timers, now)
+        deadlines = filter(None, (pinning.requeue_at, upkeep.requeue_at))
+        return replace(upkeep, requeue_at=min(deadlines, default=None))
 
-    def _workload_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+    def _workload_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         entry = update.new or update.old
         assert entry is not None
         key = ReconcileKey(entry.key.namespace, entry.key.name, resource=entry.key.resource)
         workload = entry.message
         is_involved = update.new is not None and (
-            RECORD in workload.metadata.annotations or configuration.is_opted_in(workload)
+            RECORD in workload.metadata.annotations
+            or configuration.is_opted_in(workload)
+            or rollouts.policy_of(workload) is not None
         )
         if not (is_involved or key in self._reads or key in self._copies or key in self._timers):
             return ()
@@ -139,6 +152,11 @@ class ConfigurationController:
             record = configuration.record_of(workload)
             self._reads[key] = {(binding.resource, binding.source) for binding in record.bindings}
             self._reads[key].update(configuration.used_keys(workload.spec.template))
+            # The last good revision may read sources that the template no longer names.
+            for resource in (REPLICA_SETS, history.RESOURCE):
+                for revision in view.by_index(resource, "owner", workload.metadata.uid):
+                    kept = last_good.record_of(revision.message).bindings
+                    self._reads[key].update((binding.resource, binding.name) for binding in kept)
             for source in self._reads[key]:
                 self._readers.setdefault((key.namespace, source), set()).add(key)
         return (key,)
@@ -156,15 +174,19 @@ class ConfigurationController:
             keys.append(owner)
         return keys
 
-    def _revision_deleted(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-        if update.new is not None or update.old is None:
+    def _revision_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+        old, new = update.old, update.new
+        entry = new or old
+        if entry is None or not (self._reads or self._copies):
+            return ()
+        if old and new and _revision_state(old) == _revision_state(new):
             return ()
         keys = (
-            ReconcileKey(update.old.key.namespace, owner.name, "", resource)
-            for owner in update.old.message.metadata.ownerReferences
+            ReconcileKey(entry.key.namespace, owner.name, "", resource)
+            for owner in entry.message.metadata.ownerReferences
             if (resource := _RESOURCES.get(owner.kind.lower()))
         )
-        return [key for key in keys if key in self._copies]
+        return [key for key in keys if key in self._copies or self._reads.get(key)]
 
 
 def _wait_for_quiet(
@@ -206,21 +228,50 @@ def _create_copies(
             return Decision(requeue_at=timers.retry_at)
     timers.retry_at = now + RETRY_S
 
+    def on_rejected(message: str) -> None:
+        timers.rejection = message[:ERROR_CHARACTERS_MAX]
+
+    return Decision(_creations(entry, copies, on_rejected))
+
+
+def _creations(
+    entry: CacheEntry, copies: CopySet, on_rejected: Callable[[str], None]
+) -> list[WriteAction]:
     def create(resource: str, copy: Any) -> WriteAction:
         source = copy.metadata.annotations.get(configuration.COPY_OF, "").partition(" ")[0]
         prefix = f"{configuration.label(resource, source)} cannot be copied: "
-
-        def on_rejected(message: str) -> None:
-            timers.rejection = (prefix + message)[:ERROR_CHARACTERS_MAX]
-
         key = resource, entry.key.namespace, copy.metadata.name
         return WriteAction(
             Intent(IntentVerb.CREATE, *key, copy, caller=IDENTITY),
             failure_event=_event(entry, "ConfigurationCopyFailed", prefix + "{error}", True),
-            on_failure=on_rejected,
+            on_failure=lambda message: on_rejected(prefix + message),
         )
 
-    return Decision([create(key[0], copy) for key, copy in copies.missing.items()])
+    return [create(key[0], copy) for key, copy in copies.missing.items()]
+
+
+def _sync_pins(
+    view: ClusterView, entry: CacheEntry, copies: CopySet, timers: _WorkloadTimers, now: float
+) -> Decision:
+    """Keep the copies that a rollback returns to, and the revisions' records of them."""
+    review = pins.PinReview(view, entry, copies, timers.unsettled, now)
+    actions = []
+    for revision, record in review.records():
+        if record != last_good.record_of(revision.message):
+            changed = _clone(revision)
+            changed.metadata.annotations[last_good.RECORD] = record.encode()
+            if record == last_good.LastGoodRecord():
+                del changed.metadata.annotations[last_good.RECORD]
+            actions.append(WriteAction(_update(revision, changed)))
+    timers.unsettled = review.unsettled
+
+    def on_rejected(_message: str) -> None:
+        timers.pins_retry_at = now + RETRY_S
+
+    if now >= timers.pins_retry_at:
+        actions += _creations(entry, copies, on_rejected)
+    deadlines = (timers.pins_retry_at, *(change.due_at for change in review.unsettled.values()))
+    return Decision(actions[:WRITES_MAX], min((at for at in deadlines if at > now), default=None))
 
 
 def _write_record(
@@ -339,6 +390,11 @@ def _only_status_differs(old: Any, new: Any) -> bool:
         (before.uid, before.generation) == (after.uid, after.generation)
         and before.annotations == after.annotations
     )
+
+
+def _revision_state(revision: CacheEntry) -> object:
+    annotations = revision.message.metadata.annotations
+    return revision.owner, annotations.get(rollouts.RECORD), annotations.get(last_good.RECORD)
 
 
 def _workload_of_copy(entry: CacheEntry) -> ReconcileKey | None:

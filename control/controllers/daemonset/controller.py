@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api import kinds, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import dependencies, events, readiness
+from holdfast.api.objects import dependencies, events, last_good, readiness
 from holdfast.control.controllers import history
 from holdfast.control.controllers.daemonset import nodes, rollout
 from holdfast.control.controllers.daemonset.nodes import DaemonFit
@@ -137,14 +137,19 @@ class DaemonSetController:
     ) -> Decision:
         """Create and delete pods, prune the history and update the status."""
         daemon_set, now, stable = snapshot.daemon_set, snapshot.now, supervision.stable
-        snapshot = snapshot._replace(is_waiting=supervision.is_waiting)
-        templates = {snapshot.digest: daemon_set.spec.template}
+        snapshot = snapshot._replace(
+            is_waiting=supervision.is_waiting, outdated=supervision.outdated
+        )
+        assert revisions.current is not None
+        template = last_good.pod_template(daemon_set.spec.template, revisions.current.message)
+        templates = {snapshot.digest: template}
         previous = stable if supervision.new_pods is not None else None
         if previous is None and supervision.is_waiting:
             previous = _running_revision(snapshot, revisions, stable)
         if previous is not None:
             digest = history.hash_of(previous)
-            templates[digest] = history.template_of(previous.message)
+            template = history.template_of(previous.message)
+            templates[digest] = last_good.pod_template(template, previous.message)
             canary_nodes = rollout.choose_canary_nodes(snapshot, supervision.new_pods or 0)
             # The stable template decides about the other nodes: the new one may select too few.
             fits = self._fits_of(view, daemon_set, digest, templates[digest], "/stable")

@@ -68,6 +68,8 @@ class DaemonSetSnapshot(NamedTuple):
     """If `stable` is set, the nodes that get the current revision. The others get `stable`."""
     is_waiting: bool = False
     """Whether the set waits for its dependencies, so that no pod may be replaced."""
+    outdated: frozenset[str] = frozenset()
+    """The names of the pods that must be replaced whatever their revision is."""
 
     def digest_for(self, node: str) -> str:
         """Return the hash of the revision that a node should run."""
@@ -90,11 +92,13 @@ class DaemonSetSnapshot(NamedTuple):
     def is_new(self, pod: core.Pod) -> bool:
         """Return whether the pod belongs to the revision that its node should run."""
         digest = self.digest_for(target_node(pod)) if self.stable else self.digest
-        return pod.metadata.labels.get(LABEL) == digest
+        return pod.metadata.labels.get(LABEL) == digest and pod.metadata.name not in self.outdated
 
     def is_updated(self, pod: core.Pod) -> bool:
         """Return whether the pod belongs to the current revision."""
-        return pod.metadata.labels.get(LABEL) == self.digest
+        return (
+            pod.metadata.labels.get(LABEL) == self.digest and pod.metadata.name not in self.outdated
+        )
 
 
 def choose_canary_nodes(snapshot: DaemonSetSnapshot, count: int) -> frozenset[str]:

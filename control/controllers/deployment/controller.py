@@ -17,7 +17,7 @@ from holdfast.api import kinds, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.objects import events, intorstring, owners, rollouts
-from holdfast.control.controllers.deployment import progress, revisions, sizes
+from holdfast.control.controllers.deployment import progress, replacement, revisions, sizes
 from holdfast.control.controllers.ownership import OrphanIndex
 from holdfast.control.controllers.reconcile import (
     NOTHING,
@@ -117,6 +117,7 @@ class DeploymentController:
             return supervision.decision
         rollout = rollout._replace(supervision=supervision)
         actions = [self._track_rejection(key, action) for action in _step(view, rollout)]
+        actions = actions or _replace_outdated(view, rollout, now)
         revision_update = _sync_revision(entry, rollout)
         if revision_update is not None:
             return Decision([*actions, WriteAction(revision_update)])
@@ -165,6 +166,8 @@ def _step(view: ClusterView, rollout: DeploymentRollout) -> list[WriteAction]:
     rolling = deployment.spec.strategy.type != "Recreate"
     new_set = _size_of(new) if new else None
     old_sets = [_size_of(old) for old in old_entries]
+    if supervision.outdated and not rolling:
+        return _apply_sizes(rollout, {entry.key.name: 0 for entry in rollout.all_sets})
     if supervision.new_pods is not None:
         return _apply_sizes(rollout, _supervised_sizes(view, rollout, supervision.new_pods))
     is_held = deployment.spec.paused or (
@@ -182,6 +185,20 @@ def _step(view: ClusterView, rollout: DeploymentRollout) -> list[WriteAction]:
         has_old_pods = any(_has_pods(view, old) for old in old_entries)
         wanted = sizes.recreate_step(desired, new_set, old_sets, has_old_pods)
     return _apply_sizes(rollout, wanted)
+
+
+def _replace_outdated(
+    view: ClusterView, rollout: DeploymentRollout, now: float
+) -> list[WriteAction]:
+    """Take a step in replacing the pods that read the wrong version of their configuration."""
+    names = rollout.supervision.outdated
+    if not names or rollout.deployment.spec.strategy.type == "Recreate":
+        return []
+    running = rollout.supervision.stable or rollout.new
+    assert running is not None
+    has_others = any(s.message.spec.replicas for s in rollout.all_sets if s is not running)
+    desired = None if has_others else rollout.desired
+    return replacement.replace_pods(view, running.message, names, desired, now)[: WRITES_MAX - 1]
 
 
 def _supervised_sizes(view: ClusterView, rollout: DeploymentRollout, new_pods: int) -> sizes.Sizes:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import codec, kinds, names
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import configuration, dependencies, owners, rollouts, templates
+from holdfast.api.objects import configuration, dependencies, last_good, owners, rollouts, templates
 from holdfast.api.objects.labels import LAST_APPLIED
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ HISTORY = "deployment.kubernetes.io/revision-history"
 DESIRED = "deployment.kubernetes.io/desired-replicas"
 MAXIMUM = "deployment.kubernetes.io/max-replicas"
 OWN = (
-    *(LAST_APPLIED, REVISION, HISTORY, DESIRED, MAXIMUM),
+    *(LAST_APPLIED, REVISION, HISTORY, DESIRED, MAXIMUM, last_good.RECORD),
     *(rollouts.ACTION, rollouts.CANARY_TRAFFIC, rollouts.RECORD, dependencies.STATUS),
 )
 """The annotations that are not copied from a Deployment to its ReplicaSet."""

@@ -63,6 +63,8 @@ class WorkloadObservation:
         self.pod_owners: Sequence[str] = ()
         """The uids of the owners whose pods' changes matter."""
         self.rollout: RolloutObservation | None = None
+        self.is_stable_affected = False
+        """Whether stable pods read the release's configuration, so that they are no measure."""
         self._stable: SeriesKey | None = None
         self._new: SeriesKey | None = None
         self._source: object = None
@@ -80,6 +82,8 @@ class WorkloadObservation:
 
     def add(self, series: SeriesKey, finished: FinishedRequests) -> None:
         """Count requests. Only one source counts, because several may see the same request."""
+        if series == self._stable and self.is_stable_affected:
+            return
         source = None if finished.labels.service else finished.labels[:3]
         is_silent = finished.end >= self._source_seen_at + SOURCE_SILENCE_S
         if source is not None and source != self._source and not is_silent:

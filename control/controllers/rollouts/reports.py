@@ -5,9 +5,10 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Any, NamedTuple
 
-from holdfast.api.objects import conditions, rollouts
+from holdfast.api.objects import conditions, configuration, last_good, rollouts
 from holdfast.api.objects.events import EventInfo, EventSeverity
 from holdfast.api.objects.rollouts import RevisionPhase, RevisionRecord, RolloutPolicy
 from holdfast.control.controllers.rollouts import phases
@@ -45,6 +46,19 @@ def result_condition(record: RevisionRecord | None) -> RolloutCondition | None:
     if record is not None and record.phase is RevisionPhase.STABLE and record.message:
         return RolloutCondition(rollouts.ANALYSIS, "False", "Succeeded", record.message)
     return None
+
+
+def with_pins(
+    result: RolloutCondition | None, pinned: Collection[configuration.SourceKey]
+) -> RolloutCondition | None:
+    """Return the condition of a rollout that has ended, extended by the pinned sources."""
+    if not pinned:
+        return result
+    labels = configuration.join_labels([configuration.label(*key) for key in sorted(pinned)])
+    text = f"the pods read the last good version of {labels}"
+    if result is not None and result.type == rollouts.ROLLED_BACK:
+        return result._replace(message=f"{result.message}; {text}")
+    return RolloutCondition(rollouts.ANALYSIS, "False", last_good.PINNED_REASON, text)
 
 
 def progress_condition(

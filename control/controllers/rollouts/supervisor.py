@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import kinds
 from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.objects import dependencies, events, readiness, rollouts
+from holdfast.api.objects import dependencies, events, last_good, readiness, rollouts
 from holdfast.api.objects.rollouts import RevisionPhase, RevisionRecord, RolloutPolicy
 from holdfast.control.controllers.pod_tally import ready_since
 from holdfast.control.controllers.reconcile import (
@@ -62,6 +62,9 @@ class Supervision(NamedTuple):
     requeue_at: float | None = None
     is_waiting: bool = False
     """Whether the workload waits for its dependencies, so that its old pods must stay."""
+    outdated: frozenset[str] = frozenset()
+    """The names of pods that have the right revision, but must be replaced because a source has
+    been pinned or unpinned since they were created."""
 
     def earliest(self, requeue_at: float | None) -> float | None:
         """Return the earlier of the controller's own deadline and the supervisor's."""
@@ -89,7 +92,7 @@ class RolloutSupervisor:
         observation = self.forget(key)
         policy = rollouts.policy_of(workload.entry.message)
         if policy is None or formats.in_view(view) < formats.APPLICATIONS:
-            return _release(workload)
+            return _release(view, workload)
         observation = self._observations[key] = observation or WorkloadObservation()
         supervision = _Review(view, workload, policy, observation, self._source, now).run()
         self._by_series.update(dict.fromkeys(observation.histories, key))
@@ -133,7 +136,7 @@ class RolloutSupervisor:
         return changed
 
 
-def _release(workload: RevisionedWorkload) -> Supervision:
+def _release(view: ClusterView, workload: RevisionedWorkload) -> Supervision:
     """Remove the records of a workload that is no longer supervised."""
     writes = [
         write
@@ -143,7 +146,24 @@ def _release(workload: RevisionedWorkload) -> Supervision:
     ]
     if writes:
         return _write_first(writes)
-    return _WAITING if dependencies.is_waiting(workload.entry.message) else UNSUPERVISED
+    if dependencies.is_waiting(workload.entry.message):
+        return _WAITING
+    outdated = _outdated_pods(view, workload, workload.new)
+    is_paused = getattr(workload.entry.message.spec, "paused", False)
+    return Supervision(outdated=outdated) if outdated and not is_paused else UNSUPERVISED
+
+
+def _outdated_pods(
+    view: ClusterView, workload: RevisionedWorkload, revision: CacheEntry | None
+) -> frozenset[str]:
+    """Return the names of a revision's pods that do not follow its pins, even terminating ones."""
+    if revision is None or not (record := last_good.record_of(revision.message)).was_pinned:
+        return frozenset()
+    return frozenset(
+        pod.metadata.name
+        for pod in workload.pods(view)[revision.key.name]
+        if record.is_outdated(pod) and not readiness.pod_finished(pod)
+    )
 
 
 def _write_first(writes: Sequence[WriteAction]) -> Supervision:
@@ -169,6 +189,7 @@ class _Review:
         self._is_waiting = dependencies.is_waiting(self._message)
         self._is_held = self._is_waiting or getattr(self._message.spec, "paused", False)
         self._stable = self._find_stable()
+        self._outdated = _outdated_pods(view, workload, self._stable)
 
     def run(self) -> Supervision:
         """Return the writes that are due or, if there are none, the instructions."""
@@ -180,9 +201,10 @@ class _Review:
             workload.pod_owner(revision)
             for revision in workload.revisions
             if (revision is new and new is not stable and not self._has_failed(new))
-            or (revision is stable and self._observation.rollout is not None)
+            or (revision is stable and (self._observation.rollout is not None or self._outdated))
             or rollouts.CANARY_TRAFFIC in revision.message.metadata.annotations
         ]
+        self._observation.is_stable_affected = bool(self._outdated)
         stored = self._records[new] if new else None
         action = rollouts.action_of(self._message)
         record, supervision, percent = self._review_new(stored, action)
@@ -237,7 +259,7 @@ class _Review:
         if new is None:
             return None, self._before_start(), None
         if new is stable:
-            return stored, ordinary._replace(condition=reports.result_condition(stored)), None
+            return stored, self._on_stable(stored), None
         if stable is None:
             is_good = self._facts(new).is_replaced
             return RevisionRecord(RevisionPhase.STABLE) if is_good else None, ordinary, None
@@ -255,9 +277,19 @@ class _Review:
             return self._check(new, record, may_advance=action is None)
         self._observation.rollout = None
         if record.phase is RevisionPhase.FAILED:
-            rolled_back = ordinary._replace(new_pods=0, condition=reports.result_condition(record))
-            return record, rolled_back, self._withdrawn_share(new)
+            return record, self._on_stable(record)._replace(new_pods=0), self._withdrawn_share(new)
         return phases.advance(record, self._facts(new)), ordinary, None
+
+    def _on_stable(self, record: RevisionRecord | None) -> Supervision:
+        """Return the instructions once a rollout has ended, and the stable revision is to run."""
+        assert self._stable is not None
+        pins = last_good.record_of(self._stable.message).pins
+        is_held = self._is_held and self._stable is self._workload.new
+        return Supervision(
+            stable=self._stable,
+            condition=reports.with_pins(reports.result_condition(record), pins),
+            outdated=frozenset() if is_held else self._outdated,
+        )
 
     def _before_start(self) -> Supervision:
         """Return the instructions while the new revision's rollout has not begun.
@@ -302,7 +334,7 @@ class _Review:
         """Examine the new revision's pods and requests. The result is as for `_review_new`."""
         assert self._stable is not None
         now, facts = self._now, self._facts(new)
-        side_by_side = facts.stable_ready > 0 and record.percent < 100
+        side_by_side = facts.stable_ready > 0 and record.percent < 100 and not self._outdated
         rollout = self._observation.analyze(
             self._view, self._workload, record, now, side_by_side=side_by_side
         )
@@ -310,7 +342,11 @@ class _Review:
         rollout.analysis.note_pods(len(ready), max(map(ready_since, ready), default=0))
         rollout.nodes.update(pod.spec.nodeName for pod in ready)
         # If the stable revision's pods fail too, the cause is elsewhere and a rollback cannot help.
-        is_excused = health.is_failing(self._placed[self._stable.key.name])
+        # That does not follow from pods that read the release's configuration.
+        stable_pods = self._placed[self._stable.key.name]
+        is_excused = health.is_failing(
+            [placed for placed in stable_pods if placed.pod.metadata.name not in self._outdated]
+        )
         if is_excused:
             rollout.excused_at = now
         pods = () if is_excused else self._placed[new.key.name]

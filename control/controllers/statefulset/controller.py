@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import kinds, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import events, readiness
+from holdfast.api.objects import events, last_good, readiness
 from holdfast.api.objects.storage.claims import CLAIMS, used_by
 from holdfast.control.controllers import history
 from holdfast.control.controllers.ownership import PodOwner, pod_event_handler
@@ -125,7 +125,7 @@ def _sync_members(
     assert revisions.current is not None
     stateful_set: apps.StatefulSet = owner.message
     snapshot = _take_snapshot(view, stateful_set, revisions.current.key.name, now)
-    snapshot = snapshot._replace(is_waiting=supervision.is_waiting)
+    snapshot = snapshot._replace(is_waiting=supervision.is_waiting, outdated=supervision.outdated)
     if supervision.stable is not None and supervision.new_pods is not None:
         stable = supervision.stable.key.name
         snapshot = snapshot._replace(stable=stable, new_pods=supervision.new_pods)
@@ -167,7 +167,11 @@ def compute_status(snapshot: StatefulSetSnapshot) -> apps.StatefulSetStatus:
     status.currentRevision = snapshot.current or snapshot.revision
     active = {n: pod for n, pod in snapshot.pods.items() if not rollout.is_terminating(pod)}
     ready = [n for n, pod in active.items() if readiness.pod_ready(pod)]
-    revisions = [pod.metadata.labels.get(history.LABEL) for pod in active.values()]
+    revisions = [
+        pod.metadata.labels.get(history.LABEL)
+        for pod in active.values()
+        if pod.metadata.name not in snapshot.outdated
+    ]
     updated = revisions.count(snapshot.revision)
     is_updated = updated == len(ready) == stateful_set.spec.replicas == len(snapshot.pods)
     if is_updated and not snapshot.stable:
@@ -214,18 +218,18 @@ def _create_member(
             actions.append(_claim_creation(owner, claim))
         elif existing.message.metadata.HasField("deletionTimestamp"):
             return []
-    template, revision = stateful_set.spec.template, snapshot.revision
+    template, revision = stateful_set.spec.template, revisions.current
+    assert revision is not None
     # A member below the rolling update's partition is recreated with the old revision. So is any
     # member while the new revision waits for its dependencies.
     keeps_revision = ordinal < snapshot.first_new or snapshot.is_waiting
     if keeps_revision and stateful_set.spec.updateStrategy.type == "RollingUpdate":
         previous_revisions = [old for old in revisions.olds if old.key.name == snapshot.current]
         if previous_revisions:
-            template, revision = (
-                history.template_of(previous_revisions[0].message),
-                previous_revisions[0].key.name,
-            )
-    member_template = members.pod_template(stateful_set, template, revision, ordinal)
+            revision = previous_revisions[0]
+            template = history.template_of(revision.message)
+    template = last_good.pod_template(template, revision.message)
+    member_template = members.pod_template(stateful_set, template, revision.key.name, ordinal)
     return [*actions, owner.create_pod(member_template, f"{stateful_set.metadata.name}-{ordinal}")]
 
 

@@ -48,6 +48,8 @@ class StatefulSetSnapshot(NamedTuple):
     """If `stable` is set, how many members get the update revision. The others get `stable`."""
     is_waiting: bool = False
     """Whether the set waits for its dependencies, so that no member may be replaced."""
+    outdated: frozenset[str] = frozenset()
+    """The names of the pods that must be replaced whatever their revision is."""
 
     @property
     def current(self) -> str:
@@ -76,6 +78,8 @@ class StatefulSetSnapshot(NamedTuple):
         """Return whether a rolling update must replace the member."""
         if self.stateful_set.spec.updateStrategy.type != "RollingUpdate":
             return False
+        if self.pods[number].metadata.name in self.outdated:
+            return True
         revision = self.pods[number].metadata.labels.get(LABEL)
         if number < self.first_new:
             return bool(self.stable) and revision != self.stable
@@ -96,7 +100,9 @@ class StatefulSetSnapshot(NamedTuple):
         """
         current = self.current
         on_current = [
-            n for n, pod in self.pods.items() if pod.metadata.labels.get(LABEL) == current
+            n
+            for n, pod in self.pods.items()
+            if pod.metadata.labels.get(LABEL) == current and pod.metadata.name not in self.outdated
         ]
         return number in on_current and any(map(self.is_available, on_current))
 

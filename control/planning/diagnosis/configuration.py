@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
 from holdfast.api import kinds
-from holdfast.api.objects import configuration
+from holdfast.api.objects import configuration, last_good
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
@@ -34,6 +34,9 @@ def explain(entry: CacheEntry, diagnosis: Diagnosis, *, is_ready: bool) -> None:
         if binding.source != binding.used != binding.seen:
             source = configuration.label(binding.resource, binding.source)
             diagnosis.summary += f"; it was rolled back to an earlier version of {source}"
+    for condition in entry.message.status.conditions:
+        if condition.reason == last_good.PINNED_REASON:
+            diagnosis.summary += f"; {condition.message}"
 
 
 def caused_rollouts(

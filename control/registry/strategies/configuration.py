@@ -15,7 +15,7 @@ from typing import Any
 
 from holdfast.api import identity
 from holdfast.api.errors import invalid
-from holdfast.api.objects import configuration, reloader
+from holdfast.api.objects import configuration, last_good, reloader
 from holdfast.api.objects.configuration import COPY_OF, RECORD, ROLL_ON_CHANGE, PendingChange
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.registry.drafts import RequestContext
@@ -50,6 +50,8 @@ def prepare_workload(new: Any, old: Any, context: RequestContext) -> None:
     if new.DESCRIPTOR.name not in _KINDS or context.caller == _CONTROLLER:
         return
     _keep_annotation(new, old, RECORD)
+    # `kubectl rollout undo` copies it from the revision, and it would keep its copies alive.
+    new.metadata.annotations.pop(last_good.RECORD, None)
     is_available = formats.in_view(context.view) >= formats.APPLICATIONS
     _validate(new, old, is_available=is_available)
     record = configuration.record_of(new)
