@@ -57,6 +57,8 @@ class RestoreScope:
     """Whether to replace the existing objects that differ. Claims are never replaced."""
     reuse_volumes: bool = False
     """Whether claims get their old CSI, NFS or static volumes back, with the data now on them."""
+    replaces_original: bool = False
+    """Whether a renamed namespace takes over the hosts, ports and work of its original."""
 
     def target_of(self, key: BulkKey) -> BulkKey:
         """Return the key under which an object of the backup is restored."""
@@ -81,6 +83,11 @@ def annotation(tree: JsonObject, key: str) -> str:
 def label(tree: JsonObject, key: str) -> str:
     """Return an object's label, or ""."""
     return value_at(tree, "metadata", "labels", key) or ""
+
+
+def group_kind(tree: JsonObject) -> tuple[str, str]:
+    """Return an object's API group and kind."""
+    return tree.get("apiVersion", "").rpartition("/")[0], tree.get("kind", "")
 
 
 def owners(tree: JsonObject) -> list[JsonObject]:

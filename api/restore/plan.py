@@ -10,7 +10,7 @@ from __future__ import annotations
 import copy
 from collections import Counter
 from collections.abc import Container, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from holdfast.api import kinds
@@ -19,6 +19,8 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import backups, labels, placements
 from holdfast.api.objects.storage import claims, restores
 from holdfast.api.restore import exclusions, rewriting
+from holdfast.api.restore.copies.isolation import HeldBackError
+from holdfast.api.restore.copies.namespace import NamespaceCopy, disown
 from holdfast.api.restore.objects import (
     JOBS,
     NAMESPACES,
@@ -104,6 +106,8 @@ class RestoreItem:
     action: RestoreAction = RestoreAction.CREATE
     existing: JsonObject | None = None
     """The object with this key in the cluster."""
+    changes: tuple[str, ...] = ()
+    """How an object under a new name was changed, so that it cannot act on its original."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,6 +121,8 @@ class RestorePlan:
     """The number of objects that are left out, by reason and resource."""
     withheld: Sequence[tuple[str, str]]
     """The resource and namespace of the objects that the caller may not read."""
+    held_back: Mapping[BulkKey, str] = field(default_factory=dict)
+    """The objects that a copy does not get, by their keys in the backup, each with the reason."""
 
     def with_action(self, *actions: RestoreAction) -> list[RestoreItem]:
         """Return the items that have one of these actions."""
@@ -136,10 +142,16 @@ def prepare(
     Raises ApiError if the scope is not in the backup.
     """
     _check_scope(contents, scope)
-    objects, storage = contents.objects, StoragePlanner(contents, scope)
+    objects = contents.objects
+    renamed = {
+        name: NamespaceCopy(name, scope, objects)
+        for name, new_name in scope.namespaces.items()
+        if name != new_name
+    }
+    storage = StoragePlanner(_without_held_pods(contents, renamed), scope)
     copies = exclusions.named_copies(objects)
     repositories = exclusions.known_repositories(objects, repository_urls)
-    items, skipped = [], Counter[tuple[str, str]]()
+    items, skipped, held_back = [], Counter[tuple[str, str]](), {}
     for key in _select(contents, scope):
         reason = "" if key in copies or scope.claim else exclusions.reason_to_skip(key, objects)
         if key.resource == claims.VOLUMES and not reason and not storage.restores_volume(key):
@@ -157,9 +169,14 @@ def prepare(
             note = storage.complete_claim(key, tree)
             if storage.data_of(key) is ClaimData.BACKUP:
                 data_bytes = contents.volume_bytes[key]
-        items.append(RestoreItem(scope.target_of(key), tree, objects[key], note, data_bytes))
+        item = RestoreItem(scope.target_of(key), tree, objects[key], note, data_bytes)
+        try:
+            items.append(_as_copy(item, key, None if scope.claim else renamed.get(key.namespace)))
+        except HeldBackError as error:
+            held_back[key] = str(error)
     items.sort(key=lambda item: (_rank(item.key.resource), item.key))
-    return RestorePlan(contents.name, items, skipped, () if scope.claim else contents.withheld)
+    withheld = () if scope.claim else contents.withheld
+    return RestorePlan(contents.name, items, skipped, withheld, held_back)
 
 
 def decide(
@@ -174,9 +191,11 @@ def decide(
     Raises ApiError if the restore must not start.
     """
     items = []
+    is_copy = any(name != new_name for name, new_name in scope.namespaces.items())
     for item in plan.items:
         current = existing.get(item.key)
-        action = _action(item, current, plan.backup, overwrite=scope.overwrite)
+        is_shared = is_copy and item.key.resource == CRD_RESOURCE
+        action = _action(item, current, plan.backup, overwrite=scope.overwrite and not is_shared)
         if action in WRITES and (item.key.resource, item.key.namespace) in forbidden:
             action = RestoreAction.FORBIDDEN
         if value_at(current, "metadata", "deletionTimestamp"):
@@ -199,6 +218,29 @@ def decide(
         )
         raise ApiError(Reason.ALREADY_EXISTS, message)
     return decided
+
+
+def _as_copy(item: RestoreItem, source: BulkKey, namespace: NamespaceCopy | None) -> RestoreItem:
+    """Separate an item from its original, if it has another key. Raises HeldBackError."""
+    if item.key == source:
+        return item
+    changes = namespace.adapt(source.resource, item.tree) if namespace else disown(item.tree)
+    is_suspended = source.resource == JOBS and item.tree["spec"].get("suspend")
+    return replace(item, changes=tuple(changes), note="" if is_suspended else item.note)
+
+
+def _without_held_pods(
+    contents: BackupContents, renamed: Mapping[str, NamespaceCopy]
+) -> BackupContents:
+    """Return the contents without the pods that a copy never gets, so that no claim awaits them."""
+    objects = {
+        key: tree
+        for key, tree in contents.objects.items()
+        if key.resource != "pods"
+        or key.namespace not in renamed
+        or not renamed[key.namespace].holds_back("pods", tree)
+    }
+    return replace(contents, objects=objects)
 
 
 def _check_template_namespace(item: RestoreItem, current: JsonObject) -> None:

@@ -7,8 +7,6 @@ and shortened only after pruning has succeeded, so an interrupted apply loses no
 
 from __future__ import annotations
 
-import base64
-import hashlib
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -19,6 +17,7 @@ from holdfast.api import kinds
 from holdfast.api.bulk import lookups
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.objects import applysets
 from holdfast.cli.input import discovery, last_applied
 
 if TYPE_CHECKING:
@@ -26,11 +25,11 @@ if TYPE_CHECKING:
     from holdfast.api.kinds import Kind
     from holdfast.cli.input.manifests import ObjectManifest
 
-PART_OF = "applyset.kubernetes.io/part-of"
-ID = "applyset.kubernetes.io/id"
+PART_OF = applysets.PART_OF
+ID = applysets.ID
 TOOLING = "applyset.kubernetes.io/tooling"
 GROUP_KINDS = "applyset.kubernetes.io/contains-group-kinds"
-NAMESPACES = "applyset.kubernetes.io/additional-namespaces"
+NAMESPACES = applysets.NAMESPACES
 TOOL = "kubectl"
 """kubectl uses only sets with its own name, so this name lets both tools apply the same set."""
 _PARENT_KINDS = {"secrets": "Secret", "configmaps": "ConfigMap"}
@@ -61,9 +60,7 @@ class ApplySet:
     @property
     def id(self) -> str:
         """The value of the members' label."""
-        text = f"{self.name}.{self.namespace}.{_PARENT_KINDS[self.resource]}."
-        digest = base64.urlsafe_b64encode(hashlib.sha256(text.encode()).digest())
-        return f"applyset-{digest.decode().rstrip('=')}-v1"
+        return applysets.id_of(self.name, self.namespace, _PARENT_KINDS[self.resource])
 
 
 class ApplySetScope(NamedTuple):

@@ -45,6 +45,7 @@ class _Flags:
     credentials: repositories.CredentialFiles
     namespaces: str | None
     to_namespace: str | None
+    as_replacement: bool
     claim: str | None
     to_claim: str | None
     storage_classes: tuple[str, ...]
@@ -71,6 +72,12 @@ class _Flags:
 @repositories.credential_flags
 @click.option("--namespaces", metavar="A,B", help="Restore only these namespaces.")
 @click.option("--to-namespace", metavar="NAME", help="Restore one namespace under this name.")
+@click.option(
+    "--as-replacement",
+    is_flag=True,
+    help="With --to-namespace, also take over the original's hosts, ports and Jobs. Use it only if"
+    " the original no longer runs.",
+)
 @click.option("--claim", metavar="NAME", help="Restore only this claim of the namespace.")
 @click.option("--to-claim", metavar="NAME", help="Restore the claim under this name.")
 @click.option(
@@ -118,13 +125,17 @@ def command(target: ClusterTarget, **given: Any) -> None:
         raise click.UsageError("--to-claim needs --claim")
     if flags.claim is not None and flags.reuse_volumes:
         raise click.UsageError("--reuse-volumes cannot be used with --claim")
+    if flags.as_replacement and (flags.to_namespace is None or flags.claim is not None):
+        raise click.UsageError("--as-replacement needs --to-namespace, without --claim")
     claim = None
     if flags.claim is not None:
         new_name = flags.claim if flags.to_claim is None else flags.to_claim
         claim = (flags.claim, _checked("the claim's name", new_name, names.subdomain))
     classes = dict(map(_class_pair, flags.storage_classes))
     namespaces = _namespaces(target, flags)
-    scope = RestoreScope(namespaces, claim, classes, flags.overwrite, flags.reuse_volumes)
+    scope = RestoreScope(
+        namespaces, claim, classes, flags.overwrite, flags.reuse_volumes, flags.as_replacement
+    )
     secret_data = {}
     if flags.url is not None:
         secret_data = repositories.secret_data(flags.url, flags.credentials)

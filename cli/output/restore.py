@@ -53,6 +53,9 @@ def plan_lines(backup: Backup, plan: RestorePlan, *, verbose: bool) -> Iterator[
         count = sum(plan.skipped.values())
         yield f"Leave out {count} other objects, such as generated ones (see --verbose)"
     written = plan.with_action(RestoreAction.CREATE, RestoreAction.REPLACE)
+    changes = [f"{describe(item.key)}: {text}" for item in written for text in item.changes]
+    yield from _section("Change, so that the copy cannot act on the original", changes)
+    yield from message_lines("Hold back from the copy", plan.held_back)
     notes = [f"{describe(item.key)}: {item.note}" for item in written if item.note]
     yield from _section("Note", notes)
 
