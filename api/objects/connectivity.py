@@ -4,10 +4,11 @@ The nodes' packet rules implement the same semantics. `holdfast why connection` 
 use this module. A connection must pass the egress rules of its source and the ingress rules of its
 destination, after a Service's address has been translated to that of an endpoint.
 
-- A pod always reaches itself, and its own node always reaches it.
+- A pod always reaches itself, and its own node always reaches it, except for the gateway.
 - A pod on the host network counts as its node's address. No selector matches it.
 - An ipBlock matches the addresses of pods too.
 - An ingress peer that names the gateway matches the gateway nodes' addresses, whoever uses them.
+- A wider peer that includes the gateway matches only the gateway itself.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -51,7 +52,7 @@ class ConnectionEnd:
     node_addresses: frozenset[IPv4Address | IPv6Address] = frozenset()
     """The addresses of a pod's node."""
     is_gateway: bool = False
-    """Whether a proposed rule should name it as the gateway. Decisions use only its address."""
+    """Whether it is the gateway of the node with this address, or any gateway if it has none."""
 
 
 class GatewayPeers(NamedTuple):
@@ -63,6 +64,23 @@ class GatewayPeers(NamedTuple):
 
 
 _NO_GATEWAYS = GatewayPeers()
+
+
+class GatewayAccess(StrEnum):
+    """From which address the gateways must connect to a pod, for its policies to admit them."""
+
+    FROM_NODE = "FromNode"
+    FROM_BRIDGE = "FromBridge"
+    """See `network_policy.gateway_bridge_addresses`."""
+    DENIED = "Denied"
+
+
+def gateway_peers(
+    nodes: Iterable[core.Node], kube_system_labels: Mapping[str, str]
+) -> GatewayPeers:
+    """Return the gateways of a cluster with these nodes."""
+    addresses = (address for node in nodes for address in network_policy.gateway_addresses(node))
+    return GatewayPeers(frozenset(addresses), kube_system_labels)
 
 
 def pod_end(
@@ -105,6 +123,14 @@ def cluster_dns_end(address: str, kube_system_labels: Mapping[str, str]) -> Conn
         namespace_labels=kube_system_labels,
         named_ports=frozenset((name, protocol, port) for (name, protocol), port in ports.items()),
     )
+
+
+def target_port(end: ConnectionEnd, port: core.ServicePort) -> int:
+    """Return the port of a pod to which a Service's TCP port leads, or 0 if it has no such name."""
+    if not intorstring.is_text(port.targetPort):
+        return port.targetPort.intVal
+    wanted = port.targetPort.strVal, "TCP"
+    return next((named[2] for named in end.named_ports if named[:2] == wanted), 0)
 
 
 def container_ports(pod: core.Pod) -> list[core.ContainerPort]:
@@ -221,8 +247,11 @@ class _CompiledRule(NamedTuple):
     ports: Sequence[networking.NetworkPolicyPort]
     gateway_addresses: frozenset[str]
     """The sources that it admits as gateways."""
+    includes_gateways: bool
 
     def matches_peer(self, end: ConnectionEnd) -> bool:
+        if end.is_gateway and self.includes_gateways:
+            return True
         if self.gateway_addresses and str(end.address) in self.gateway_addresses:
             return True
         return not self.peers or any(matcher.matches(end) for matcher in self.peers)
@@ -246,7 +275,11 @@ class _CompiledPolicy:
                     for peer in rule.peers
                 )
                 addresses = gateways.addresses if admits_gateways else frozenset()
-                compiled = _CompiledRule(rule.path, peers, rule.ports, addresses)
+                includes_gateways = rule.direction == INGRESS and any(
+                    network_policy.includes_gateways(peer, namespace, gateways.kube_system_labels)
+                    for peer in rule.peers
+                )
+                compiled = _CompiledRule(rule.path, peers, rule.ports, addresses, includes_gateways)
                 self.rules[rule.direction].append(compiled)
 
 
@@ -271,11 +304,36 @@ class PolicyEvaluator:
         if source.pod_name and source == destination:
             same_pod = DirectionDecision(DecisionBasis.SAME_POD)
             return ConnectionDecision(same_pod, same_pod)
-        if not source.pod_name and source.address in destination.node_addresses:
+        is_host = not source.pod_name and not source.is_gateway
+        if is_host and source.address in destination.node_addresses:
             ingress = DirectionDecision(DecisionBasis.OWN_NODE)
         else:
             ingress = self._decide(INGRESS, destination, source, connection)
         return ConnectionDecision(self._decide(EGRESS, source, destination, connection), ingress)
+
+    def gateway_access(
+        self, pod: ConnectionEnd, port: int, node_addresses: Sequence[IPv4Address | IPv6Address]
+    ) -> GatewayAccess:
+        """Decide how the gateways reach a TCP port of a pod, whichever node it is on.
+
+        `node_addresses` are the gateway nodes' InternalIPs. They are preferred, because backends
+        may trust them as their proxies. An ipBlock can admit only some of them.
+        """
+
+        def admits(source: ConnectionEnd) -> bool:
+            connection = PolicyConnection(source, pod, "TCP", port)
+            return self._decide(INGRESS, pod, source, connection).allowed
+
+        if admits(ConnectionEnd()):  # any source at all
+            return GatewayAccess.FROM_NODE
+        nodes = [
+            admits(ConnectionEnd(address))
+            for address in node_addresses
+            if pod.address is None or address.version == pod.address.version
+        ]
+        if not (nodes and all(nodes)) and admits(ConnectionEnd(is_gateway=True)):
+            return GatewayAccess.FROM_BRIDGE
+        return GatewayAccess.FROM_NODE if any(nodes) else GatewayAccess.DENIED
 
     def _decide(
         self, direction: str, pod: ConnectionEnd, peer: ConnectionEnd, connection: PolicyConnection

@@ -39,7 +39,14 @@ DNS_NAMED_PORTS: Mapping[tuple[str, str], int] = MappingProxyType(
 """The DNS ports of those pods, by name and protocol."""
 
 GATEWAY_LABELS: Mapping[str, str] = MappingProxyType({"app.kubernetes.io/name": "holdfast-gateway"})
-"""Ingress rules that name this label treat the gateways as such pods in kube-system."""
+"""Ingress rules treat the gateways as pods in kube-system with these labels."""
+_NGINX = "ingress-nginx"
+_NGINX_RELEASE = {"app.kubernetes.io/name": _NGINX, "app.kubernetes.io/instance": _NGINX}
+_NGINX_NAMESPACE_LABELS = _NGINX_RELEASE | {"kubernetes.io/metadata.name": _NGINX, "name": _NGINX}
+_NGINX_POD_LABELS = _NGINX_RELEASE | {
+    "app.kubernetes.io/component": "controller",
+    "app.kubernetes.io/part-of": _NGINX,
+}
 
 DOMAINS_ANNOTATION = "holdfast.dev/egress-domains"
 """Adds egress rules by DNS name to a policy, as in "example.com:443, *.example.org".
@@ -114,6 +121,7 @@ def selects_gateways(
 
     It must match a pod in kube-system with `GATEWAY_LABELS`, and must require that label's value.
     A wider selector does not count, because the nodes' other traffic has the same addresses.
+    See `includes_gateways` for those.
     """
     names_label = any(
         requirement.operator is Operator.IN and requirement.key in GATEWAY_LABELS
@@ -122,6 +130,42 @@ def selects_gateways(
     return names_label and _selects_system_pod(
         peer, policy_namespace, kube_system_labels, GATEWAY_LABELS
     )
+
+
+def includes_gateways(
+    peer: networking.NetworkPolicyPeer, policy_namespace: str, kube_system_labels: Labels
+) -> bool:
+    """Return whether a peer of an ingress rule admits the `gateway_bridge_addresses`.
+
+    It does if it matches a pod in kube-system with `GATEWAY_LABELS`, or if it asks for
+    ingress-nginx by name and matches that controller, in its own namespace or in kube-system.
+    """
+    if _selects_system_pod(peer, policy_namespace, kube_system_labels, GATEWAY_LABELS):
+        return True
+    names_nginx = any(
+        requirement.operator is Operator.IN and _NGINX in requirement.values
+        for selector in (peer.namespaceSelector, peer.podSelector)
+        for requirement in selectors.from_message(selector).requirements
+    )
+    return names_nginx and any(
+        _selects_system_pod(peer, policy_namespace, namespace_labels, _NGINX_POD_LABELS)
+        for namespace_labels in (_NGINX_NAMESPACE_LABELS, kube_system_labels)
+    )
+
+
+def gateway_bridge_addresses(node: core.Node) -> list[str]:
+    """Return the second address of each pod range of a node, or none without the node label.
+
+    The node's bridge has them. The kernel never chooses one as the source of a connection to
+    another node, nor masquerades to it, so there it identifies the gateway, which binds to it.
+    """
+    if node.metadata.labels.get(gateway.NODE_LABEL) != "true":
+        return []
+    addresses = []
+    for cidr in node.spec.podCIDRs or [node.spec.podCIDR]:
+        with contextlib.suppress(ValueError, IndexError):
+            addresses.append(str(ip_network(cidr)[1]))
+    return addresses
 
 
 def gateway_addresses(node: core.Node) -> list[str]:

@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from holdfast.api import kinds
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.kinds.indexes import SERVICE
-from holdfast.api.objects import events, gateway, owners
+from holdfast.api.objects import events, gateway, network_policy, owners
+from holdfast.api.objects.connectivity import GatewayAccess
 from holdfast.api.routing.keys import backend_key
 from holdfast.api.rpc.v1.gateways_pb2 import BackendReference, ServiceBackend
 from holdfast.control.controllers import history
@@ -30,6 +31,7 @@ from holdfast.control.controllers.hpa.targets import selects
 from holdfast.control.gateway import canaries, destinations, scale_to_zero
 from holdfast.control.gateway.destinations import ClusterAddresses, pod_addresses
 from holdfast.control.gateway.scale_to_zero import ZeroScaledWorkloads
+from holdfast.control.registry.gateway_access import GatewayAccessChecker, changes_gateways
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Sequence
@@ -47,6 +49,7 @@ RESOURCES = (
     scale_to_zero.AUTOSCALERS,
     *scale_to_zero.WORKLOADS,
     history.RESOURCE,
+    network_policy.RESOURCE,
     *_ADDRESS_RESOURCES,
 )
 """The resources whose updates `observe` needs."""
@@ -79,6 +82,8 @@ class _TrackedService:
     """The slices with the EndpointSlice controller's label, by name. Anyone can set that label."""
     controllers: set[str] = field(default_factory=set)
     """The controllers of the pods in the slices, such as "ReplicaSet/web-5d9c"."""
+    denied_ports: set[int] = field(default_factory=set)
+    """The ports for which an Event has said that NetworkPolicies keep the gateway out."""
 
 
 @dataclass(slots=True)
@@ -138,6 +143,7 @@ class BackendResolver:
         self._record = record
         self._namespaces: dict[str, _TrackedNamespace] = {}
         self._cluster_addresses: ClusterAddresses | None = None  # built when it is needed
+        self._access = GatewayAccessChecker(view)
         self._stale_keys: set[str] = set()
         self._stale_autoscalers: set[tuple[str, str]] = set()
 
@@ -172,7 +178,9 @@ class BackendResolver:
             namespace.hand_written.discard(reference.service)
         if not namespace.services:
             del self._namespaces[reference.namespace]
+            self._access.forget_namespace(reference.namespace)
         if not self._namespaces:
+            self._access.reset()
             self._cluster_addresses = None
 
     def observe(self, resource: str, updates: Sequence[CacheUpdate]) -> None:
@@ -181,6 +189,9 @@ class BackendResolver:
             entry = update.new or update.old
             assert entry is not None, "an update must have an old or a new object"
             if resource in _ADDRESS_RESOURCES:
+                if self._access.has_read_gateways and changes_gateways(resource, update):
+                    for name in self._access.reset():
+                        self._mark_stale(self._namespaces[name], *self.services(name))
                 if self._cluster_addresses is not None and _changes_addresses(entry, update):
                     self._cluster_addresses = None
                     for affected in self._namespaces.values():
@@ -226,32 +237,66 @@ class BackendResolver:
             chosen = usable
         by_target = {(endpoint.address, number): endpoint for endpoint, number in chosen}
         for (address, number), endpoint in sorted(by_target.items()):
-            backend.endpoints.add(
+            # A node's rules cannot tell its own gateway from probes, so the table keeps it out.
+            access = self._access.to_endpoint(reference.namespace, endpoint.pod, address, number)
+            if access is GatewayAccess.FROM_BRIDGE:
+                backend.bridge.SetInParent()
+            is_denied = access is GatewayAccess.DENIED
+            (backend.denied_endpoints if is_denied else backend.endpoints).add(
                 address=address,
                 port=number,
                 pod=endpoint.pod,
                 controller=endpoint.controller,
                 revision=endpoint.revision,
+                from_bridge=access is GatewayAccess.FROM_BRIDGE,
             )
+        if backend.denied_endpoints:
+            backend.holds_requests = False  # Another pod would be denied too.
+        self._report_denial(service, backend)
         canaries.split(self._view, backend)
         return backend
+
+    def _report_denial(self, service: core.Service, backend: ServiceBackend) -> None:
+        reference = backend.reference
+        reported = self._namespaces[reference.namespace].services[reference.service].denied_ports
+        if not backend.denied_endpoints:
+            reported.discard(reference.port)
+        elif reference.port not in reported:
+            reported.add(reference.port)
+            endpoint = backend.denied_endpoints[0]
+            message = (
+                f'The gateway does not use the pod "{endpoint.pod}": its NetworkPolicies do not'
+                f" admit the gateway on port {endpoint.port}"
+            )
+            self._record(_warning(service, "GatewayDenied", message))
+
+    def _observe_pod(
+        self, namespace: _TrackedNamespace, entry: CacheEntry, update: CacheUpdate
+    ) -> None:
+        name = entry.key.name
+        slices = namespace.slices_by_pod.get(name, ())
+        if self._access.observe_pod(entry, update):
+            self._mark_stale(namespace, *namespace.hand_written, *(item[0] for item in slices))
+        if slices or namespace.hand_written or namespace.pods_by_address is not None:
+            old, new = (
+                pod_addresses(pod.message) if pod else set() for pod in (update.old, update.new)
+            )
+            if old != new:
+                namespace.move_pod(name, old, new)
+                self._mark_stale(namespace, *namespace.hand_written)
+                for service, slice_name in list(slices):
+                    namespace.forget_slice(service, slice_name)
+                    self._mark_stale(namespace, service)
 
     def _observe_namespaced(
         self, namespace: _TrackedNamespace, entry: CacheEntry, update: CacheUpdate
     ) -> None:
         resource, namespace_name, name = entry.key
         if resource == "pods":
-            slices = namespace.slices_by_pod.get(name, ())
-            if slices or namespace.hand_written or namespace.pods_by_address is not None:
-                old, new = (
-                    pod_addresses(pod.message) if pod else set() for pod in (update.old, update.new)
-                )
-                if old != new:
-                    namespace.move_pod(name, old, new)
-                    self._mark_stale(namespace, *namespace.hand_written)
-                    for service, slice_name in list(slices):
-                        namespace.forget_slice(service, slice_name)
-                        self._mark_stale(namespace, service)
+            self._observe_pod(namespace, entry, update)
+        elif resource == network_policy.RESOURCE:
+            self._access.forget_namespace(namespace_name)
+            self._mark_stale(namespace, *namespace.services)
         elif resource == "services":
             self._mark_stale(namespace, name)
         elif resource == SLICES:
@@ -388,8 +433,12 @@ def _rejection_event(service: core.Service, slice_name: str, address: str) -> Re
         f'The gateway does not use the endpoint {address} of the EndpointSlice "{slice_name}":'
         " it forwards only to pods of this namespace and to machines outside the cluster"
     )
+    return _warning(service, "EndpointRejected", message)
+
+
+def _warning(service: core.Service, reason: str, message: str) -> RecordedEvent:
     return RecordedEvent(
         events.object_reference(kinds.by_resource("services"), service),
-        events.EventInfo(events.EventSeverity.WARNING, "EndpointRejected", message),
+        events.EventInfo(events.EventSeverity.WARNING, reason, message),
         SOURCE,
     )

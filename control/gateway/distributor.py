@@ -14,9 +14,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import gateway
+from holdfast.api.objects import gateway, network_policy
 from holdfast.api.routing.keys import STANDBY_KEY
-from holdfast.api.rpc.v1.gateways_pb2 import GatewayReport, RoutingItem
+from holdfast.api.rpc.v1.gateways_pb2 import GatewayReport, RoutingItem, RoutingUpdate
 from holdfast.control.controllers.gateway.endpoints import GatewayEndpointsController, GatewayState
 from holdfast.control.controllers.gateway.inventory import is_gateway_node
 from holdfast.control.controllers.runner import ControllerRunner
@@ -158,7 +158,10 @@ class RoutingTerm:
         self._on_report(node, stream, first_report)
         tasks = [
             asyncio.create_task(work)
-            for work in (self._read_reports(node, stream, call), self._write_updates(stream, call))
+            for work in (
+                self._read_reports(node, stream, call),
+                self._write_updates(node, stream, call),
+            )
         ]
         for task in tasks:
             task.add_done_callback(
@@ -180,7 +183,7 @@ class RoutingTerm:
             if not stream.ended.done():
                 self._on_report(node, stream, report)
 
-    async def _write_updates(self, stream: _GatewayStream, call: DuplexStream) -> None:
+    async def _write_updates(self, node: str, stream: _GatewayStream, call: DuplexStream) -> None:
         await self._synced.wait()
         with contextlib.suppress(asyncio.InvalidStateError):  # raised once the call has ended
             while not stream.ended.done():
@@ -189,8 +192,17 @@ class RoutingTerm:
                     await stream.may_send.wait()
                     continue
                 for message in stream.feed.take_update(self._position):
+                    self._fill_in_bridge(node, message)
                     await call.write(message)
                     await asyncio.sleep(0)
+
+    def _fill_in_bridge(self, node: str, message: RoutingUpdate) -> None:
+        """Add the only part of the table that differs between gateways."""
+        bridges = [item.backend.bridge for item in message.items if item.backend.HasField("bridge")]
+        if bridges and (entry := self._cache.get("nodes", "", node)):
+            addresses = network_policy.gateway_bridge_addresses(entry.message)
+            for bridge in bridges:
+                bridge.addresses.extend(addresses)
 
     def _on_report(self, node: str, stream: _GatewayStream, report: GatewayReport) -> None:
         stream.feed.acknowledge(report.applied_sequence)

@@ -116,7 +116,9 @@ class PolicyIndex:
         self._sources: dict[str, networking.NetworkPolicy] = {}  # has the keys of `policies`
         self._namespaces: dict[str, _Namespace] = {}
         self._groups: dict[str, _Group] = {}
-        self._gateway_addresses: dict[str, list[str]] = {}  # by node
+        self._gateway_addresses: dict[str, dict[str, list[str]]] = {  # by group ID and node
+            group_id: {} for group_id in inputs.NODE_GROUPS
+        }
         # The namespace selectors of the groups that select namespaces by label, by group ID.
         self._group_namespaces = SelectorIndex()
         self._pods: dict[tuple[str, str], IndexedPod] = {}  # by namespace and name
@@ -149,8 +151,8 @@ class PolicyIndex:
             pod = inputs.network_pod(entry.message, entry.created) if entry else None
             self._set_pod(key.namespace, key.name, pod)
         elif key.resource == "nodes":
-            addresses = network_policy.gateway_addresses(entry.message) if entry else []
-            self._set_gateway(key.name, addresses)
+            for group_id, addresses_of in inputs.NODE_GROUPS.items():
+                self._set_gateway(group_id, key.name, addresses_of(entry.message) if entry else [])
         elif key.resource == "namespaces":
             labels = dict(entry.message.metadata.labels) if entry else None
             yield from self._set_namespace(key.name, labels)
@@ -160,16 +162,16 @@ class PolicyIndex:
         self._prune_namespace(key.namespace or key.name)
         yield
 
-    def _set_gateway(self, node: str, addresses: list[str]) -> None:
-        old = self._gateway_addresses.pop(node, [])
+    def _set_gateway(self, group_id: str, node: str, addresses: list[str]) -> None:
+        old = self._gateway_addresses[group_id].pop(node, [])
         if addresses:
-            self._gateway_addresses[node] = addresses
-        if addresses != old and inputs.GATEWAYS_ID in self._groups:
-            self._count_gateway(addresses, True)
-            self._count_gateway(old, False)
+            self._gateway_addresses[group_id][node] = addresses
+        if addresses != old and group_id in self._groups:
+            self._count_gateway(group_id, addresses, True)
+            self._count_gateway(group_id, old, False)
 
-    def _count_gateway(self, addresses: list[str], added: bool) -> None:
-        self._count(inputs.GATEWAYS_ID, ((address, "", 0) for address in addresses), added)
+    def _count_gateway(self, group_id: str, addresses: list[str], added: bool) -> None:
+        self._count(group_id, ((address, "", 0) for address in addresses), added)
 
     def _set_pod(self, namespace: str, name: str, pod: NetworkPod | None) -> None:
         old = self._pods.get((namespace, name))
@@ -328,9 +330,9 @@ class PolicyIndex:
 
     def _set_coverage_everywhere(self, group_id: str, covers: bool) -> Iterator[None]:
         """Add a group to all namespaces that it selects, or remove it from them."""
-        if group_id == inputs.GATEWAYS_ID:
-            for addresses in self._gateway_addresses.values():
-                self._count_gateway(addresses, covers)
+        if group_id in inputs.NODE_GROUPS:
+            for addresses in self._gateway_addresses[group_id].values():
+                self._count_gateway(group_id, addresses, covers)
                 yield
             return
         namespaces = self._groups[group_id].selector.namespaces

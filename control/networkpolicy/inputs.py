@@ -81,6 +81,13 @@ class GroupSelector(NamedTuple):
 GATEWAYS = GroupSelector("", EVERYTHING)
 """The group of the gateway nodes' addresses. It selects no pod, because it has no namespace."""
 GATEWAYS_ID = GATEWAYS.group_id()
+GATEWAY_BRIDGES = GroupSelector("~bridges", EVERYTHING)
+"""The group of the gateway nodes' bridge addresses. No namespace can have this name."""
+NODE_GROUPS = {
+    GATEWAYS_ID: network_policy.gateway_addresses,
+    GATEWAY_BRIDGES.group_id(): network_policy.gateway_bridge_addresses,
+}
+"""By group ID, the function that returns the members that a node contributes."""
 
 
 class CompiledPolicy(NamedTuple):
@@ -172,14 +179,15 @@ class _RuleCompiler:
         return rule
 
     def ingress_rule(self, ingress: networking.NetworkPolicyIngressRule) -> wire.NodePolicyRule:
-        """Return the rule for the peers, which includes the gateways if a peer names them."""
+        """Return the rule for the peers, which includes the gateways if a peer matches them."""
         peers = getattr(ingress, "from")
         rule = self.rule(peers, map(_port, ingress.ports))
-        if any(
-            network_policy.selects_gateways(peer, self._namespace, self._dns_namespace)
-            for peer in peers
+        for group, admits in (
+            (GATEWAYS, network_policy.selects_gateways),
+            (GATEWAY_BRIDGES, network_policy.includes_gateways),
         ):
-            rule.groups.append(self._refer_to(GATEWAYS))
+            if any(admits(peer, self._namespace, self._dns_namespace) for peer in peers):
+                rule.groups.append(self._refer_to(group))
         return rule
 
     def egress_rules(self, egress: networking.NetworkPolicyEgressRule) -> list[wire.NodePolicyRule]:

@@ -33,6 +33,7 @@ from holdfast.control.registry.admission.conversion import WebhookConverter
 from holdfast.control.registry.admission.transport import WebhookTransport
 from holdfast.control.registry.commit_request import WriteBatch
 from holdfast.control.registry.drafts import Draft, RequestContext, probe, rejected
+from holdfast.control.registry.gateway_warnings import GatewayWarner
 from holdfast.control.registry.ids import IdGenerator
 from holdfast.control.registry.intents import CREATING, Intent, WriteResult
 from holdfast.control.registry.metadata import MANAGER_CHARACTERS_MAX
@@ -131,7 +132,9 @@ class Registry:
         context = self._new_context(request_id, manager, identity)
         keys = [key_of(intent) for intent in intents]
         request = WriteBatch(intents, keys, context, term, request_id, dry_run, atomic)
+        warner = GatewayWarner(request)
         results = await (self._commit_atomic(request) if atomic else self._commit_waves(request))
+        warner.add_warnings(results)
         if (
             self.quotas.has_stale_status
             and any(isinstance(result, WriteResult) for result in results)

@@ -16,7 +16,7 @@ from holdfast.api.rpc.v1.gateways_pb2 import BackendReference
 from holdfast.gateway.haproxy.targets import digest
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
+    from collections.abc import Collection, Iterable, Mapping
 
     from holdfast.api.rpc.v1.gateways_pb2 import BackendEndpoint
 
@@ -62,7 +62,11 @@ def slot_kind(reference: BackendReference) -> str:
 
 
 def pool_server(
-    slot: str, key: str, reference: BackendReference, endpoint: BackendEndpoint
+    slot: str,
+    key: str,
+    reference: BackendReference,
+    endpoint: BackendEndpoint,
+    bridge_addresses: Iterable[str] = (),
 ) -> PoolServer:
     """Return the server for an endpoint. Raises ValueError if its address is invalid.
 
@@ -72,8 +76,13 @@ def pool_server(
     if "%" in endpoint.address or address.is_unspecified or not 0 < endpoint.port < 65536:
         raise ValueError(f"{endpoint.address!r} with port {endpoint.port} is not an endpoint")
     text = f"ipv{address.version}@{address}:{endpoint.port}"
-    name = "s" + digest(key, text, endpoint.pod, endpoint.controller)
-    return PoolServer(slot, name, text, _SERVER_OPTIONS.get(reference.protocol, ""))
+    identity = [key, text, endpoint.pod, endpoint.controller]
+    options = _SERVER_OPTIONS.get(reference.protocol, "")
+    for source in map(ipaddress.ip_address, bridge_addresses if endpoint.from_bridge else ()):
+        if source.version == address.version:
+            identity.append("bridge")  # HAProxy cannot change the source of an existing server.
+            options += f" source ipv{source.version}@{source}{':' if source.version == 6 else ''}"
+    return PoolServer(slot, "s" + digest(*identity), text, options)
 
 
 class BackendPool:

@@ -143,7 +143,9 @@ class ProxyTable:
         for endpoint in backend.endpoints:
             slot = groups[endpoint.group if 0 <= endpoint.group < len(groups) else 0].slot
             try:
-                server = pool_server(slot, key, backend.reference, endpoint)
+                server = pool_server(
+                    slot, key, backend.reference, endpoint, backend.bridge.addresses
+                )
             except ValueError as error:
                 self.problems[key] = str(error)
             else:

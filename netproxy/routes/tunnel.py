@@ -7,6 +7,9 @@ matches is left alone, so a restart drops no packet. As in `kernel`, each call r
 The router addresses are on the loopback interface, so that a node answers probes without having
 pods or a tunnel. The device has them too, so that this host's own traffic and masqueraded traffic
 enter the tunnel with a router address as their source. Replies then return through the tunnel.
+
+The loopback interface also has the bridge's addresses, which follow the router addresses. The
+gateway connects from them, and the bridge does not exist until the node's first pod starts.
 """
 
 from __future__ import annotations
@@ -15,6 +18,7 @@ import asyncio
 import errno
 from collections.abc import Callable, Collection
 from functools import partial
+from ipaddress import ip_address
 from typing import TypeVar
 
 from holdfast.netproxy.routes import kernel, rtnetlink
@@ -117,7 +121,8 @@ def _read_uplink(node_ip: str, netlink: RouteSocket) -> HostUplink | None:
 
 
 def _apply(plan: PathPlan, before: PathPlan | None, netlink: RouteSocket) -> None:
-    _sync_addresses(netlink, netlink.link_index("lo"), plan.router_addresses, rtnetlink.SCOPE_HOST)
+    local = plan.router_addresses | {str(ip_address(text) + 1) for text in plan.router_addresses}
+    _sync_addresses(netlink, netlink.link_index("lo"), local, rtnetlink.SCOPE_HOST)
     _sync_tunnel(DEVICE, plan, before, netlink)
 
 

@@ -16,7 +16,7 @@ from functools import cache, partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import selectors
-from holdfast.api.objects import connectivity, intorstring, network_policy, readiness
+from holdfast.api.objects import connectivity, network_policy, readiness
 from holdfast.api.objects.connectivity import (
     ConnectionEnd,
     GatewayPeers,
@@ -236,11 +236,8 @@ def _routed_services(
 def _routed_ports(
     end: ConnectionEnd, services: Sequence[_SelectingService]
 ) -> list[tuple[int, str]]:
-    named = {name: number for name, protocol, number in end.named_ports if protocol == "TCP"}
     numbers = {
-        named.get(port.targetPort.strVal, 0)
-        if intorstring.is_text(port.targetPort)
-        else port.targetPort.intVal
+        connectivity.target_port(end, port)
         for selector, ports in services
         if selector.matches(end.labels)
         for port in ports

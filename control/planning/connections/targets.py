@@ -83,10 +83,21 @@ class TargetResolver:
         self._slices = Slices()
 
     async def source(self) -> ResolvedTarget:
-        """Resolve the source: a pod, a workload or an address. A bare name is a pod's."""
+        """Resolve the source: a pod, a workload, an address or the gateway.
+
+        A bare name is a pod's. "gateway" means the gateway unless a pod has that name.
+        """
         party, target = self._request.source, ResolvedTarget()
         if not party.resource and not names.ip(party.name):
             await self._add_addresses({party.name: 0}, target)
+        elif (party.resource, party.name) == ("", "gateway") and not self._context.get(
+            "pods", party.namespace, party.name
+        ):
+            ends = network_policies.gateway_ends(self._context, 4)
+            ends = ends or network_policies.gateway_ends(self._context, 6)
+            if not ends:
+                raise _bad_request("the cluster has no gateway node")
+            target.members += [TargetMember("the gateway", end) for end in ends]
         elif party.resource in ("", "pods", *workloads.OWNERS):
             entry = self._get(party.resource or "pods", party.namespace, party.name)
             await self._add_pods(entry, target)

@@ -54,13 +54,9 @@ def cluster_dns(context: DiagnosisContext, address: str) -> connectivity.Connect
 
 def gateway_peers(context: DiagnosisContext) -> connectivity.GatewayPeers:
     """Return the gateways for a `PolicyEvaluator`. Do not show their addresses to the caller."""
-    addresses = frozenset(
-        address
-        for node in context.cluster.list("nodes")
-        for address in network_policy.gateway_addresses(node.message)
-    )
     labels = namespace_labels(context, network_policy.DNS_NAMESPACE)
-    return connectivity.GatewayPeers(addresses, labels)
+    nodes = (entry.message for entry in context.cluster.list("nodes"))
+    return connectivity.gateway_peers(nodes, labels)
 
 
 def gateway_ends(context: DiagnosisContext, ip_version: int) -> list[connectivity.ConnectionEnd]:
@@ -175,7 +171,7 @@ def _empty_peers(context: DiagnosisContext, entry: CacheEntry) -> Iterator[str]:
         selects_built_in = (
             network_policy.selects_cluster_dns
             if rule.direction == EGRESS
-            else network_policy.selects_gateways
+            else network_policy.includes_gateways
         )
         for index, peer in enumerate(rule.peers):
             if peer.HasField("ipBlock") or selects_built_in(peer, namespace, dns_labels):

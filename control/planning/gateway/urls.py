@@ -346,7 +346,7 @@ class _RequestTrace:
         )
         diagnosis = (await TargetResolver(context, request, "").destination()).diagnosis
         failures = self._failures if is_only else self._partial_failures
-        if not backend.endpoints:
+        if not (ready := [*backend.endpoints, *backend.denied_endpoints]):
             generic.add_warnings(context, service, diagnosis)
             failures.append(f"{name} has no ready endpoints")
             self._report(step, diagnosis, [])
@@ -355,7 +355,7 @@ class _RequestTrace:
             f"{endpoint.pod} at {ip_families.host_port(endpoint.address, endpoint.port)}"
             if endpoint.pod
             else ip_families.host_port(endpoint.address, endpoint.port)
-            for endpoint in backend.endpoints
+            for endpoint in ready
         )
         self.sentences.append(f"{step}: {format_names(endpoints)}")
         if backend.groups:
@@ -364,7 +364,7 @@ class _RequestTrace:
         self._report(step, diagnosis, [])
         if not context.may("list", network_policy.RESOURCE, namespace):
             self._skip("NetworkPolicy", f"the policies of {namespace}")
-        denial = policies.find_denial(context, namespace, backend.endpoints)
+        denial = policies.find_denial(context, namespace, ready)
         if denial.problem:
             results = failures if denial.is_total else self._partial_failures
             results.append(f"NetworkPolicy keeps the gateway from {name}")

@@ -48,7 +48,7 @@ def admitted(cluster: IncrementalCluster) -> set[str]:
         (expression("Exists"), False),
     ],
 )
-def test_only_a_peer_that_names_the_label_admits_gateways(
+def test_only_a_peer_that_names_the_label_admits_the_nodes_addresses(
     peer: dict[str, Any], admits: bool
 ) -> None:
     node, web = gateway_node("n2", "192.0.2.2", "10.244.2.0/24"), pod("web", "n1", "10.244.1.2")
