@@ -25,7 +25,6 @@ import structlog
 
 from holdfast.api import heap, ready
 from holdfast.api.client.readyz import ReadinessCheck
-from holdfast.api.errors import ApiError
 from holdfast.api.gc_scheduler import GcScheduler
 from holdfast.control import metrics
 from holdfast.control.access import Authenticator
@@ -33,6 +32,7 @@ from holdfast.control.access.ca import open_ca
 from holdfast.control.access.join_tokens import JoinTokens
 from holdfast.control.access.kubelet_certificates import KubeletCertificates
 from holdfast.control.access.listeners import ServerCertificate
+from holdfast.control.access.long_running import AccessMonitor
 from holdfast.control.access.oidc.authenticator import OidcAuthenticator
 from holdfast.control.access.revocations import Revocations
 from holdfast.control.access.service_accounts import ServiceAccountTokens
@@ -82,6 +82,7 @@ from holdfast.control.rest.server import RestServer
 from holdfast.control.rest.streams.dialer import ControlNodeDialer
 from holdfast.control.rest.streams.proxy_targets import ProxyTargets
 from holdfast.control.rpc import members, services
+from holdfast.control.rpc.access_monitoring import with_access_monitor
 from holdfast.control.rpc.federation import FederationService
 from holdfast.control.rpc.interceptors import context_authenticator, credentials_from_context
 from holdfast.control.rpc.kubelet_relay import KubeletAccess
@@ -164,6 +165,7 @@ class ControlNode:
         self._store.scale_timeouts(self.cache)
         self._records = Observability(config, self.cache, time.time, random.Random())  # noqa: S311
         self._revocations = Revocations(self.engine, self.cache)
+        self._access_monitor = AccessMonitor(self.cache)
         self._accounts = ServiceAccountTokens(self.engine, self.cache, time.time, self._rng)
         self._join_tokens = JoinTokens(self.engine, time.time, self._rng, self._ca.pem)
         self._oidc = OidcAuthenticator(config.issuers, time.time) if config.issuers else None
@@ -274,6 +276,7 @@ class ControlNode:
             Component("watch-hub", stop=hub.close),
             Component("isolation", start=watch_leadership, stop=isolation.stop),
             Component("readiness", run=lambda _: readiness.run()),
+            Component("access-monitor", run=lambda _: self._access_monitor.run()),
             Component("audit-log", stop=self._stop_audit_log),
             Component(
                 "grpc-server",
@@ -413,9 +416,6 @@ class ControlNode:
         view = self._group.view
         return view.leads and view.term == term
 
-    def _check_revoked(self, context: Any) -> ApiError | None:
-        return self._authenticator.revoked(credentials_from_context(context))
-
     async def _authenticate_peer(self, context: Any) -> Any:
         return await self._authenticator.authenticate(credentials_from_context(context))
 
@@ -459,9 +459,8 @@ class ControlNode:
             services.build_handlers(dependencies, time.time, self._rng), self._auditor
         )
         handlers = with_metrics(handlers, verbs, time.monotonic)
-        server = self._grpc = await serve(listeners, handlers, services.NAMES)
-        self._revocations.listen(lambda _: server.expel(self._check_revoked))
-        core.federation.on_member_removed(lambda: server.expel(self._check_revoked))
+        handlers = with_access_monitor(handlers, self._access_monitor)
+        self._grpc = await serve(listeners, handlers, services.NAMES)
 
     async def _stop_grpc(self) -> None:
         server, self._grpc = self._grpc, None
@@ -509,7 +508,9 @@ class ControlNode:
             state_metrics=state.respond if config.state_metrics else None,
         )
         meter = RestRequestMeter(verbs.request_stats, verbs.find_custom_kind, time.monotonic)
-        server = RestServer(ApiServerHandler(dependencies), self._auditor, meter)
+        server = RestServer(
+            ApiServerHandler(dependencies), self._auditor, meter, self._access_monitor
+        )
         if config.api_workers:
             from holdfast.control.workers.setup import WorkerSetup
 
@@ -525,8 +526,6 @@ class ControlNode:
                 raise ListenError(str(error.strerror)) from None
             log.warning("REST API disabled", why=error.strerror)
             return None
-        self._revocations.listen(lambda _: server.expel(self._authenticator.revoked))
-        core.federation.on_member_removed(lambda: server.expel(self._authenticator.revoked))
         return listener.stop
 
     def _serve_metrics(

@@ -15,12 +15,13 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity, for_node, with_authenticated_group
 from holdfast.api.tls import assertion, certificates
 from holdfast.api.tls.certificates import Certificate
-from holdfast.control.access import federation_tokens
+from holdfast.control.access import federation_tokens, long_running
 from holdfast.control.access.attributes import AuthorizerCache
 from holdfast.control.access.dashboard_sessions import (
     TOKEN_PREFIX,
@@ -30,6 +31,7 @@ from holdfast.control.access.dashboard_sessions import (
 from holdfast.control.access.impersonation import impersonate
 from holdfast.control.access.oidc.authenticator import OidcAuthenticator
 from holdfast.control.access.request_credentials import RequestCredentials, canonical_authorization
+from holdfast.control.access.revocations import RESOURCE as REVOCATIONS
 from holdfast.control.access.revocations import Revocations
 from holdfast.control.access.service_accounts import ServiceAccountTokens
 from holdfast.control.audit import recording
@@ -94,6 +96,9 @@ class Authenticator:
         else:
             caller = self._identify(credential)
         recording.record_user(caller, None)
+        # Later credentials are the same again, or those of a client whose connection a node relays.
+        if (request := long_running.current_request()) is not None and not request.checks:
+            self._monitor(request, credential)
         if not credentials.impersonation:
             return caller
         if formats.in_view(self._view) < IMPERSONATION_FORMAT_MIN:
@@ -101,7 +106,39 @@ class Authenticator:
             raise ApiError(Reason.FORBIDDEN, message)
         impersonated = impersonate(caller, credentials.impersonation, self._view)
         recording.record_user(caller, impersonated)
+        if request is not None:
+            request.require("impersonate", partial(impersonate, caller, credentials.impersonation))
         return replace(impersonated, impersonator=caller.name)
+
+    def _monitor(self, request: long_running.MonitoredRequest, credential: bytes | str) -> None:
+        """Make a long-running request depend on the valid credential with which it began.
+
+        Expiry is not a revocation: a shell may outlive a token, and the credential with which a
+        follower forwarded it. An OIDC issuer cannot revoke its tokens.
+        """
+        token = credential.removeprefix(BEARER) if isinstance(credential, str) else ""
+        if isinstance(credential, bytes) or not credential.startswith(BEARER):
+            request.require(
+                "certificate", partial(self._check_certificate, self._cache[credential])
+            )
+        elif credential.startswith(_SESSION):
+            request.require("session", partial(self._check_session, token))
+        elif credential.startswith(_FEDERATION):
+            request.require("member", partial(self._members.check_membership, token))
+        elif not (self._oidc and _is_from(self._oidc, credential)):
+            request.require("token", partial(self._accounts.check_bound_objects, token))
+
+    def _check_certificate(self, caller: CertifiedUser, view: AuthorizerCache) -> None:
+        name, node = caller.identity.name, caller.identity.gateway
+        names = (name, for_node(node).name) if node else (name,)
+        rows = [view.get(REVOCATIONS, "", name) for name in names]
+        if any(rows) and (error := self._revocation_error(caller)) is not None:
+            raise error
+
+    def _check_session(self, token: str, view: AuthorizerCache) -> None:
+        assert self._sessions is not None, "the session was verified"
+        view.get(*self._sessions.key_of(token))  # Signing out deletes this row.
+        self._check_certificate(self._sessions.find(token), view)
 
     def identify(self, credentials: RequestCredentials) -> Identity:
         """Return the identity in credentials that this cluster issued, ignoring impersonation.

@@ -98,14 +98,18 @@ class DashboardSessions:
             token = _cipher(code).decrypt(_NONCE, base64.b64decode(row["token"]), None).decode()
         else:
             token = TOKEN_PREFIX + self._new_secret()
-            writes += self._insertion(self._key(SESSIONS, token), row["session"])
+            writes += self._insertion(self.key_of(token), row["session"])
         if not await self._commit(writes):
             raise _used_login_error()
         return token
 
+    def key_of(self, token: str) -> Key:
+        """Return the key of a session's row."""
+        return self._key(SESSIONS, token)
+
     def find(self, token: str) -> CertifiedUser:
         """Return the user of a session. Raises ApiError (Unauthorized) if it has ended."""
-        stored = self._engine.row(self._key(SESSIONS, token))
+        stored = self._engine.row(self.key_of(token))
         row = orjson.loads(stored.value) if stored else None
         if row is None or self._clock() >= row["expires_at"]:
             message = "the dashboard session has ended: run `holdfast dashboard` for a new link"
@@ -115,7 +119,7 @@ class DashboardSessions:
 
     async def end(self, token: str) -> None:
         """End the session with this token, if there is one."""
-        if self._engine.row(key := self._key(SESSIONS, token)) is not None:
+        if self._engine.row(key := self.key_of(token)) is not None:
             await self._commit([StoreWrite(key, None, ANY)])
 
     def _insertion(self, key: Key, row: dict[str, Any]) -> list[StoreWrite]:

@@ -31,6 +31,7 @@ LIFETIME_S = 3600
 RENEW_AFTER_S = 300
 VERIFIED_MAX = 256
 """The size of the cache of verified signatures."""
+_NOT_LISTED = "the caller is not in this cluster's list of federation members"
 
 
 def signing_key(ca: CertificateAuthority) -> keys.PrivateKey:
@@ -94,7 +95,12 @@ class MemberTokenVerifier:
         """Return the identity of the member that sent a token. Raises ApiError (Unauthorized)."""
         if name := self.listed_member(token):
             return federation.identity_of(name)
-        raise _unauthorized_error("the caller is not in this cluster's list of federation members")
+        raise _unauthorized_error(_NOT_LISTED)
+
+    def check_membership(self, token: str, view: AuthorizerCache) -> None:
+        """Raise ApiError if the sender of a token that was once valid is no longer a member."""
+        if not self._listed_member(token, view, may_be_expired=True):
+            raise _unauthorized_error(_NOT_LISTED)
 
     def listed_member(self, token: str) -> str:
         """Return the name of the member that sent a token, or "" if this cluster does not list it.
@@ -102,9 +108,12 @@ class MemberTokenVerifier:
         An unlisted caller has only shown that it knows the federation's ID. Raises ApiError
         (Unauthorized) if it does not, or if a listed member's token is not valid here and now.
         """
+        return self._listed_member(token, self._view, may_be_expired=False)
+
+    def _listed_member(self, token: str, view: AuthorizerCache, *, may_be_expired: bool) -> str:
         federation_id, _, rest = token.removeprefix(TOKEN_PREFIX).partition(".")
         name, _, signed = rest.partition(".")
-        own_entries = self._view.by_index(federation.RESOURCE, federation.LOCAL_INDEX, "true")
+        own_entries = view.by_index(federation.RESOURCE, federation.LOCAL_INDEX, "true")
         local = own_entries[0].message if own_entries else None
         if (
             local is None
@@ -114,7 +123,7 @@ class MemberTokenVerifier:
             )
         ):
             raise _unauthorized_error("the cluster is not a member of the caller's federation")
-        entry = self._view.get(federation.RESOURCE, "", name)
+        entry = view.get(federation.RESOURCE, "", name)
         if entry is None or name == local.metadata.name:
             return ""
         caller = entry.message
@@ -126,7 +135,8 @@ class MemberTokenVerifier:
         if claims.get("iss") != name or claims.get("aud") != audience:
             raise _unauthorized_error("the federation token is meant for another cluster")
         expires_at, now = claims.get("exp"), self._clock()
-        if not isinstance(expires_at, int) or not now < expires_at < now + 2 * LIFETIME_S:
+        is_current = isinstance(expires_at, int) and now < expires_at < now + 2 * LIFETIME_S
+        if not is_current and not may_be_expired:
             raise _unauthorized_error(
                 "the federation token has expired or is not valid yet: check both clusters' clocks"
             )

@@ -182,7 +182,7 @@ class ServiceAccountTokens:
         if for_api is None:
             if audiences and ISSUER not in audiences:
                 raise _unauthorized_error(f"is for a different audience: {ISSUER}")
-            return VerifiedToken(self._identify_by_secret(token, claims), (ISSUER,))
+            return VerifiedToken(self._identify_by_secret(token, claims, self._view), (ISSUER,))
         if self._clock() >= claims["exp"]:
             raise _unauthorized_error("has expired")
         verified = for_api
@@ -192,30 +192,46 @@ class ServiceAccountTokens:
                 accepted = ", ".join(claims["aud"])
                 raise _unauthorized_error(f"is for a different audience: {accepted}")
             verified = VerifiedToken(for_api.identity, matching)
-        for claim, key, uid in references:
-            if not self._exists(key, uid):
-                raise _unauthorized_error(f"is no longer valid: its {claim} was deleted")
+        self._check_references(references, self._view)
         return verified
 
-    def _identify_by_secret(self, token: str, claims: Mapping[str, Any]) -> Identity:
+    def check_bound_objects(self, token: str, view: AuthorizerCache) -> None:
+        """Raise ApiError if a verified token has lost its account, pod, node or Secret."""
+        signer = self._stored_signer()
+        assert signer is not None, "the signing key is never deleted"
+        claims, for_api, references = self._parse_token(token, signer)
+        if for_api is None:
+            self._identify_by_secret(token, claims, view)
+        self._check_references(references, view)
+
+    def _check_references(
+        self, references: tuple[_ObjectReference, ...], view: AuthorizerCache
+    ) -> None:
+        for claim, key, uid in references:
+            if not self._exists(view, key, uid):
+                raise _unauthorized_error(f"is no longer valid: its {claim} was deleted")
+
+    def _identify_by_secret(
+        self, token: str, claims: Mapping[str, Any], view: AuthorizerCache
+    ) -> Identity:
         namespace, secret_name, name, uid = (
             claims[_LEGACY_CLAIM + key]
             for key in ("namespace", "secret.name", "service-account.name", "service-account.uid")
         )
-        secret = self._live_object("secrets", namespace, secret_name)
+        secret = self._live_object(view, "secrets", namespace, secret_name)
         if secret is None or not hmac.compare_digest(secret.data.get("token", b""), token.encode()):
             raise _unauthorized_error(
                 "is no longer valid: its Secret was deleted or holds another token"
             )
         if secret.metadata.labels.get(INVALID_SINCE):
             raise _unauthorized_error(f"is disabled by its Secret's label {INVALID_SINCE}")
-        account = self._live_object("serviceaccounts", namespace, name)
+        account = self._live_object(view, "serviceaccounts", namespace, name)
         if account is None or account.metadata.uid != uid:
             raise _unauthorized_error("is no longer valid: its service account was deleted")
         return with_authenticated_group(replace(for_service_account(namespace, name), uid=uid))
 
-    def _live_object(self, resource: str, namespace: str, name: str) -> Any:
-        entry = self._view.get(resource, namespace, name)
+    def _live_object(self, view: AuthorizerCache, resource: str, namespace: str, name: str) -> Any:
+        entry = view.get(resource, namespace, name)
         is_live = entry is not None and not entry.message.metadata.HasField("deletionTimestamp")
         return entry.message if entry is not None and is_live else None
 
@@ -224,9 +240,9 @@ class ServiceAccountTokens:
         signer = self._stored_signer()
         return [] if signer is None else [jwt.to_jwk(signer.public_key)]
 
-    def _exists(self, key: Key, uid: str) -> bool:
+    def _exists(self, view: AuthorizerCache, key: Key, uid: str) -> bool:
         """Return whether the object that a token's claim refers to still exists with that UID."""
-        entry = self._view.get(*key)
+        entry = view.get(*key)
         if entry is None or (meta := entry.message.metadata).uid != uid:
             return False
         if not meta.HasField("deletionTimestamp"):

@@ -11,6 +11,7 @@ from holdfast.api.describe import pages, related
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
 from holdfast.api.patches.edits import editable_json
+from holdfast.control.access.long_running import authorize_continuously
 from holdfast.control.cache import CacheUpdate
 from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.dashboard.fields import JsonFields
@@ -42,7 +43,16 @@ async def follow_object(viewer: DashboardViewer, fields: JsonFields, send: Send)
         while True:
             changed.clear()
             started = loop.time()
-            await send(await _read(viewer, kind, namespace, name))
+            data = await _read(viewer, kind, namespace, name)
+            authorize_continuously(
+                viewer.identity,
+                "get",
+                kind.resource,
+                namespace=namespace,
+                name=name,
+                view=viewer.cache,
+            )
+            await send(data)
             await asyncio.sleep(min(max(INTERVAL_S, 4 * (loop.time() - started)), REFRESH_S))
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(changed.wait(), REFRESH_S)

@@ -19,7 +19,7 @@ import orjson
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
-from holdfast.control.access import RequestCredentials, decide
+from holdfast.control.access import RequestCredentials, decide, long_running
 from holdfast.control.access.rbac.authorizer import grants
 from holdfast.control.audit import recording
 from holdfast.control.audit.auditor import Auditor
@@ -98,7 +98,7 @@ class DashboardSockets:
             raise ApiError(Reason.TOO_MANY_REQUESTS, text)
         client = deps.leader.as_caller(credentials).managed_by(FIELD_MANAGER)
         viewer = DashboardViewer(identity, client, deps.cache, deps.clock)
-        with deps.flow_control.acquire_long_running(identity):
+        with deps.flow_control.acquire_long_running(identity), long_running.revocation_as_error():
             self._by_user[identity.name] += 1
             try:
                 await _PageSocket(socket, viewer, credentials, deps, self._budget).run()
@@ -219,7 +219,8 @@ class _PageSocket:
     async def _run_request(self, number: int, work: _Work) -> None:
         failure = None
         try:
-            await work(lambda data: self._send({"id": number, "data": data}))
+            with long_running.subrequest():
+                await work(lambda data: self._send({"id": number, "data": data}))
         except ConnectionError:
             raise
         except Exception as error:

@@ -15,6 +15,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
 from holdfast.api.rpc.v1 import resources_pb2
 from holdfast.control.access import authorize, decide
+from holdfast.control.access.long_running import authorize_continuously
 from holdfast.control.audit import recording
 from holdfast.control.cache import CacheEntry, CacheUpdate
 from holdfast.control.dashboard.fields import JsonFields
@@ -198,7 +199,10 @@ class LiveTable:
         ).allowed
 
     def _authorize(self, namespace: str) -> None:
-        authorize(
+        # A table of all namespaces goes on with those that the user may still list.
+        can_narrow = self._kind.namespaced and not namespace
+        check = authorize if can_narrow else authorize_continuously
+        check(
             self._viewer.identity,
             "list",
             self._kind.resource,

@@ -24,6 +24,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.transport.acceptor import Acceptor, ProtocolFactory, close_all, serve_socket
 from holdfast.api.transport.handshakes import HandshakeQueue
 from holdfast.control.access.impersonation import PREFIX
+from holdfast.control.access.long_running import AccessMonitor, MonitoredRequest
 from holdfast.control.access.request_credentials import RequestCredentials, canonical_authorization
 from holdfast.control.audit.auditor import Auditor
 from holdfast.control.rest import statuses
@@ -65,8 +66,14 @@ class RestServer:
         handler: ApiServerHandler,
         auditor: Auditor | None = None,
         meter: RestRequestMeter | None = None,
+        access: AccessMonitor | None = None,
     ) -> None:
-        """`auditor` is None if there is no audit log. `meter` counts the requests."""
+        """`auditor` is None if there is no audit log. `meter` counts the requests.
+
+        `access` ends the watches and streams of callers whose access is revoked.
+        """
+        self._access = access
+        self._monitored: dict[ServerConnection, MonitoredRequest] = {}
         self._meter = meter
         self._handler = handler
         self._auditor = auditor
@@ -139,6 +146,9 @@ class RestServer:
             if rejection(credentials) is not None:
                 self._serving[connection].cancel()
 
+    def _cancel(self, connection: ServerConnection, _error: ApiError) -> None:
+        self._serving[connection].cancel()
+
     async def stop(self) -> None:
         """Stop the server, giving requests in progress STOP_S to finish."""
         self._stopped = True
@@ -208,7 +218,8 @@ class RestServer:
                 audit_call.end()  # before the response, in case this process is killed after it
             await send(connection, incoming, response)
         finally:
-            self._long_running.pop(connection, None)
+            if self._long_running.pop(connection, None) and self._access is not None:
+                self._access.close(self._monitored.pop(connection))
             if self._meter and metered:
                 self._meter.end(metered, status)
             if audit_call is not None:
@@ -222,9 +233,10 @@ class RestServer:
             request = builder.build(incoming)
         except ApiError as error:
             return statuses.error_response(error)
-        is_watch = "watch" in request.query or "/watch/" in request.path
-        if is_watch or "follow" in request.query or "Upgrade" in request.headers:
+        if _may_run_long(request):
             self._long_running[connection] = request.credentials
+            if self._access is not None:
+                self._monitored[connection] = self._access.open(partial(self._cancel, connection))
         read_body = (
             partial(connection.body, incoming)
             if incoming.body or not incoming.is_complete
@@ -234,6 +246,13 @@ class RestServer:
             with continue_trace(request.headers[traceparent.HEADER]):
                 return await self._handler.handle(request, read_body)
         return await self._handler.handle(request, read_body)
+
+
+def _may_run_long(request: RestRequest) -> bool:
+    """Return whether a request may be a watch, a followed log, an upgrade or for a proxy."""
+    path, query = request.path, request.query
+    is_watch = "watch" in query or "/watch/" in path
+    return is_watch or "follow" in query or "/proxy" in path or "Upgrade" in request.headers
 
 
 def _bind_nonlocal(address: tuple[str, int]) -> socket.socket:

@@ -25,6 +25,7 @@ from holdfast.api.identity import Identity
 from holdfast.api.kinds import Kind, is_custom
 from holdfast.api.meta.v1 import meta_pb2
 from holdfast.api.rpc.v1 import resources_pb2 as wire
+from holdfast.control.access.long_running import revocation_as_error
 from holdfast.control.cache.events import EventBatch
 from holdfast.control.cache.watcher import DirectOutput, EncodeBatch
 from holdfast.control.offload import LARGE_BYTES
@@ -283,14 +284,15 @@ async def _lines(
     needs_conversion = _needs_conversion(kind)
     async with contextlib.aclosing(batches):
         try:
-            async for stored in batches:
-                batch = await _in_version(stored, kind, verbs) if needs_conversion else stored
-                if len(batch) > LARGE_BYTES and events_encoder.whole:
-                    lines = await events_encoder.large_lines(batch)
-                else:
-                    lines = events_encoder.lines(batch)
-                if lines:
-                    yield lines
+            with revocation_as_error():
+                async for stored in batches:
+                    batch = await _in_version(stored, kind, verbs) if needs_conversion else stored
+                    if len(batch) > LARGE_BYTES and events_encoder.whole:
+                        lines = await events_encoder.large_lines(batch)
+                    else:
+                        lines = events_encoder.lines(batch)
+                    if lines:
+                        yield lines
         except Exception as error:
             api_error = to_api_error("watch", error)
             # As in Kubernetes, a watch whose CRD changed ends without an error event.

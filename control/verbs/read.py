@@ -19,6 +19,7 @@ from holdfast.api.identity import Identity
 from holdfast.api.kinds import Kind
 from holdfast.api.rpc.v1 import resources_pb2
 from holdfast.control.access import authorize
+from holdfast.control.access.long_running import authorize_continuously
 from holdfast.control.access.rbac_cache import CachingAuthorizer
 from holdfast.control.cache import Cache, CacheEntry
 from holdfast.control.cache.served_kinds import by_resource
@@ -82,7 +83,8 @@ class ReadHandler:
 
     def allow(self, identity: Identity, verb: str, selection: RequestSelection) -> None:
         """Raise ApiError Forbidden unless the caller may use `verb` on the selection."""
-        authorize(
+        check = authorize_continuously if verb == "watch" else authorize
+        check(
             identity,
             verb,
             selection.kind.resource,

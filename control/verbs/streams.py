@@ -19,6 +19,7 @@ from holdfast.api.metrics import kubelet
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.control.access import authorize
 from holdfast.control.access.authorization import decide
+from holdfast.control.access.long_running import authorize_continuously
 from holdfast.control.admission.request import SUBRESOURCE_KINDS, AdmissionAttributes
 from holdfast.control.audit import policy, recording
 from holdfast.control.cache import Cache
@@ -77,7 +78,9 @@ class PodStreams:
             policy.AuditAttributes("create", resource="nodes", name=node, subresource="images")
         )
         await self._require()
-        authorize(identity, "create", "nodes", name=node, subresource="images", view=self._cache)
+        authorize_continuously(
+            identity, "create", "nodes", name=node, subresource="images", view=self._cache
+        )
         if self._cache.get("nodes", "", node) is None:
             raise not_found("nodes", node)
         return await self._dial(node, wire.Ticket(image_import=request), identity)
@@ -130,7 +133,7 @@ class PodStreams:
             raise ApiError(Reason.BAD_REQUEST, "command is missing: specify the command to run")
         namespace, name = request.namespace, request.pod
         if not _is_from_control_node(request, identity):
-            authorize(
+            authorize_continuously(
                 identity,
                 verb,
                 "pods",

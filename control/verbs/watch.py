@@ -23,7 +23,7 @@ from holdfast.control.verbs.selection import RequestSelection
 REPLAYED_MIN = 128
 """A watch with `may_relist` always resumes if it must read at most this many stored changes."""
 REAUTHENTICATE_S = 30.0
-"""How often a watch that is sending events authenticates its caller again."""
+"""How often a watch that is sending events checks that its credentials have not expired."""
 INITIAL_SEATS_S = 10.0
 """How long a watch may hold its seats while it sends the initial objects.
 

@@ -12,19 +12,17 @@ import secrets
 import signal
 import socket
 import time
-from collections.abc import Callable
-from functools import partial
 from typing import Any, NoReturn
 
 from holdfast.api.errors import not_leader
 from holdfast.api.gc_scheduler import GcScheduler
-from holdfast.api.objects import federation
 from holdfast.api.tls import certificates, keys
 from holdfast.control.access import Authenticator, RequestCredentials
 from holdfast.control.access.authentication import CACHE_SIZE
 from holdfast.control.access.ca import CertificateAuthority
 from holdfast.control.access.dashboard_sessions import DashboardSessions
 from holdfast.control.access.listeners import ServerCertificate
+from holdfast.control.access.long_running import AccessMonitor
 from holdfast.control.access.oidc.authenticator import OidcAuthenticator
 from holdfast.control.access.revocations import Revocations
 from holdfast.control.access.service_accounts import ServiceAccountTokens
@@ -71,6 +69,8 @@ async def run(stream: socket.socket, sockets: socket.socket, revision_descriptor
     await worker.start()
     gc_scheduler.finish_startup()
     collecting = asyncio.create_task(gc_scheduler.run())
+    monitoring = asyncio.create_task(worker.access_monitor.run())
+    monitoring.add_done_callback(lambda _: stopping.set())  # Never serve without it.
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stopping.set)
     link.notify("set_accepting", True)
     await stopping.wait()
@@ -79,6 +79,7 @@ async def run(stream: socket.socket, sockets: socket.socket, revision_descriptor
         await worker.stop()
         await replica.stop()
     collecting.cancel()
+    monitoring.cancel()
 
 
 class ApiWorker:
@@ -140,16 +141,16 @@ class ApiWorker:
             aggregated=AggregatorProxy(cache, catalog, verbs.flow_control),
             alone=lambda: replica.state.alone,
         )
+        self.access_monitor = AccessMonitor(cache)
         policy = settings.audit_policy
         self._server = RestServer(
             ApiServerHandler(dependencies),
             Auditor(policy, WorkerAuditBackend(link), time.time, ids.uid) if policy else None,
             RestRequestMeter(verbs.request_stats, verbs.find_custom_kind, time.monotonic),
+            self.access_monitor,
         )
         self._server.divert = self._relay_if_needed
-        self._end_watches_when_needed(
-            revocations, partial(self._server.expel, authenticator.revoked)
-        )
+        self._end_watches_when_needed()
 
     async def start(self) -> None:
         """Begin to accept the connections that the control process passes on."""
@@ -162,9 +163,9 @@ class ApiWorker:
         await self._server.stop()
         self._report(0)
 
-    def _end_watches_when_needed(self, revocations: Revocations, expel: Callable[[], None]) -> None:
+    def _end_watches_when_needed(self) -> None:
         """End watches for the same reasons as the control process does."""
-        replica, loop = self._replica, asyncio.get_running_loop()
+        replica = self._replica
         isolation = IsolationMonitor(self._hub.end_watches, lambda: replica.state.alone)
 
         def on_state(state: ControlNodeState) -> None:
@@ -172,12 +173,6 @@ class ApiWorker:
             if not state.is_serving:
                 self._hub.end_watches()
 
-        def on_federation_change(updates: list[Any]) -> None:
-            if any(update.new is None for update in updates):
-                loop.call_soon(expel)
-
-        revocations.listen(lambda _: expel())
-        replica.cache.subscribe(federation.RESOURCE, on_federation_change)
         replica.state_listeners.append(on_state)
         on_state(replica.state)
 

@@ -17,7 +17,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
 from holdfast.api.objects.rules.apiservices import RESOURCE, name_of
 from holdfast.control import apiservice_status
-from holdfast.control.access import authorize
+from holdfast.control.access.long_running import authorize_continuously
 from holdfast.control.aggregation.backends import api_root
 from holdfast.control.aggregation.catalog import DiscoveryCatalog
 from holdfast.control.audit import recording
@@ -142,7 +142,7 @@ class AggregatorProxy:
                 attributes.subresource,
             )
         )
-        authorize(
+        authorize_continuously(
             identity,
             attributes.verb,
             resource,

@@ -8,6 +8,7 @@ from functools import partial
 
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, invalid
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
+from holdfast.control.access.long_running import revocation_as_error
 from holdfast.control.rest.messages import (
     RestRequest,
     RestResponse,
@@ -138,8 +139,9 @@ async def _chunks(
     An error after the response has started becomes its last line.
     """
     try:
-        while first_chunk is not None:
-            yield first_chunk
-            first_chunk = await _next_chunk(frame_stream, channel)
+        with revocation_as_error():
+            while first_chunk is not None:
+                yield first_chunk
+                first_chunk = await _next_chunk(frame_stream, channel)
     except ApiError as error:
         yield f"{error.message}\n".encode()

@@ -12,7 +12,7 @@ from typing import Any, Protocol
 from holdfast.api.errors import ApiError, Reason, not_found
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
-from holdfast.control.access import authorize
+from holdfast.control.access.long_running import authorize_continuously
 from holdfast.control.cache import Cache
 from holdfast.control.sessions import endpoints
 
@@ -40,7 +40,7 @@ class ProxyTargets:
         Raises ApiError Forbidden, BadRequest, NotFound or Unavailable.
         """
         _, name, port = _parts(named)
-        authorize(
+        authorize_continuously(
             identity,
             verb,
             resource,
@@ -64,7 +64,9 @@ class ProxyTargets:
         Raises ApiError Forbidden, BadRequest or NotFound.
         """
         _, name, _ = _parts(named)
-        authorize(identity, "get", "nodes", name=name, subresource="proxy", view=self._cache)
+        authorize_continuously(
+            identity, "get", "nodes", name=name, subresource="proxy", view=self._cache
+        )
         entry = self._cache.get("nodes", "", name)
         if entry is None:
             raise not_found("nodes", name)

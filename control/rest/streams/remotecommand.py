@@ -7,6 +7,7 @@ from functools import partial
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
+from holdfast.control.access.long_running import revocation_as_error
 from holdfast.control.rest.messages import RestRequest, UpgradedSocket, UpgradeResponse
 from holdfast.control.rest.objects import ResourceRequest
 from holdfast.control.rest.streams import channels, spdy_channels
@@ -85,12 +86,12 @@ async def _serve(
     except Exception as error:
         await _end(socket, channels.error_message(to_api_error("exec", error)))
         return
-    # Like the kubelet, send an empty message to signal that the stream is established.
-    await socket.send(bytes((requested[0] if requested else channels.ERROR,)))
     input_task = asyncio.create_task(
         _forward_input(socket, frame_stream, stdin=process_request.stdin)
     )
     try:
+        # Like the kubelet, send an empty message to signal that the stream is established.
+        await socket.send(bytes((requested[0] if requested else channels.ERROR,)))
         await _end(socket, await _forward_output(socket, frame_stream, requested))
     except BaseException:
         frame_stream.cut()
@@ -113,14 +114,16 @@ async def _forward_output(
 ) -> bytes:
     """Forward the output until it ends, and return the final status message."""
     try:
-        while (frame := await frame_stream.read()) is not None:
-            if message := channels.to_client(frame, requested):
-                await socket.send(message)
-            if frame.HasField("exit_code"):
-                return channels.exit_message(frame.exit_code)
+        with revocation_as_error():
+            while (frame := await frame_stream.read()) is not None:
+                if message := channels.to_client(frame, requested):
+                    await socket.send(message)
+                if frame.HasField("exit_code"):
+                    return channels.exit_message(frame.exit_code)
         reason = "the node ended the stream without an exit code"
         return channels.error_message(ApiError(Reason.UNAVAILABLE, reason))
     except ApiError as error:
+        frame_stream.cut()  # No more input may pass while the client delays reading the error.
         return channels.error_message(error)
 
 

@@ -16,6 +16,7 @@ from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import log_search_pb2 as wire
 from holdfast.api.rpc.v1 import sessions_pb2
 from holdfast.control.access import authorize
+from holdfast.control.access.long_running import authorize_continuously
 from holdfast.control.audit import policy, recording
 from holdfast.control.cache import Cache, indexes
 from holdfast.control.sessions.sessions import NodeSessions
@@ -158,7 +159,7 @@ class LogSearchHandler:
         """Raise ApiError unless the caller may read the logs. Return the namespace's UID."""
         if not request.namespace:
             raise ApiError(Reason.BAD_REQUEST, "namespace is missing")
-        authorize(
+        authorize_continuously(
             identity,
             "get",
             "pods",

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
-import http.client
 import itertools
 import json
 from collections import Counter
@@ -189,8 +187,7 @@ def test_rbac_and_revocation_hold_for_the_next_request(node: Node) -> None:
     for rest, path in itertools.product(readers, (MAPS, "/apis")):
         assert rest.ask("GET", path).status == 401
     for events in watches:
-        with contextlib.suppress(http.client.IncompleteRead):
-            assert list(events) == []
+        assert [(event["type"], event["object"]["code"]) for event in events] == [("ERROR", 401)]
     until(lambda: node.metric("holdfast_watches_open") == 0, "their slots are free", WAIT_S)
 
 
