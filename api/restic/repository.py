@@ -129,14 +129,16 @@ class Restic:
         tags: Sequence[str],
         parent: str = "",
         on_bytes: OnBytes | None = None,
+        beside: Sequence[str] = (),
     ) -> SavedSnapshot:
         """Save the directory that `launcher` provides as `DATA` (see `process.start`).
 
         Files that have not changed since the snapshot `parent` are not read. It may be gone.
+        `beside` names further directories that `launcher` provides.
         """
 
         async def attempt(*options: str) -> SavedSnapshot:
-            arguments = (*_backup_options(host, tags), *options, "--", DATA)
+            arguments = (*_backup_options(host, tags), *options, "--", DATA, *beside)
             async with self._start(arguments, launcher) as restic:
                 return await self._saved(restic, await _read_summary(restic, on_bytes))
 
@@ -165,13 +167,22 @@ class Restic:
         await self._run("dump", "--no-lock", "--no-cache", "--", snapshot, "/", launcher=discarding)
 
     async def restore(
-        self, snapshot: str, launcher: Sequence[str], on_bytes: OnBytes | None = None
+        self,
+        snapshot: str,
+        launcher: Sequence[str],
+        on_bytes: OnBytes | None = None,
+        *,
+        directory: str = DATA,
+        without: Sequence[str] = (),
     ) -> None:
-        """Write a snapshot to the directory that `launcher` provides as `DATA`.
+        """Write a top directory of a snapshot, if it exists, to where `launcher` provides it.
 
-        The cause FULL refers to that directory.
+        The paths in `without` are relative to that directory, and the cause FULL refers to it.
         """
-        arguments = ("restore", "--no-lock", "--target", ".", "--include", f"/{DATA}")
+        # restic takes either includes or excludes, so a negated exclude selects the directory.
+        literals = (re.sub(r"[][*?\\]", r"\\\g<0>", f"/{directory}/{path}") for path in without)
+        excludes = (f"--exclude={pattern}" for pattern in ("/*", f"!/{directory}", *literals))
+        arguments = ("restore", "--no-lock", "--target", ".", *excludes)
         async with self._start((*arguments, "--", snapshot), launcher) as restic:
             while not restic.stdout.at_eof():
                 with contextlib.suppress(TimeoutError):

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 from holdfast.api.errors import ApiError, Reason
@@ -21,11 +22,13 @@ from holdfast.api.rpc.v1.volume_tasks_pb2 import (
     VolumeTask,
     VolumeTaskUpdate,
 )
-from holdfast.node.volumedata import changes, directories, pause
+from holdfast.node.volumedata import changes, directories, pause, supplement
 from holdfast.node.volumedata.context import ReportBytes, VolumeContext
+from holdfast.node.volumedata.threads import run_to_end
 
 KEY_HINTS_MAX = 1000
 _CHANGED = "files changed while they were read"
+_UNLISTED = "the volume has too many sparse and special files to restore all of them exactly"
 
 
 async def back_up(
@@ -68,8 +71,17 @@ class _VolumeSaver:
         self._restic = restic
         self._request = request
         self._paths = paths
+        self._is_listed: dict[Path, bool] = {}
+        """Whether each volume's latest supplement is complete."""
 
     async def save(self, report: ReportBytes) -> list[VolumeBackupResult]:
+        results = await self._save_at_one_moment(report)
+        for path, result in zip(self._paths, results, strict=True):
+            if not self._is_listed[path]:
+                result.warning = "; ".join(filter(None, (result.warning, _UNLISTED)))
+        return results
+
+    async def _save_at_one_moment(self, report: ReportBytes) -> list[VolumeBackupResult]:
         since_ns = await asyncio.to_thread(changes.begin_watching, self._paths)
         live = await self._save_each([volume.parent for volume in self._request.volumes], report)
         if not await asyncio.to_thread(changes.has_changed, self._paths, since_ns):
@@ -118,15 +130,30 @@ class _VolumeSaver:
             report(earlier + done, earlier + total)
 
         for volume, path, parent in zip(self._request.volumes, self._paths, parents, strict=True):
-            snapshot = await self._restic.backup_directory(
-                directories.confined(path, DATA),
-                host=volume.location.claim,
-                tags=self._request.tags,
-                parent=parent,
-                on_bytes=report_sum,
-            )
-            snapshots.append(snapshot)
+            snapshots.append(await self._save_one(volume.location.claim, path, parent, report_sum))
         return snapshots
+
+    async def _save_one(
+        self, claim: str, path: Path, parent: str, report: ReportBytes
+    ) -> SavedSnapshot:
+        """Save a volume, and its supplement if it needs one. Count only the volume's files."""
+        save = partial(
+            self._restic.backup_directory,
+            host=claim,
+            tags=self._request.tags,
+            parent=parent,
+            on_bytes=report,
+        )
+        launcher = directories.confined(path, DATA)
+        listed, self._is_listed[path] = await asyncio.to_thread(supplement.scan, path)
+        if not listed.files:
+            return await save(launcher)
+        async with self._context.temporary_directory() as directory:
+            file = directory / supplement.FILE
+            size_bytes = await run_to_end(lambda: file.write_bytes(listed.SerializeToString()))
+            launcher = (*launcher, *directories.confined(directory, supplement.DIRECTORY))
+            saved = await save(launcher, beside=[supplement.DIRECTORY])
+        return saved._replace(files=saved.files - 1, bytes=saved.bytes - size_bytes)
 
     def _require_complete(
         self, snapshots: Sequence[SavedSnapshot], since_ns: int | None = None

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import shutil
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -12,6 +13,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.storage import claims
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeLocation, VolumeTask, VolumeTaskUpdate
+from holdfast.node.volumedata import directories
 from holdfast.node.volumemanager import pvc
 
 if TYPE_CHECKING:
@@ -55,6 +57,14 @@ class VolumeContext:
     def work_dir(self) -> Path:
         """The private directory of the tasks' own files."""
         return self.data / "volume-tasks"
+
+    @contextlib.asynccontextmanager
+    async def temporary_directory(self) -> AsyncIterator[Path]:
+        """Provide an empty directory. If the agent is killed, the next one removes it."""
+        parent = pvc.volumes_dir(self.data)
+        await asyncio.to_thread(parent.mkdir, parents=True, exist_ok=True)
+        async with directories.staging(parent / "temporary") as directory:
+            yield directory
 
     def spare_bytes(self, path: Path) -> int:
         """Return how much more fits on a directory's disk before pods are evicted. Raises OSError.

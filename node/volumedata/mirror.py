@@ -20,13 +20,13 @@ import threading
 from collections.abc import Iterator
 from pathlib import Path
 
+from holdfast.node.volumedata import inodes
+
 DEPTH_MAX = 200
 """The most levels of directories. Each takes three descriptors."""
 CHUNK_BYTES = 16 << 20
 """How much is copied between two checks of the free space and of `stop`."""
 _FICLONE = 0x40049409
-_OWN_ATTRIBUTES = "trusted.holdfast."
-"""The prefix of the extended attributes that describe a volume, and not its data."""
 
 
 class DirectoryMirror:
@@ -57,7 +57,7 @@ class DirectoryMirror:
         previous_ns, self._started_ns = self._started_ns, started_ns
         self._is_stable = True
         self._first_links.clear()
-        with _opened(self._source, os.O_DIRECTORY) as source:
+        with inodes.opened(self._source, os.O_DIRECTORY) as source:
             self._sync_directory(source, self._target, previous_ns, 0)
         return self._is_stable
 
@@ -75,12 +75,12 @@ class DirectoryMirror:
             for entry in entries:
                 self._check_stop()
                 self._sync_entry(source, target / entry.name, since_ns, depth)
-        _copy_metadata(source, os.fstat(source), target)
+        _copy_metadata(source, target)
         self._observe(os.fstat(source))
 
     def _sync_entry(self, parent: int, target: Path, since_ns: int, depth: int) -> None:
         try:
-            handle = os.open(target.name, os.O_PATH | os.O_NOFOLLOW, dir_fd=parent)
+            handle = os.open(target.name, inodes.HANDLE, dir_fd=parent)
         except FileNotFoundError:
             _remove(target)
             return
@@ -92,7 +92,7 @@ class DirectoryMirror:
                     _remove(target)
                     target.mkdir(0o700)
                     since_ns = 0
-                with _opened(_path_of(handle), os.O_DIRECTORY) as directory:
+                with inodes.opened(inodes.path_of(handle), os.O_DIRECTORY) as directory:
                     self._sync_directory(directory, target, since_ns, depth + 1)
             else:
                 self._sync_file(handle, status, target, since_ns)
@@ -120,17 +120,15 @@ class DirectoryMirror:
         _remove(target)
         if stat.S_ISREG(status.st_mode):
             with (
-                _opened(_path_of(handle), os.O_NOATIME) as source,
-                _opened(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL) as copy,
+                inodes.opened(inodes.path_of(handle), os.O_NOATIME) as source,
+                inodes.opened(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL) as copy,
             ):
                 self._copy_data(source, copy, status.st_size)
-                _copy_metadata(source, status, target)
-            return
-        if stat.S_ISLNK(status.st_mode):
+        elif stat.S_ISLNK(status.st_mode):
             target.symlink_to(os.readlink("", dir_fd=handle))
         else:
             os.mknod(target, status.st_mode, status.st_rdev)
-        _copy_metadata(None, status, target)
+        _copy_metadata(handle, target)
 
     def _copy_data(self, source: int, copy: int, size_bytes: int) -> None:
         with contextlib.suppress(OSError):
@@ -172,32 +170,9 @@ def _data_ranges(descriptor: int, size_bytes: int) -> Iterator[tuple[int, int]]:
         yield start, end
 
 
-def _copy_metadata(source: int | None, status: os.stat_result, target: Path) -> None:
-    """Set the owner first, because that clears the setuid bit and the file's capabilities."""
-    os.chown(target, status.st_uid, status.st_gid, follow_symlinks=False)
-    if source is not None:
-        names = _attribute_names(source)
-        for name in _attribute_names(target) - names:
-            if not name.startswith("security."):  # The kernel labels every file.
-                os.removexattr(target, name)
-        for name in names:
-            try:
-                os.setxattr(target, name, os.getxattr(source, name))
-            except OSError as error:
-                if error.errno != errno.ENODATA:  # It has just been removed.
-                    raise
-    if not stat.S_ISLNK(status.st_mode):
-        target.chmod(stat.S_IMODE(status.st_mode))
-    os.utime(target, ns=(status.st_atime_ns, status.st_mtime_ns), follow_symlinks=False)
-
-
-def _attribute_names(file: int | Path) -> set[str]:
-    try:
-        return {name for name in os.listxattr(file) if not name.startswith(_OWN_ATTRIBUTES)}
-    except OSError as error:
-        if error.errno != errno.ENOTSUP:
-            raise
-        return set()
+def _copy_metadata(source: int, target: Path) -> None:
+    with inodes.opened(target) as copy:
+        inodes.write_metadata(copy, inodes.read_metadata(source))
 
 
 def _looks_equal(status: os.stat_result, copy: os.stat_result | None) -> bool:
@@ -218,17 +193,3 @@ def _remove(path: Path) -> None:
         path.unlink(missing_ok=True)
     except IsADirectoryError:
         shutil.rmtree(path)
-
-
-def _path_of(handle: int) -> Path:
-    """Return a path that leads to the very file of an O_PATH descriptor."""
-    return Path(f"/proc/self/fd/{handle}")
-
-
-@contextlib.contextmanager
-def _opened(path: Path, flags: int) -> Iterator[int]:
-    descriptor = os.open(path, flags, 0o600)
-    try:
-        yield descriptor
-    finally:
-        os.close(descriptor)

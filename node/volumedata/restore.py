@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import hashlib
 import os
 import shutil
@@ -17,9 +18,8 @@ from pathlib import Path
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.restic import Restic, ResticCause, ResticError
-from holdfast.api.restic.repository import DATA
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeRestore, VolumeTask, VolumeTaskUpdate
-from holdfast.node.volumedata import directories
+from holdfast.node.volumedata import directories, extraction, inodes
 from holdfast.node.volumedata.context import ReportBytes, VolumeContext
 from holdfast.node.volumedata.threads import run_to_end
 
@@ -96,6 +96,8 @@ def _begin(request: VolumeRestore, path: Path, record: Path) -> bool:
             shutil.rmtree(entry)
         else:
             entry.unlink()
+    with contextlib.suppress(OSError):  # Every restored file would inherit it, if there is one.
+        os.removexattr(path, "system.posix_acl_default")
     return True
 
 
@@ -108,7 +110,8 @@ def _finish(path: Path, record: Path) -> None:
                 other.unlink()
     record.touch()
     directories.flush(record.parent)
-    (path / MARKER).unlink()
+    with inodes.keeping_times(path):
+        (path / MARKER).unlink()
     directories.flush(path)
 
 
@@ -117,14 +120,17 @@ async def _run_restic(
 ) -> None:
     restic = Restic(request.repository, context.work_dir, read_only=True)
     restic.key_hint = context.key_hints.get(request.repository.url, "")
-    launcher = directories.confined(path, DATA, writable=True)
     try:
         async with context.restic_slots:
-            await restic.restore(request.snapshot, launcher, report)
+            await extraction.extract(context, restic, request.snapshot, path, report)
     except ResticError as error:
         if error.cause is ResticCause.FULL:
             raise _no_room(context, request) from None
         raise error.to_api_error() from None
+    except OSError as error:
+        if error.errno in (errno.ENOSPC, errno.EDQUOT):
+            raise _no_room(context, request) from None
+        raise
 
 
 def _no_room(context: VolumeContext, request: VolumeRestore) -> ApiError:

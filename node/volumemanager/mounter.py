@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 from holdfast.api import quantity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects.storage import claims, inline_volumes, tokens
+from holdfast.api.objects.storage import claims, directories, inline_volumes, tokens
 from holdfast.node.csi import layout
 from holdfast.node.csi.publisher import CsiPublisher
 from holdfast.node.object_cache import UNREACHABLE_REASONS, NodeObjectCache
@@ -232,6 +232,10 @@ async def _mount_claim(
     if source.HasField("nfs"):
         await nfs.mount(source.nfs, link, pv.spec.mountOptions)
         return
+    # A restarted agent sets up the volumes of running pods again. fsGroup applies only once.
+    is_in_use = directories.has_started(pod) and await asyncio.to_thread(
+        pvc.is_present, link, data_dir
+    )
     if claims.is_builtin(pv):
         await asyncio.to_thread(pvc.check_not_held, pv, link)
         await pvc.ensure_directory(pod, pv, volume_sources.objects, data_dir)
@@ -242,7 +246,7 @@ async def _mount_claim(
         await local_devices.mount(device, fs_type, link, readonly=readonly)
     else:
         await asyncio.to_thread(pvc.link_volume, pv, link, data_dir)
-    if source.HasField("local") and not readonly and not pvc.is_device(pv):
+    if source.HasField("local") and not (readonly or is_in_use or pvc.is_device(pv)):
         await asyncio.to_thread(
             ownership.apply_fs_group, pvc.target(link), pod.spec.securityContext
         )

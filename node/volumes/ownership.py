@@ -9,6 +9,7 @@ A service account token is readable only by the pod's user and its fsGroup, if e
 
 from __future__ import annotations
 
+import contextlib
 import os
 import stat
 from collections.abc import Mapping
@@ -25,7 +26,6 @@ _PRIVATE = 0o600
 _READABLE = 0o440
 _SHARED = 0o660
 _SHARED_FOLDER = stat.S_ISGID | 0o770
-_OPEN_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
 
 
 def fs_group(pod: core.Pod) -> int:
@@ -88,14 +88,21 @@ def apply_fs_group(path: Path, context: core.PodSecurityContext) -> None:
     is_owned = (status.st_gid, status.st_mode & _SHARED_FOLDER) == (context.fsGroup, _SHARED_FOLDER)
     if is_owned and context.fsGroupChangePolicy == "OnRootMismatch":
         return
-    for _, _, files, dir_fd in os.fwalk(path, topdown=False):
-        for name in files:
-            os.chown(name, -1, context.fsGroup, dir_fd=dir_fd, follow_symlinks=False)
-            if stat.S_ISREG(os.stat(name, dir_fd=dir_fd, follow_symlinks=False).st_mode):
-                file_fd = os.open(name, _OPEN_FLAGS, dir_fd=dir_fd)
-                try:
-                    os.fchmod(file_fd, stat.S_IMODE(os.fstat(file_fd).st_mode) | _SHARED)
-                finally:
-                    os.close(file_fd)
-        os.fchown(dir_fd, -1, context.fsGroup)
-        os.fchmod(dir_fd, stat.S_IMODE(os.fstat(dir_fd).st_mode) | _SHARED_FOLDER)
+    # The root comes last, so that OnRootMismatch repeats an interrupted run.
+    for _, folders, files, parent in os.fwalk(path.resolve(), topdown=False):
+        for name in folders + files:
+            with contextlib.suppress(FileNotFoundError):  # Another pod has removed it.
+                _share(name, parent, context.fsGroup)
+    _share(path.resolve(), None, context.fsGroup)
+
+
+def _share(name: str | Path, parent: int | None, group: int) -> None:
+    """Give one file to a group. It keeps its setuid and setgid bits, which chown(2) clears."""
+    handle = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=parent)
+    try:
+        mode, file = os.fstat(handle).st_mode, Path(f"/proc/self/fd/{handle}")
+        os.chown(file, UNCHANGED, group)
+        if not stat.S_ISLNK(mode):
+            file.chmod(stat.S_IMODE(mode) | (_SHARED_FOLDER if stat.S_ISDIR(mode) else _SHARED))
+    finally:
+        os.close(handle)

@@ -47,13 +47,14 @@ def state(volume: core.PersistentVolume, pods: Sequence[core.Pod]) -> DirectoryS
     if recorded is None:
         created_at = volume.metadata.creationTimestamp.seconds
         has_original_pod = any(pod.metadata.creationTimestamp.seconds <= created_at for pod in pods)
-        unused = has_original_pod and not any(map(_has_started, pods))
+        unused = has_original_pod and not any(map(has_started, pods))
     else:
         unused = recorded == DirectoryState.PENDING
     return DirectoryState.PENDING if unused else DirectoryState.CREATED
 
 
-def _has_started(pod: core.Pod) -> bool:
+def has_started(pod: core.Pod) -> bool:
+    """Return whether a container of the pod may have written to its volumes."""
     status = pod.status
     return status.phase not in ("", "Pending") or any(
         container.containerID
