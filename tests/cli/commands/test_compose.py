@@ -47,10 +47,10 @@ def test_the_converted_objects_are_accepted(local_cluster: Cluster, name: str) -
 
 
 def test_convert_adds_the_namespace_and_says_that_it_prints_secrets(local_cluster: Cluster) -> None:
-    file = corpus.ROOT / "awesome-compose/spring-postgres/compose.yaml"
+    file = corpus.ROOT / "projects/turnstile/compose.yaml"
     result = local_cluster.attempt("compose", "-f", str(file), "convert")
     assert result.out.startswith("apiVersion: v1\nkind: Namespace\n")
-    assert "contains secrets, which are only encoded: spring-postgres-db-password" in result.err
+    assert "contains secrets, which are only encoded: turnstile-ledger-login" in result.err
 
 
 @pytest.mark.timeout(180)

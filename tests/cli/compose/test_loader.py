@@ -18,7 +18,6 @@ BOMB = "x-0: &a0 [x, x]\n" + "".join(f"x-{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" fo
 
 def test_every_project_is_recorded() -> None:
     assert sorted(RECORDED) == corpus.PROJECTS
-    assert sum(name.startswith("awesome-compose/") for name in RECORDED) == 39
 
 
 @pytest.mark.parametrize("name", corpus.PROJECTS)

@@ -1,8 +1,7 @@
-"""Run stacks of docker/awesome-compose on real containers, from their unchanged compose.yaml.
+"""Run the projects of tests/cli/compose/projects/ on real containers.
 
 No registry is reachable, so the images are stand-ins that contain Debian's nginx, PostgreSQL, Redis
-and Python. The stacks' Dockerfiles download compilers and libraries, so they are replaced too, by
-ones that copy a Flask program onto the Python image. Only flask-redis keeps its own program.
+and Python. Each build copies a Flask program onto the Python image.
 """
 
 from __future__ import annotations
@@ -51,12 +50,11 @@ POSTGRES = Recipe(
     ),
 )
 IMAGES = {
-    "library/nginx:latest": replace(
+    "library/nginx:1.28": replace(
         RECIPES["nginx:1.28"], files=(LayerEntry("etc/nginx/nginx.conf", NGINX_CONF),)
     ),
-    "library/postgres:latest": POSTGRES,
-    "library/postgres:12-alpine": POSTGRES,
-    "redislabs/redismod:latest": Recipe(
+    "library/postgres:18": POSTGRES,
+    "library/redis:7": Recipe(
         packages=("redis-server",), command=("redis-server", "--protected-mode", "no")
     ),
 }
@@ -66,8 +64,9 @@ import os, signal, flask, psycopg2
 app = flask.Flask(__name__)
 @app.route("/")
 def count():
-    password = os.environ.get("PG_PASSWORD") or open("/run/secrets/db-password").read().strip()
-    with psycopg2.connect(host="db", user="postgres", password=password) as db, db.cursor() as sql:
+    password = os.environ.get("LOGIN") or open("/run/secrets/login").read().strip()
+    db = psycopg2.connect(host="ledger", user="postgres", password=password)
+    with db, db.cursor() as sql:
         sql.execute("create table if not exists visits (n serial)")
         sql.execute("insert into visits default values; select count(*) from visits")
         return f"visit {sql.fetchone()[0]}"
@@ -77,10 +76,17 @@ app.run(host="0.0.0.0", port=8000)
 FRONTEND = """
 import os, signal, flask, socket, urllib.request
 app = flask.Flask(__name__)
-app.add_url_rule("/", "all", lambda: urllib.request.urlopen("http://backend:8000").read())
-app.add_url_rule("/db", "db", lambda: f"errno {socket.socket().connect_ex(('db', 5432))}")
+app.add_url_rule("/", "all", lambda: urllib.request.urlopen("http://clerk:8000").read())
+app.add_url_rule("/db", "db", lambda: f"errno {socket.socket().connect_ex(('ledger', 5432))}")
 signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
 app.run(host="0.0.0.0", port=3000)
+"""
+BOOTH = """
+import flask, redis, uuid
+app = flask.Flask(__name__)
+drum = redis.Redis("lots")
+app.add_url_rule("/", "lot", lambda: f"blue lot {drum.rpush('sold', uuid.uuid4().hex)}")
+app.run(host="0.0.0.0", port=8000)
 """
 OWN_PROJECT = """
 services:
@@ -150,12 +156,11 @@ class Stack:
         rows = map(json.loads, self.compose("ps", "--format=json").splitlines())
         return {row["Service"]: row for row in rows}
 
-    def write_build(self, context: str, target: str, program: str | None = None) -> None:
+    def write_build(self, context: str, program: str) -> None:
         (self.directory / context).mkdir(exist_ok=True)
-        if program:
-            (self.directory / context / "app.py").write_text(program)
+        (self.directory / context / "app.py").write_text(program)
         (self.directory / context / "Dockerfile").write_text(
-            f"FROM localhost/python AS {target}\nCOPY app.py /code/\n"
+            "FROM localhost/python AS release\nCOPY app.py /code/\n"
             'CMD ["python3", "/code/app.py"]\nFROM scratch\n'
         )
 
@@ -173,52 +178,52 @@ class Stack:
 
 
 def _stack(lab: Cluster, tmp_path: Path, name: str) -> Stack:
-    return Stack(lab, shutil.copytree(corpus.ROOT / "awesome-compose" / name, tmp_path / name))
+    return Stack(lab, shutil.copytree(corpus.ROOT / "projects" / name, tmp_path / name))
 
 
 def test_three_tiers_keep_their_data_until_it_is_deleted(lab: Cluster, tmp_path: Path) -> None:
-    stack = _stack(lab, tmp_path, "nginx-golang-postgres")
-    stack.write_build("backend", "builder", BACKEND)
+    stack = _stack(lab, tmp_path, "turnstile")
+    stack.write_build("counter", BACKEND)
     stack.compose("up", "--wait")
     visits = int(stack.get("80").removeprefix("visit "))
-    assert stack.rows()["db"]["Health"] == "healthy"
-    assert stack.rows()["proxy"]["Ports"] == "0.0.0.0:80->80/tcp"
-    user = lab.holdfast("exec", "-n", stack.directory.name, "deployment/db", "--", "id", "-un")
+    assert stack.rows()["ledger"]["Health"] == "healthy"
+    assert stack.rows()["entrance"]["Ports"] == "0.0.0.0:80->8088/tcp"
+    user = lab.holdfast("exec", "-n", stack.directory.name, "deployment/ledger", "--", "id", "-un")
     assert user.strip() == "postgres"
 
     deleted = [line.split()[0] for line in stack.compose("down").splitlines()]
-    assert deleted[:3] == ["deployment/proxy", "deployment/backend", "deployment/db"]
+    assert deleted[:3] == ["deployment/entrance", "deployment/counter", "deployment/ledger"]
     stack.compose("up", "--wait")
     assert int(stack.get("80").removeprefix("visit ")) > visits
-    assert "persistentvolumeclaim/nginx-golang-postgres-db-data" in stack.compose("down", "-v")
+    assert "persistentvolumeclaim/turnstile-entries" in stack.compose("down", "-v")
 
 
 def test_only_a_changed_build_replaces_the_container(lab: Cluster, tmp_path: Path) -> None:
-    stack = _stack(lab, tmp_path, "flask-redis")
-    stack.write_build(".", "builder")
+    stack = _stack(lab, tmp_path, "raffle")
+    stack.write_build(".", BOOTH)
     stack.compose("up", "-d")
-    assert "This webpage has been viewed" in stack.get("8000")
+    assert "blue lot" in stack.get("8400")
     before = stack.rows()
     stack.compose("up", "-d", "--build")
-    assert stack.rows()["web"]["Name"] == before["web"]["Name"]
+    assert stack.rows()["booth"]["Name"] == before["booth"]["Name"]
 
     program = stack.directory / "app.py"
-    program.write_text(program.read_text().replace("webpage", "new page"))
+    program.write_text(program.read_text().replace("blue", "green"))
     stack.compose("up", "--wait", "--build")
-    assert "This new page has been viewed" in stack.get("8000")
-    assert stack.rows()["web"]["Image"] != before["web"]["Image"]
-    assert stack.rows()["redis"]["Name"] == before["redis"]["Name"]
-    assert "Ready to accept connections" in stack.compose("logs", "redis")
+    assert "green lot" in stack.get("8400")
+    assert stack.rows()["booth"]["Image"] != before["booth"]["Image"]
+    assert stack.rows()["drum"]["Name"] == before["drum"]["Name"]
+    assert "Ready to accept connections" in stack.compose("logs", "drum")
     stack.compose("down")
 
 
 def test_networks_isolate_services(lab: Cluster, tmp_path: Path) -> None:
-    stack = _stack(lab, tmp_path, "react-rust-postgres")
+    stack = _stack(lab, tmp_path, "wards")
     # A published port is open to everybody, so isolation shows once the database has none.
     override = stack.directory / "private.yaml"
-    override.write_text("services: {db: {ports: !reset []}}")
-    stack.write_build("frontend", "development", FRONTEND)
-    stack.write_build("backend", "development", BACKEND)
+    override.write_text("services: {ledger: {ports: !reset []}}")
+    stack.write_build("kiosk", FRONTEND)
+    stack.write_build("clerk", BACKEND)
     stack.compose("up", "--wait")
     assert stack.get("3000").startswith("visit ")
     assert stack.get("3000/db") == "errno 0"

@@ -1,9 +1,0 @@
-services:
-  web:
-    build:
-      context: app
-      target: builder
-    ports: 
-      - '80:80'
-    volumes:
-      - ./app:/var/www/html/
