@@ -90,5 +90,11 @@ class DataPlane(Protocol):
     async def in_flight(self) -> Iterable[tuple[RequestTarget, int]]:
         """Return the number of unanswered requests of each target that has any."""
 
+    def waiting(self) -> Mapping[str, RequestTarget]:
+        """Return the requests of the last `in_flight` call that await a pod's response headers.
+
+        A key identifies its request for as long as that lasts. The targets have no `owner`.
+        """
+
     async def held(self) -> Mapping[str, int]:
         """Return the number of requests that wait for an endpoint, by backend key."""

@@ -15,6 +15,8 @@ CONTROLLER_NAME = "holdfast.dev/gateway"
 CLASS_NAME = "holdfast"
 """The name of the IngressClass and of the GatewayClass that every cluster has."""
 
+STALLED_MS = 5000
+"""A request has stalled when its pod has sent no response headers for this long."""
 NODE_LABEL = "holdfast.dev/gateway"
 """The label, with the value "true", of the nodes that may run a gateway. A node cannot set it."""
 SERVICE_LABEL = "holdfast.dev/gateway-for"

@@ -12,6 +12,8 @@ from typing import NamedTuple, Protocol
 
 WINDOW_S = 10.0
 """The period over which rates are averaged."""
+_GAUGE_S = 3.0
+"""How long a number that gateways repeat every second stays valid."""
 
 
 class SeriesLabels(NamedTuple):
@@ -44,7 +46,19 @@ class FinishedRequests(NamedTuple):
     succeeded: Mapping[int, int]
     """The number of requests that were not server errors, by their duration in milliseconds."""
     failed: int
-    """The number of server errors."""
+    """The number of server errors, timeouts and abandoned requests."""
+    unreached: int = 0
+    """Those of `failed` that reached no pod, and so say nothing about the pods."""
+    abandoned: int = 0
+    """Those of `failed` whose client gave up waiting for the pod."""
+    cancelled: int = 0
+    """Those of `succeeded` whose client left at once, without a response."""
+    stalled: int = 0
+    """The unfinished requests whose wait for a response reached `STALLED_MS` in the period."""
+    hanging: int = 0
+    """The stalled requests at the period's end that have waited too long to be long polls."""
+    gateway: str = ""
+    """The node of the gateway that reports them."""
 
     @property
     def total(self) -> int:
@@ -54,6 +68,26 @@ class FinishedRequests(NamedTuple):
     def slower_than(self, latency_ms: int) -> int:
         """Return the number of requests that succeeded, but took longer than this."""
         return sum(count for ms, count in self.succeeded.items() if ms > latency_ms)
+
+
+class HangingRequests:
+    """The sum of the latest `FinishedRequests.hanging` of each series and gateway."""
+
+    def __init__(self) -> None:
+        self._latest: dict[tuple[SeriesLabels, str], FinishedRequests] = {}
+
+    def add(self, finished: FinishedRequests) -> None:
+        """Replace the number of one series and gateway."""
+        key = finished.labels, finished.gateway
+        self._latest.pop(key, None)
+        if finished.hanging:
+            self._latest[key] = finished
+            while self._latest[oldest := next(iter(self._latest))].end <= finished.end - _GAUGE_S:
+                del self._latest[oldest]
+
+    def count(self, now: float) -> int:
+        """Return the number of requests that hang."""
+        return sum(item.hanging for item in self._latest.values() if item.end > now - _GAUGE_S)
 
 
 class RequestLoad(NamedTuple):

@@ -26,7 +26,12 @@ from holdfast.gateway.haproxy.loader import ProxyLoader
 from holdfast.gateway.haproxy.passwords import serve_passwords
 from holdfast.gateway.haproxy.pool import BackendPool
 from holdfast.gateway.haproxy.table import ProxyChange, ProxyTable
-from holdfast.gateway.haproxy.worker import IN_FLIGHT_COMMANDS, ProxyWorker, parse_in_flight
+from holdfast.gateway.haproxy.worker import (
+    IN_FLIGHT_COMMANDS,
+    ProxyWorker,
+    parse_in_flight,
+    parse_waiting,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -70,6 +75,7 @@ class HaproxyDataPlane:
         self._disk_problem = ""
         self._status = DataPlaneStatus(frozenset())
         self._status_changed = asyncio.Event()
+        self._waiting: dict[str, str] = {}
 
     async def run(self) -> None:
         """Adopt the running HAProxy, or start one with the saved table, and keep it running."""
@@ -132,7 +138,9 @@ class HaproxyDataPlane:
         HAProxy counts them by route and Service, and separately by endpoint. If several routes
         share a Service, the sums are exact but the pairing of routes and endpoints is arbitrary.
         """
-        by_target, by_server = parse_in_flight(await self._read_in_flight())
+        response = await self._read_in_flight()
+        by_target, by_server = parse_in_flight(response)
+        self._waiting = parse_waiting(response)
         endpoints: defaultdict[str, list[tuple[BackendEndpoint | None, int]]] = defaultdict(list)
         for name, count in by_server.items():
             if (server := self._table.endpoints.get(name)) and server.backend is not None:
@@ -151,6 +159,11 @@ class HaproxyDataPlane:
                 counts.append((target._replace(endpoint=endpoint), count))
                 remaining -= count
         return counts
+
+    def waiting(self) -> Mapping[str, RequestTarget]:
+        """Return the requests of the last `in_flight` call that await a pod's response headers."""
+        target_of = self._table.endpoints.get
+        return {key: target for key, name in self._waiting.items() if (target := target_of(name))}
 
     async def held(self) -> Mapping[str, int]:
         """Return the number of requests that wait for an endpoint, by backend key."""

@@ -28,6 +28,13 @@ _CLEAR_SHORTCUTS = ("holdfast suspend", f"clear map {SHORTCUTS_FILE}", "holdfast
 _CHUNK_BYTES = COMMAND_BYTES_MAX - 100
 _REUSE_OPTIONS = "pool-max-conn -1 pool-purge-delay 5s"
 """HAProxy's defaults, which 2.6 omits for an added server. It would keep no idle connections."""
+_HTTP_STREAM = re.compile(
+    r"^(\w+): \S+ \S+ fe=(?!subrequests)\S+ be=h\d+ srv=(\w+) .*?epoch=(\w+) "
+    r".*? rp\[f=\w+,i=\d+,an=([0-9a-f]+)h",
+    re.MULTILINE,
+)
+_AN_RES_WAIT_HTTP = 0x00400000
+"""HAProxy's analyzer that runs from the connection to a server until its response headers."""
 _DELETIONS_MAX = 100
 """How many servers one call tries to delete. Each attempt pauses all of HAProxy's threads."""
 
@@ -114,6 +121,18 @@ class ProxyWorker:
         """Return the number of waiting requests by backend key."""
         response = await send_command(self.admin, "holdfast held")
         return {unquote(key): int(count) for key, count in re.findall(r"(\S+) (\d+)", response)}
+
+
+def parse_waiting(response: str) -> dict[str, str]:
+    """Return the server of each request that awaits response headers, from `IN_FLIGHT_COMMANDS`.
+
+    HAProxy reuses a stream's address, but each `show sess` starts a new epoch.
+    """
+    return {
+        f"{address}/{epoch}": server
+        for address, server, epoch, analyzers in _HTTP_STREAM.findall(response)
+        if int(analyzers, 16) & _AN_RES_WAIT_HTTP
+    }
 
 
 def parse_in_flight(response: str) -> tuple[Counter[str], Counter[str]]:

@@ -13,10 +13,13 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.routing.keys import backend_service
 from holdfast.api.rpc.v1.traffic_pb2 import SeriesReport, TrafficReport
+from holdfast.gateway.metrics.outcomes import RequestEnding, classify
+from holdfast.gateway.metrics.waiting import StalledRequest, WaitingRequests
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Container, Iterable, Mapping
 
+    from holdfast.api.rpc.v1.gateways_pb2 import BackendEndpoint
     from holdfast.gateway.dataplane import RequestTarget
     from holdfast.gateway.metrics.access_log import AccessLog, LineRing
 
@@ -24,10 +27,6 @@ SERIES_MAX = 5000
 """The most series in one report. The requests of further series are counted as lost."""
 EXACT_MS_MAX = 10_000
 """Longer latencies are rounded up to three significant digits, which bounds a report's size."""
-_ABANDONED = (b"CR", b"CQ", b"CC", b"CH")
-"""The termination states of a client that left before the response. HAProxy makes up a status."""
-_TRUNCATED = (b"SD", b"sD")
-"""The termination states of a response whose pod closed the connection or fell silent."""
 _HOLD = b"hold "
 _DROPPED = re.compile(rb"(\d+) events? dropped")
 
@@ -53,6 +52,8 @@ class RequestAggregator:
         self._log = log
         self._tallies: dict[bytes, _TargetTally] = {}  # by the first field
         self._dropped = 0
+        self._waiting = WaitingRequests()
+        self._stalled: list[StalledRequest] = []
 
     def add(self, lines: Iterable[bytes], time_us: int) -> bool:
         """Count and log lines. Return whether one of them announces a held request."""
@@ -70,18 +71,42 @@ class RequestAggregator:
             ring.append((time_us, line))
         return announces_hold
 
+    def set_waiting(self, waiting: Mapping[str, RequestTarget], now: float) -> None:
+        """Take the result of `DataPlane.waiting` for the next report. `now` is in seconds."""
+        self._stalled = self._waiting.update(waiting, now)
+
+    def unconnected_endpoints(self) -> set[tuple[str, int]]:
+        """Return the addresses and ports to which a connection has failed for an unknown reason."""
+        return {
+            (target.endpoint.address, target.endpoint.port)
+            for counts, _, target in self._tallies.values()
+            if target.endpoint and any(b":SC" in status or b":CC" in status for status, _ in counts)
+        }
+
     def take_report(
-        self, in_flight: Iterable[tuple[RequestTarget, int]], held: Mapping[str, int]
+        self,
+        in_flight: Iterable[tuple[RequestTarget, int]],
+        held: Mapping[str, int],
+        reachable: Container[tuple[str, int]] | None = None,
     ) -> TrafficReport:
-        """Return the report without its period, and start counting anew."""
+        """Return the report without its period, and start counting anew.
+
+        `reachable` has those of `unconnected_endpoints` that the network reaches. None means all.
+        """
         report, self._dropped = TrafficReport(lost=self._dropped), 0
         by_labels: dict[tuple[str, ...], SeriesReport] = {}
         for target, count in in_flight:
             if series := _series_of(target, report, by_labels):
                 series.in_flight += count
+        if self._stalled:
+            _add_stalled(report, self._stalled)
+            self._stalled = []
         for counts, _, target in self._tallies.values():
+            endpoint = target.endpoint
+            if endpoint and reachable is not None:
+                endpoint = endpoint if (endpoint.address, endpoint.port) in reachable else None
             if series := _series_of(target, report, by_labels):
-                _add_counts(series, counts)
+                _add_counts(series, counts, endpoint, self._waiting)
             else:
                 report.lost += sum(counts.values())
         for key, count in held.items():
@@ -120,7 +145,13 @@ def _series_of(
     return by_labels.get(labels)
 
 
-def _add_counts(series: SeriesReport, counts: Mapping[tuple[bytes, bytes], int]) -> None:
+def _add_counts(
+    series: SeriesReport,
+    counts: Mapping[tuple[bytes, bytes], int],
+    reachable_endpoint: BackendEndpoint | None,
+    waiting: WaitingRequests,
+) -> None:
+    service = series.service_namespace, series.service
     for (outcome, duration), count in counts.items():
         status, termination, stream, *_ = (*outcome.split(b":"), b"", b"")
         # HAProxy writes -1 for a status or a duration that does not exist.
@@ -132,13 +163,50 @@ def _add_counts(series: SeriesReport, counts: Mapping[tuple[bytes, bytes], int])
         if status == b"0":
             continue  # A TLS connection is not a request.
         is_stream = b"+" in stream
-        is_error = status_class == 5 and termination not in _ABANDONED
-        # A pod that rejects a request may close the connection without reading its body.
-        if is_error or (termination in _TRUNCATED and status_class == 2 and not is_stream):
-            series.failed += count
+        ending = classify(status_class, termination, duration_ms, is_stream=is_stream)
+        is_long_poll = ending is RequestEnding.ABANDONED and waiting.is_long_poll(
+            service, duration_ms
+        )
+        if ending not in (RequestEnding.ANSWERED, RequestEnding.CANCELLED) and not is_long_poll:
+            _add_failures(series, ending, count, reachable_endpoint)
             continue
         if is_stream:
             duration_ms = sum(int(part) for part in stream.split(b"+") if part.isdigit())
+        if ending is RequestEnding.CANCELLED:
+            series.cancelled += count
+        elif termination == b"--":
+            waiting.add_answer(service, duration_ms)
         if duration_ms > EXACT_MS_MAX:
             duration_ms = round_up_ms(duration_ms, 3)
         series.succeeded_by_latency_ms[duration_ms] += count
+
+
+def _add_failures(
+    series: SeriesReport,
+    ending: RequestEnding,
+    count: int,
+    reachable_endpoint: BackendEndpoint | None,
+) -> None:
+    series.failed += count
+    if ending is RequestEnding.ABANDONED:
+        series.abandoned += count
+    elif ending is RequestEnding.NOT_CONNECTED and reachable_endpoint is not None:
+        series.refused += count
+        series.refused_by.CopyFrom(reachable_endpoint)
+    elif ending is not RequestEnding.FAILED:
+        series.unreached += count
+
+
+def _add_stalled(report: TrafficReport, stalled: Iterable[StalledRequest]) -> None:
+    """Add each request to the busiest series of its revision, because its route is not known."""
+    busiest = {
+        (series.service_namespace, series.service, series.controller, series.revision): series
+        for series in sorted(report.series, key=lambda series: series.in_flight)
+    }
+    for (_, backend, endpoint), is_new, is_hanging in stalled:
+        if backend is None or endpoint is None:
+            continue
+        key = backend.namespace, backend.service, endpoint.controller, endpoint.revision
+        if series := busiest.get(key):
+            series.stalled += is_new
+            series.hanging += is_hanging

@@ -17,6 +17,7 @@ from holdfast.api.rpc.v1.traffic_pb2 import TrafficMessage, TrafficReport
 from holdfast.gateway.leader import follow_leader
 from holdfast.gateway.metrics.access_log import AccessLog
 from holdfast.gateway.metrics.aggregator import RequestAggregator
+from holdfast.gateway.metrics.reachability import find_reachable
 from holdfast.gateway.metrics.receiver import LineReceiver, receive_lines
 from holdfast.gateway.metrics.spans import RequestSpans
 
@@ -73,8 +74,10 @@ class TrafficReporter:
         # In the order that a request passes through, so that none is missed between two states.
         held = await self._plane.held()
         in_flight = await self._plane.in_flight()
+        self._aggregator.set_waiting(self._plane.waiting(), asyncio.get_running_loop().time())
         receiver.drain()
-        report = self._aggregator.take_report(in_flight, held)
+        reachable = await find_reachable(self._aggregator.unconnected_endpoints())
+        report = self._aggregator.take_report(in_flight, held, reachable)
         self._spans.move_to(report)
         return report
 

@@ -104,8 +104,11 @@ def test_busy_routes_do_not_displace_the_log_of_a_quiet_one() -> None:
         ("502:SH:- 3", {}, 1),
         ("200:SD:- 3", {}, 1),
         ("413:SD:- 3", {3: 1}, 0),
-        ("503:CC:- 700", {700: 1}, 0),
-        ("-1:CH:- 700", {700: 1}, 0),
+        ("503:CC:- 70", {70: 1}, 0),
+        ("503:CC:- 700", {}, 1),
+        ("-1:CH:- 70", {70: 1}, 0),
+        ("-1:CH:- 700", {}, 1),
+        ("504:sH:- 60000", {}, 1),
         ("101:SD:1+0+2+9 90000", {12: 1}, 0),
         ("0 90000", {}, 0),
     ],
@@ -118,3 +121,25 @@ def test_requests_succeed_with_their_latency_or_fail(
     (series,) = subject.take_report([], {}).series
     assert series.HasField("failed")
     assert (series.succeeded_by_latency_ms, series.failed) == (succeeded, failed)
+
+
+def test_a_failed_connection_is_a_refusal_only_if_the_network_reaches_the_pod() -> None:
+    subject, _ = parts()
+    for is_reachable in (True, False):
+        subject.add([b"web/a1 503:SC:- 3 rest"], 1)
+        reachable = subject.unconnected_endpoints() if is_reachable else set()
+        (series,) = subject.take_report([], {}, reachable).series
+        assert (series.failed, series.refused, series.unreached) == (
+            1,
+            is_reachable,
+            not is_reachable,
+        )
+
+
+def test_leaving_a_long_poll_is_no_failure() -> None:
+    subject, _ = parts()
+    subject.add(
+        [b"web/a1 200:--:- 30000 -", b"web/a1 400:CH:- 9000 -", b"web/a1 400:CH:- 50000 -"], 1
+    )
+    (series,) = subject.take_report([], {}).series
+    assert (series.succeeded_by_latency_ms, series.abandoned) == ({30000: 1, 9000: 1}, 1)

@@ -173,6 +173,8 @@ class RequestAnalysis:
         """The requests of the open slice."""
         self.total = 0
         """The new revision's requests in all closed slices."""
+        self.unreached = 0
+        """The requests for the new revision that reached no pod. They are in no slice."""
         self.failure = ""
         """Why the new revision has failed, or ""."""
         self._opened_at = now
@@ -187,6 +189,11 @@ class RequestAnalysis:
             min(test.worse.evidence, test.excess.evidence) >= THRESHOLD / 3
             for test in self._tests.values()
         )
+
+    @property
+    def warm_at(self) -> float:
+        """Return when the warm-up of the newest pod ends."""
+        return self._warm_at
 
     def note_pods(self, ready: int, last_ready_at: float) -> None:
         """Extend the warm-up for new pods."""
@@ -245,8 +252,11 @@ class RequestAnalysis:
         """Return the figures so far, for the status."""
         total = self.total + self.new.total
         if total < REQUESTS_MIN or ERRORS not in self._tests:
-            return f"too few requests to compare ({total} of {REQUESTS_MIN}), so only pods count"
-        return f"{total} requests, {_describe(ERRORS, self._tests[ERRORS].share, before.get(''))}"
+            text = f"too few requests to compare ({total} of {REQUESTS_MIN}), so only pods count"
+        else:
+            errors = _describe(ERRORS, self._tests[ERRORS].share, before.get(""))
+            text = f"{total} requests, {errors}"
+        return f"{text}; {self.unreached} more did not reach the pods" if self.unreached else text
 
 
 def _describe(criterion: Criterion, share: float, before: BadShare | None) -> str:

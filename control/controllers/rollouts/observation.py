@@ -18,6 +18,7 @@ from holdfast.control.controllers.rollouts.analysis import (
     RequestAnalysis,
     RequestHistory,
 )
+from holdfast.control.controllers.rollouts.hangs import AnswerTally, HangAnalysis, HangResult
 
 if TYPE_CHECKING:
     from holdfast.api.objects.rollouts import RevisionRecord
@@ -39,6 +40,7 @@ class RolloutObservation:
     def __init__(self, now: float) -> None:
         self.started_at = now
         self.analysis = RequestAnalysis(now)
+        self.hangs = HangAnalysis()
         self.before: dict[str, BadShare] = {}
         """The last good revision's shares of bad requests, by `Criterion.objective`."""
         self.start_errors: Mapping[str, float] = {}
@@ -65,6 +67,7 @@ class WorkloadObservation:
         self.rollout: RolloutObservation | None = None
         self.is_stable_affected = False
         """Whether stable pods read the release's configuration, so that they are no measure."""
+        self._answers: dict[SeriesKey, AnswerTally] = {}
         self._stable: SeriesKey | None = None
         self._new: SeriesKey | None = None
         self._source: object = None
@@ -79,6 +82,7 @@ class WorkloadObservation:
                 for series in (stable, new)
                 if series is not None
             }
+            self._answers = {key: self._answers.get(key) or AnswerTally() for key in self.histories}
 
     def add(self, series: SeriesKey, finished: FinishedRequests) -> None:
         """Count requests. Only one source counts, because several may see the same request."""
@@ -89,11 +93,23 @@ class WorkloadObservation:
         if source is not None and source != self._source and not is_silent:
             return
         self._source, self._source_seen_at = source, finished.end
-        self.histories[series].add(finished.succeeded, finished.failed, finished.end)
+        failed = finished.failed - finished.unreached
+        self._answers[series].add(finished)
+        self.histories[series].add(finished.succeeded, failed, finished.end)
         if self.rollout is not None:
             analysis = self.rollout.analysis
             counts = analysis.new if series == self._new else analysis.old
-            counts.add(finished.succeeded, finished.failed)
+            counts.add(finished.succeeded, failed)
+            if series == self._new:
+                analysis.unreached += finished.unreached
+                self.rollout.hangs.new.add(finished)
+
+    def evaluate_hangs(self, now: float) -> HangResult:
+        """Evaluate the new revision's unanswered requests. Call `analyze` first."""
+        assert self.rollout is not None
+        assert self._stable is not None
+        warm_at = self.rollout.analysis.warm_at
+        return self.rollout.hangs.evaluate(self._answers[self._stable], warm_at, now)
 
     def analyze(
         self,

@@ -53,6 +53,8 @@ class RolloutFacts(NamedTuple):
     """Whether there is some evidence against the revision, but not enough."""
     is_node_lost: bool = False
     """Whether a node of a new pod was lost around the time of `RevisionRecord.suspected_at`."""
+    awaits_answers: bool = False
+    """Whether the step or window must stay open until unanswered requests have ended."""
 
 
 def canary_pods(record: RevisionRecord, facts: RolloutFacts) -> int:
@@ -115,7 +117,7 @@ def advance(record: RevisionRecord, facts: RolloutFacts) -> RevisionRecord:
 
 def _progress(record: RevisionRecord, facts: RolloutFacts) -> RevisionRecord:
     due = due_at(record, facts)
-    is_due = due is not None and due <= facts.now
+    is_due = due is not None and due <= facts.now and not facts.awaits_answers
     if record.phase is RevisionPhase.CANARY:
         if not is_canary(record, facts):
             return RevisionRecord(RevisionPhase.REPLACING, before=record.before)

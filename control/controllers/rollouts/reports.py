@@ -68,6 +68,8 @@ def progress_condition(
     if record.suspected_at:
         text = f"{record.message}; rolling back unless a lost node is the cause"
         return RolloutCondition(rollouts.ANALYSIS, "True", "Failing", text)
+    if facts.awaits_answers:
+        summary += "; waiting for unanswered requests"
     if phases.is_canary(record, facts):
         step, pods = _step_text(record, facts.policy), phases.canary_pods(record, facts)
         if facts.new_ready < pods:

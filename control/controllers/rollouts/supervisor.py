@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from holdfast.control.sessions.request_metrics import FinishedRequests
 
 ATOMIC_WRITES_MAX = 100
+HANG_POLL_S = 2.0
 NODE_LOSS_S = 15.0
 """How long before a failed analysis the loss or return of a node still explains the errors."""
 
@@ -355,10 +356,12 @@ class _Review:
         )
         rollout.start_errors = examined.start_errors
         nodes = rollout.nodes | {pod.spec.nodeName for pod in self._pods[new.key.name]} - {""}
+        hangs = self._observation.evaluate_hangs(now)
         facts = facts._replace(
             observed_since=rollout.started_at,
             pod_failure=examined.failure,
-            request_failure=rollout.analysis.failure,
+            request_failure=rollout.analysis.failure or hangs.failure,
+            awaits_answers=hangs.must_wait,
             is_doubtful=rollout.analysis.is_doubtful,
             is_node_lost=bool(record.suspected_at)
             and health.has_node_changed(self._view, nodes, record.suspected_at - NODE_LOSS_S),
@@ -375,7 +378,8 @@ class _Review:
         percent = phases.canary_percent(after, facts) if is_canary else None
         if after.suspected_at or after.phase is RevisionPhase.FAILED:
             percent = self._withdrawn_share(new)
-        deadlines = (examined.due_at, phases.due_at(after, facts))
+        poll_at = now + HANG_POLL_S if hangs.must_wait else None
+        deadlines = (examined.due_at, poll_at, phases.due_at(after, facts))
         supervision = Supervision(
             stable=self._stable,
             new_pods=phases.canary_pods(after, facts) if is_canary else None,

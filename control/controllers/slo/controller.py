@@ -22,6 +22,7 @@ from holdfast.api.autoscaling.v1 import autoscaling_pb2 as scales
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.objects import events, slo
 from holdfast.api.objects.events import EventInfo, EventSeverity
+from holdfast.api.objects.gateway import STALLED_MS
 from holdfast.api.slo.v1.slo_pb2 import ServiceLevelObjective, ServiceLevelObjectiveStatus
 from holdfast.control.controllers.reconcile import (
     NOTHING,
@@ -34,10 +35,11 @@ from holdfast.control.controllers.reconcile import (
 )
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.controllers.slo import inventory, scaling, spending, status
-from holdfast.control.controllers.slo.ledger import RecentLatencies, RequestLedger
+from holdfast.control.controllers.slo.ledger import RecentLatencies, RequestCounts, RequestLedger
 from holdfast.control.controllers.slo.policy import Recommendation, ScalingPolicy
 from holdfast.control.controllers.slo.scaling import ScalingConditions, SelectedWorkload
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.sessions.request_metrics import WINDOW_S, HangingRequests
 from holdfast.control.store import formats
 
 if TYPE_CHECKING:
@@ -69,6 +71,10 @@ class ObjectiveState:
     """The requests since this leader began to count, for Prometheus. So is `bad_requests`."""
     bad_requests: int = 0
     written_at: float = 0.0
+    hanging: HangingRequests = field(default_factory=HangingRequests)
+    """They count as bad while they hang, and enter the ledger when they end."""
+    unreached_at: float = 0.0
+    """When a gateway last reached the pods with none of its requests."""
 
 
 class ObjectiveController:
@@ -102,6 +108,8 @@ class ObjectiveController:
         for entry in objectives:
             keys.append(ReconcileKey(entry.key.namespace, entry.key.name))
             state = self._state(view, entry)
+            if (state.level.latency_ms or 0) <= STALLED_MS:
+                state.hanging.add(finished)
             if not (total := finished.total):
                 continue
             latency_ms = state.level.latency_ms
@@ -110,7 +118,9 @@ class ObjectiveController:
             state.bad_requests += bad
             state.ledger.add(finished.end, total, bad)
             state.latencies.add(finished.end, finished.succeeded)
-            if latency_ms and workload_key and (workload := state.workloads.get(workload_key)):
+            if finished.unreached == total:
+                state.unreached_at = finished.end
+            elif latency_ms and workload_key and (workload := state.workloads.get(workload_key)):
                 workload.policy.traffic.add(finished, latency_ms)
         return keys
 
@@ -122,9 +132,12 @@ class ObjectiveController:
             return NOTHING
         state = self._state(view, entry)
         objective, ratio = entry.message, state.level.ratio
-        counts = state.ledger.last(state.ledger.window_s, now)
+        counts, hanging = state.ledger.last(state.ledger.window_s, now), state.hanging.count(now)
+        counts = RequestCounts(counts.total + hanging, counts.bad + hanging)
         spare_budget = (1 - PROBE_BUDGET_MIN) * (1 - ratio) * counts.total - counts.bad
         incomplete = self._incomplete(objective, now)
+        if now < state.unreached_at + WINDOW_S:
+            incomplete = incomplete or "some requests do not reach the pods"
         workloads = [*state.workloads.values()]
         conditions = ScalingConditions(now, incomplete, spare_budget)
         recommendations = scaling.recommend_all(objective, workloads, conditions)
@@ -151,7 +164,7 @@ class ObjectiveController:
                 WriteAction(Intent(IntentVerb.UPDATE, *entry.key, message, "status", uid=uid))
             )
         warnings = [self._event(entry, info) for info in status.warnings(old, new)]
-        newest = state.ledger.newest()
+        newest = now if hanging else state.ledger.newest()
         if newest is None or not (counts.total or new.burnRates):
             return Decision(actions, events=warnings)
         return Decision(actions, now + max(4 * refresh_s, (now - newest) / 4), warnings)

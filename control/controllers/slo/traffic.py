@@ -64,7 +64,10 @@ class RecentTraffic:
         """The end of the newest report, in Unix seconds."""
 
     def add(self, finished: FinishedRequests, latency_ms: int) -> None:
-        """Count a report."""
+        """Count a report, without the requests that reached no pod.
+
+        An abandoned request counts as slow, because more pods may have answered it in time.
+        """
         end = finished.end
         start = min(max(finished.start, end - HISTORY_S), end - 0.001)
         if abs(end - self.newest) > HISTORY_S:
@@ -72,10 +75,10 @@ class RecentTraffic:
             self._first, self.newest = start, end
         self._first, self.newest = min(self._first, start), max(self.newest, end)
         counts = (
-            finished.total,
-            finished.failed,
-            finished.slower_than(latency_ms),
-            finished.slower_than(int(latency_ms * NEAR)),
+            finished.total - finished.unreached,
+            finished.failed - finished.unreached - finished.abandoned,
+            finished.slower_than(latency_ms) + finished.abandoned,
+            finished.slower_than(int(latency_ms * NEAR)) + finished.abandoned,
             sum(ms * count for ms, count in finished.succeeded.items()) / 1000,
         )
         for second in range(int(start), math.ceil(end)):

@@ -17,7 +17,9 @@ if TYPE_CHECKING:
 _NO_STATUS, _UPGRADE, _SERVER_ERROR = 0, 1, 5
 
 
-def finished_requests(report: TrafficReport, now: float) -> Iterator[FinishedRequests]:
+def finished_requests(
+    report: TrafficReport, now: float, gateway: str = ""
+) -> Iterator[FinishedRequests]:
     """Yield the requests for Services in a report that arrived at `now`, in Unix seconds."""
     start = now - max(report.period_ms, 1) / 1000
     for item in report.series:
@@ -25,11 +27,23 @@ def finished_requests(report: TrafficReport, now: float) -> Iterator[FinishedReq
             succeeded, failed = dict(item.succeeded_by_latency_ms), item.failed
         else:
             succeeded, failed = _estimate(item)
-        if item.service and (succeeded or failed):
+        if item.service and (succeeded or failed or item.stalled or item.hanging):
             route = item.route
             backend = (item.service_namespace, item.service, item.controller, item.revision)
             labels = SeriesLabels(route.namespace, route.kind, route.name, *backend)
-            yield FinishedRequests(labels, start, now, succeeded, failed)
+            yield FinishedRequests(
+                labels,
+                start,
+                now,
+                succeeded,
+                failed,
+                unreached=item.unreached,
+                abandoned=item.abandoned,
+                cancelled=item.cancelled,
+                stalled=item.stalled,
+                hanging=item.hanging,
+                gateway=gateway,
+            )
 
 
 def _estimate(item: SeriesReport) -> tuple[dict[int, int], int]:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 from pathlib import Path
 from typing import Any
 
+import aiohttp
 import grpc
 import pytest
 
@@ -22,6 +24,7 @@ from holdfast.control.verbs.flowcontrol.controller import FlowController
 from holdfast.control.verbs.verbs import always_leader
 from holdfast.gateway.dataplane import LOG_SOCKET
 from holdfast.gateway.haproxy.plane import stop
+from holdfast.gateway.metrics.reachability import find_reachable
 from holdfast.gateway.metrics.reporter import TrafficReporter
 from tests.control.gateway.traffic import traffic_leader
 from tests.integration.gateway.haproxy import harness
@@ -77,3 +80,34 @@ async def test_requests_are_reported_while_held_in_flight_and_finished(tmp_path:
             await stub.Top(RouteUsageRequest(namespace="shop"))
         with pytest.raises(grpc.aio.AioRpcError, match='cannot get resource "pods/log"'):
             await stub.Logs(AccessLogRequest(route=item.route.owner)).read()
+
+
+async def test_a_request_without_a_response_waits_but_a_websocket_does_not(tmp_path: Path) -> None:
+    async with contextlib.AsyncExitStack() as stack:
+        stack.push_async_callback(stop, tmp_path / "plane")
+        echo = await stack.enter_async_context(harness.echo_server())
+        plane = await stack.enter_async_context(harness.agent(tmp_path / "plane"))
+        port = harness.free_port()
+        await plane.put(*frontend("http", port), route("shop.test"), backend("echo", echo.port))
+        session = await stack.enter_async_context(
+            aiohttp.ClientSession(headers={"host": "shop.test"})
+        )
+        await stack.enter_async_context(session.ws_connect(f"http://127.0.0.1:{port}/socket"))
+        request = asyncio.create_task(get(port, "shop.test", "/wait"))
+        await until(lambda: echo.waiting)
+        assert sum(count for _, count in await plane.in_flight()) == 2
+        (key,) = plane.waiting()
+        await plane.in_flight()
+        assert list(plane.waiting()) == [key]
+        echo.release.set()
+        await request
+        await plane.in_flight()
+        assert not plane.waiting()
+
+
+async def test_a_port_that_refuses_is_reachable_but_a_silent_one_is_not() -> None:
+    with socket.socket() as closed, socket.create_server(("127.0.0.1", 0), backlog=0) as full:
+        closed.bind(("127.0.0.1", 0))
+        with socket.create_connection(full.getsockname()):
+            reachable = await find_reachable([closed.getsockname(), full.getsockname()])
+        assert reachable == {closed.getsockname()}
