@@ -24,6 +24,8 @@ SELECTOR_INDEX = "selector"
 
 MET, BURNING, WITHIN_COST = "Met", "BudgetBurning", "WithinCost"
 ACTIVE, LIMITED = "ScalingActive", "ScalingLimited"
+NOT_MEASURED = "NotMeasured"
+"""The reason of a selected workload that is left alone, because it serves no measured request."""
 
 _UNITS_MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}
 _NUMBER = r"[0-9]{1,9}(?:\.[0-9]{1,9})?"
@@ -134,4 +136,26 @@ def scaling(view: ObjectiveIndex, workload: Any) -> Any:
     if workload.DESCRIPTOR.name not in ("Deployment", "StatefulSet"):
         return None
     entries = selecting(view, workload.metadata.namespace, workload.spec.template.metadata.labels)
-    return next((entry for entry in entries if is_acting(entry.message)), None)
+    acting = (entry for entry in entries if is_acting(entry.message))
+    return next((entry for entry in acting if not excludes(entry.message, workload)), None)
+
+
+def sets_replicas(view: ObjectiveIndex, workload: Any) -> bool:
+    """Return whether an objective scales a workload, and does not merely select its pods."""
+    entry = scaling(view, workload)
+    left_alone = (workload.DESCRIPTOR.name, workload.metadata.name, NOT_MEASURED)
+    return entry is not None and all(
+        (listed.kind, listed.name, listed.reason) != left_alone
+        for listed in entry.message.status.workloads
+    )
+
+
+def is_named(objective: ServiceLevelObjective, workload: Any) -> bool:
+    """Return whether `spec.workloads` lists a workload."""
+    name = f"{workload.DESCRIPTOR.name.lower()}/{workload.metadata.name}"
+    return name in objective.spec.workloads
+
+
+def excludes(objective: ServiceLevelObjective, workload: Any) -> bool:
+    """Return whether `spec.workloads` lists only other workloads."""
+    return bool(objective.spec.workloads) and not is_named(objective, workload)

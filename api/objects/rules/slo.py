@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from holdfast.api import selectors
+from holdfast.api import names, selectors
 from holdfast.api.errors import ApiError
 from holdfast.api.objects import cost, labels, slo
 
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from holdfast.api.objects.field_errors import FieldErrors
     from holdfast.api.slo.v1.slo_pb2 import LatencyHistogram, ServiceLevelObjective
 
+WORKLOADS_MAX = 100
 _METRIC_NAME = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]{0,252}")
 
 
@@ -51,6 +52,13 @@ def validate(objective: ServiceLevelObjective, errors: FieldErrors) -> None:
         errors.invalid("spec.maxReplicas", spec.maxReplicas, message)
     if spec.HasField("histogram"):
         _check_histogram(spec.histogram, errors)
+    if (count := len(spec.workloads)) > WORKLOADS_MAX:
+        errors.invalid("spec.workloads", count, f"must have at most {WORKLOADS_MAX} items")
+    for index, text in enumerate(spec.workloads[:WORKLOADS_MAX]):
+        kind, _, name = text.partition("/")
+        if f"{kind}s.apps" not in slo.SCALABLE or not name or names.subdomain(name):
+            rule = "must be deployment/NAME or statefulset/NAME"
+            errors.invalid(f"spec.workloads[{index}]", text, rule)
 
 
 def _check_histogram(histogram: LatencyHistogram, errors: FieldErrors) -> None:

@@ -121,6 +121,7 @@ class ObjectiveController:
             if finished.unreached == total:
                 state.unreached_at = finished.end
             elif latency_ms and workload_key and (workload := state.workloads.get(workload_key)):
+                workload.is_measured = True
                 workload.policy.traffic.add(finished, latency_ms)
         return keys
 
@@ -222,7 +223,7 @@ class ObjectiveController:
     ) -> SelectedWorkload:
         workload = state.workloads.get(entry.key)
         if workload is None or workload.entry.message.metadata.uid != entry.message.metadata.uid:
-            workload = SelectedWorkload(entry, _restore_policy(state, entry))
+            workload = _restore_workload(state, entry)
         previous = workload.entry.message
         is_unchanged = previous.spec.template == entry.message.spec.template
         is_scalable = entry.key.resource in slo.SCALABLE
@@ -303,14 +304,16 @@ def _new_state(objective: ServiceLevelObjective, old: ObjectiveState | None) -> 
     return old
 
 
-def _restore_policy(state: ObjectiveState, workload: CacheEntry) -> ScalingPolicy:
+def _restore_workload(state: ObjectiveState, workload: CacheEntry) -> SelectedWorkload:
     allowed, saved_status = 1 - state.level.ratio, state.objective.status
     if saved_status.indicatorHash == state.indicator_hash:
         for saved in saved_status.workloads:
             if (saved.kind, saved.name) == (workload.message.DESCRIPTOR.name, workload.key.name):
                 capacity = saved.requestsPerSecondPerPod
-                return ScalingPolicy(allowed, capacity, saved.revision, saved.failedProbes)
-    return ScalingPolicy(allowed)
+                policy = ScalingPolicy(allowed, capacity, saved.revision, saved.failedProbes)
+                is_measured = saved.measured or capacity > 0
+                return SelectedWorkload(workload, policy, is_measured=is_measured)
+    return SelectedWorkload(workload, ScalingPolicy(allowed))
 
 
 def _add_history(new: ServiceLevelObjectiveStatus, state: ObjectiveState, now: float) -> None:

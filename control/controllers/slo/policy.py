@@ -32,6 +32,7 @@ from enum import StrEnum
 from itertools import islice
 from typing import NamedTuple
 
+from holdfast.api.objects import slo
 from holdfast.control.controllers.slo.traffic import HISTORY_S, RecentTraffic, TrafficSum
 
 SHORT_S, RATE_S, LONG_S = 2, 10, 30
@@ -80,6 +81,8 @@ class ScalingReason(StrEnum):
     NOT_SCALABLE = "NotScalable"
     ZERO = "ScaledToZero"
     OTHER_SCALER = "ScaledByAnother"
+    NOT_NAMED = "NotNamed"
+    NOT_MEASURED = slo.NOT_MEASURED
 
 
 class Recommendation(NamedTuple):

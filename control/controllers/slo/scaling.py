@@ -3,6 +3,10 @@
 Each workload has a policy of its own, which sees only that workload's requests. The cost is shared:
 the workloads take what is left of it in the order of their names.
 
+A selector such as `app: shop` also matches the shop's database. A workload is therefore scaled only
+if the objective points at it or it serves measured requests, and a StatefulSet, whose members hold
+data, is scaled down only if the objective names it.
+
 Pure module: no I/O, clock or randomness.
 """
 
@@ -39,6 +43,8 @@ class SelectedWorkload:
     prices: PodPrices = field(default_factory=PodPrices)
     other_scaler: str = ""
     """The HPA or the older objective that scales it, as KIND/NAME, or ""."""
+    is_measured: bool = False
+    """Whether it has served any of the objective's requests."""
 
     @property
     def replicas(self) -> int:
@@ -82,7 +88,12 @@ def recommend_all(
             if affordable < most:
                 count = max(int(affordable), spec.minReplicas)
                 ceiling = Recommendation(count, ScalingReason.COST, message)
-        recommendation = _recommend(workload, spec.minReplicas, ceiling, conditions)
+        minimum, may_shrink = spec.minReplicas, _may_shrink(objective, workload)
+        if not may_shrink:
+            minimum = max(minimum, replicas)
+        recommendation = _recommend(workload, minimum, ceiling, conditions)
+        if not may_shrink:
+            recommendation = _without_shrinking(recommendation, replicas)
         planned += prices.total(recommendation.replicas) - prices.total(replicas)
         yield recommendation
 
@@ -90,6 +101,30 @@ def recommend_all(
 def currencies(workloads: Sequence[SelectedWorkload]) -> set[str]:
     """Return the currencies in which the workloads' nodes are priced."""
     return {currency for workload in workloads for currency in workload.prices.currencies}
+
+
+def _may_shrink(objective: ServiceLevelObjective, workload: SelectedWorkload) -> bool:
+    message = workload.entry.message
+    return message.DESCRIPTOR.name == "Deployment" or slo.is_named(objective, message)
+
+
+def _without_shrinking(wanted: Recommendation, replicas: int) -> Recommendation:
+    rule = "a StatefulSet is scaled down only if spec.workloads names it"
+    if wanted.replicas < replicas:
+        return Recommendation(replicas, wanted.reason, f"{wanted.message}, but {rule}")
+    is_held = (wanted.replicas, wanted.reason) == (replicas, ScalingReason.MINIMUM)
+    return wanted._replace(message=rule) if is_held else wanted
+
+
+def _points_at(objective: ServiceLevelObjective, workload: SelectedWorkload) -> bool:
+    """Return whether the objective names the workload, or repeats a Deployment's whole selector."""
+    message = workload.entry.message
+    own, selector = message.spec.selector, objective.spec.selector
+    return slo.is_named(objective, message) or (
+        message.DESCRIPTOR.name == "Deployment"
+        and not own.matchExpressions
+        and all(selector.get(key) == value for key, value in own.matchLabels.items())
+    )
 
 
 def _recommend(
@@ -130,10 +165,14 @@ def _reason_not_to_scale(
         reason, message = ScalingReason.NOT_SCALABLE, "a DaemonSet cannot be scaled"
     elif workload.entry.message.metadata.HasField("deletionTimestamp"):
         reason, message = ScalingReason.NOT_SCALABLE, "it is being deleted"
+    elif slo.excludes(objective, workload.entry.message):
+        reason, message = ScalingReason.NOT_NAMED, "spec.workloads does not name it"
     elif workload.other_scaler:
         reason, message = ScalingReason.OTHER_SCALER, f"{workload.other_scaler} scales it"
     elif not workload.replicas:
         reason, message = ScalingReason.ZERO, "it was scaled to zero, and stays there"
+    elif not (workload.is_measured or _points_at(objective, workload)):
+        reason, message = ScalingReason.NOT_MEASURED, "it has served none of the measured requests"
     else:
         return None
     return Recommendation(workload.replicas, reason, message)

@@ -43,6 +43,7 @@ _INACTIVE = (
     ScalingReason.NOT_SCALABLE,
     ScalingReason.OTHER_SCALER,
     ScalingReason.ZERO,
+    ScalingReason.NOT_NAMED,
 )
 _ALARMS = {slo.MET: "False", slo.BURNING: "True", slo.LIMITED: "True", slo.WITHIN_COST: "False"}
 """The status with which each condition is a warning."""
@@ -110,6 +111,7 @@ def set_workloads(
             message=decision.message,
             requestsPerSecondPerPod=float(f"{policy.capacity:.4g}") or None,
             revision=policy.revision or None,
+            measured=workload.is_measured or None,
         )
         set_count(listed, "failedProbes", policy.failed_probes)
     explained = [(d.reason, f"{workload_name(w)}: {d.message}") for w, d in decisions]
@@ -160,7 +162,10 @@ def outline(status: Status) -> object:
         status.observedGeneration,
         status.cost,
         [(c.type, c.status, c.reason) for c in status.conditions],
-        [(w.kind, w.name, w.replicas, w.requestsPerSecondPerPod) for w in status.workloads],
+        [
+            (w.kind, w.name, w.replicas, w.requestsPerSecondPerPod, w.measured)
+            for w in status.workloads
+        ],
     )
 
 

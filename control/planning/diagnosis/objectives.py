@@ -33,6 +33,7 @@ _HINTS = {
     ScalingReason.FUTILE: "look at what the pods wait for, such as a database",
     ScalingReason.ERRORS: "look at the pods' logs",
     ScalingReason.OTHER_SCALER: "delete the other one, or set spec.mode to Report",
+    ScalingReason.NOT_NAMED: "list a workload that spec.selector matches in spec.workloads",
 }
 """What to do about the reason of a condition."""
 _INTENDED = (ScalingReason.REPORT_ONLY, ScalingReason.NOT_SCALABLE, "TooFewRequests")
@@ -99,7 +100,8 @@ def add_to_workload(context: DiagnosisContext, entry: CacheEntry, diagnosis: Dia
         scaler = slo.scaling(context.cluster, entry.message)
         for listed in objective.status.workloads:
             is_this = (listed.kind, listed.name) == (entry.message.DESCRIPTOR.name, entry.key.name)
-            if is_this and scaler is selecting and listed.reason != ScalingReason.OTHER_SCALER:
+            is_idle = listed.reason in (ScalingReason.OTHER_SCALER, ScalingReason.NOT_MEASURED)
+            if is_this and scaler is selecting and not is_idle:
                 text += f", and it sets the replicas ({listed.message})"
         diagnosis.summary += f"; {text}"
         met = condition(objective.status.conditions, slo.MET)
@@ -116,8 +118,17 @@ def plan_remarks(context: DiagnosisContext, written: Iterable[Sequence[str]]) ->
         if entry is None or active is None or active.status != "True":
             continue
         spec = entry.message.spec
-        idle = (ScalingReason.OTHER_SCALER, ScalingReason.NOT_SCALABLE, ScalingReason.ZERO)
-        names = (_name(w) for w in entry.message.status.workloads if w.reason not in idle)
+        idle = (
+            ScalingReason.OTHER_SCALER,
+            ScalingReason.NOT_SCALABLE,
+            ScalingReason.ZERO,
+            ScalingReason.NOT_NAMED,
+        )
+        names = (
+            _name(w) + (" (if it serves requests)" if w.reason == slo.NOT_MEASURED else "")
+            for w in entry.message.status.workloads
+            if w.reason not in idle
+        )
         bounds = f"at least {format_count(spec.minReplicas, 'replica')}"
         bounds += f", at most {spec.maxReplicas}" if spec.maxReplicas else ""
         bounds += f", for up to {spec.cost}" if spec.cost else ""

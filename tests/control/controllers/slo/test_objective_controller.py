@@ -88,6 +88,7 @@ async def test_percent_may_be_a_number(percent: object, ratio: float) -> None:
         ("mode", "Act"),
         ("minReplicas", 0),
         ("maxReplicas", 0),
+        ("workloads", ["db"]),
     ],
 )
 async def test_a_bad_value_gets_one_error(field: str, value: Any) -> None:

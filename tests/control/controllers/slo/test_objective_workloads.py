@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from holdfast.api.objects import slo
 from holdfast.control.controllers.daemonset import DaemonSetController
 from holdfast.control.controllers.deployment import DeploymentController
@@ -120,3 +122,62 @@ async def test_a_daemon_set_is_only_reported() -> None:
     assert (status.requests, status.badRequests, status.cost) == (500, 500, "1$/h")
     assert (listed(world), reason(world, slo.ACTIVE)) == ({"DaemonSet/agent": 1}, "NotScalable")
     assert not {"SuccessfulRescale", "FailedRescale"} & {event for event, _ in world.events}
+
+
+@pytest.mark.parametrize("resource", slo.SCALABLE)
+@pytest.mark.parametrize("bound", [{"cost": "2$/h"}, {"maxReplicas": 2}, {"minReplicas": 4}])
+async def test_a_workload_that_only_shares_the_label_is_left_alone(
+    resource: str, bound: dict[str, Any]
+) -> None:
+    world = await cluster_with(resource, stateful_set("db", 3), **bound)
+    await world.wait(60)
+    assert world.get(resource, "db").spec.replicas == 3
+    assert not slo.sets_replicas(world.cache, world.get(resource, "db"))
+
+
+@pytest.mark.parametrize("bound", [{"cost": "2$/h"}, {"maxReplicas": 2}, {}])
+async def test_a_stateful_set_shrinks_only_once_it_is_named(bound: dict[str, Any]) -> None:
+    world = await cluster_with(STATEFUL_SETS, stateful_set("db", 3), **bound)
+    await serve_from(world, 60, {"StatefulSet/db": {1: 5}})
+    assert listed(world) == {"StatefulSet/db": 3}
+    await world.change(slo.RESOURCE, "web", lambda o: o.spec.workloads.append("statefulset/db"))
+    await serve_from(world, 60, {"StatefulSet/db": {1: 5}})
+    assert world.get(STATEFUL_SETS, "db").spec.replicas < 3
+
+
+async def test_an_objective_that_names_workloads_scales_no_others() -> None:
+    world = await cluster(workloads=["deployment/api"])
+    await serve(world, 20, SLOW)
+    assert (replicas(world), reason(world, slo.ACTIVE)) == (2, "NotNamed")
+
+
+async def test_a_new_leader_knows_which_workloads_serve_the_requests() -> None:
+    world = await cluster_with(STATEFUL_SETS, stateful_set("db", 2))
+    await serve_from(world, 2, {"StatefulSet/db": FAST})
+    world.start(ObjectiveController())
+    await world.wait(60)
+    assert slo.sets_replicas(world.cache, world.get(STATEFUL_SETS, "db"))
+
+
+@pytest.mark.parametrize(
+    ("fields", "bad", "is_scaled"),
+    [
+        ({"failed": 200, "unreached": 200}, 2000, False),
+        ({"failed": 10, "abandoned": 10}, 100, True),
+        ({"failed": 0, "hanging": 70}, 70, False),
+    ],
+)
+async def test_unanswered_requests_are_bad_but_only_abandoned_ones_add_pods(
+    fields: dict[str, Any], bad: int, is_scaled: bool
+) -> None:
+    world = await cluster(minReplicas=2, maxReplicas=4)
+    await serve(world, 40, FAST)
+    owner = f"ReplicaSet/{world.all('replicasets.apps')[0].metadata.name}"
+    labels = SeriesLabels("default", "Ingress", "web", "default", "web", owner)
+    for _ in range(10):
+        world.deliver_requests(FinishedRequests(labels, world.now, world.now + 1, FAST, **fields))
+        await world.wait(1)
+    await world.change(slo.RESOURCE, "web", lambda o: setattr(o.spec, "maxReplicas", 5))
+    await world.settle()
+    assert world.get(slo.RESOURCE, "web").status.badRequests == bad
+    assert (replicas(world) > 2) is is_scaled
