@@ -14,6 +14,7 @@ from holdfast.api.kinds.columns.ingresses import is_default
 from holdfast.api.objects import gateway, load_balancer_pool
 from holdfast.api.objects.ingress.classes import INGRESS_CLASSES, INGRESSES
 from holdfast.cli import creation
+from holdfast.cli.input.pending_references import PendingObject, correct_warnings
 from holdfast.cli.output import write_results
 
 if TYPE_CHECKING:
@@ -37,6 +38,9 @@ async def expose_host(client: Client, wanted: creation.NewObject, opts: dict[str
     new_objects = [service, ingress] if existing is None else [ingress]
     dry_run, output_format = opts["dry_run"], opts["output"]
     if dry_run != "client":
+        correct_warnings(
+            client, [PendingObject(new.kind, namespace, new.message) for new in new_objects]
+        )
         new_objects = await _create_together(client, new_objects, opts)
     if not output_format.table:
         reused = [] if existing is None else [service]
@@ -160,8 +164,10 @@ async def _directions(client: Client, namespace: str, name: str, opts: dict[str,
             break
         await asyncio.sleep(POLL_S)
     # An error on port 443 alone is the certificate, which is still being issued.
-    if any(port.error and port.port == HTTP_PORT for entry in entries for port in entry.ports):
-        return f"The Ingress is not served. See: holdfast describe ingress {name} -n {namespace}"
+    errors = (port.error for entry in entries for port in entry.ports if port.port == HTTP_PORT)
+    if error := next(filter(None, errors), ""):
+        command = f"holdfast why ingress/{name} -n {namespace}"
+        return f"The Ingress is not served ({error.rpartition('/')[2]}). See: {command}"
     url = f"{'https' if opts['issuer'] else 'http'}://{opts['host']}{opts['path'] or '/'}"
     if addresses := [entry.ip or entry.hostname for entry in entries if entry.ip or entry.hostname]:
         return f"To reach {url}, point {opts['host']} at {', '.join(addresses)} in DNS."

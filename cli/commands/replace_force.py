@@ -22,7 +22,7 @@ from holdfast.api.client.events import Write, WriteVerb
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import failures
 from holdfast.cli.failures import ErrorCollector
-from holdfast.cli.input import last_applied
+from holdfast.cli.input import last_applied, pending_references
 from holdfast.cli.input.manifests import ObjectManifest
 from holdfast.cli.output import printer
 from holdfast.cli.progress import StatusLine
@@ -51,6 +51,7 @@ class ForcedReplacement:
 
         Raises ApiError if an object appears twice, or if the old objects are not deleted in time.
         """
+        pending_references.correct_warnings(self.client, found)
         if len(await self.dry_run(found)) < len(found):
             click.echo("Nothing was deleted.", err=True)
             return

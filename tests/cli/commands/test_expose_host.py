@@ -40,6 +40,20 @@ def test_both_objects_are_created_or_neither(web: Cluster) -> None:
     web.run("delete", "ingress/new")
 
 
+def test_the_new_service_is_not_reported_as_missing(web: Cluster) -> None:
+    for mode in ("server", "none"):
+        result = web.attempt(
+            *EXPOSE,
+            "--name=quiet",
+            "--port=80",
+            "--host=quiet.example",
+            f"--dry-run={mode}",
+            "-oname",
+        )
+        assert (result.code, result.err) == (0, "")
+    web.run("delete", "service/quiet", "ingress/quiet")
+
+
 def test_bad_flags_and_a_service_that_does_not_fit(web: Cluster) -> None:
     host = "--host=shop.example"
     assert "has other ports: give --name" in web.refused(*EXPOSE, host, "--port=9")
