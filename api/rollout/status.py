@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import dependencies, owners, readiness, rollouts
+from holdfast.api.objects import dependencies, owners, readiness, rollouts, terminations
 
 if TYPE_CHECKING:
     from holdfast.api.apps.v1 import apps_pb2 as apps
@@ -137,10 +137,16 @@ def pod_problem(pod: core.Pod) -> str:
         waiting, terminated = status.state.waiting, status.lastState.terminated
         if status.state.HasField("terminated"):
             terminated = status.state.terminated
-        if waiting.reason == "CrashLoopBackOff" or (terminated.exitCode and not status.ready):
+        has_crashed = terminated.exitCode and not terminations.was_stopped(terminated)
+        if waiting.reason == "CrashLoopBackOff" or (has_crashed and not status.ready):
             reason = f"{terminated.reason or 'Error'}, exit code {terminated.exitCode}"
             return f'container "{status.name}" ended: {reason}'
-        if waiting.reason not in ("", "ContainerCreating", "PodInitializing"):
+        if waiting.reason not in (
+            "",
+            "ContainerCreating",
+            "PodInitializing",
+            readiness.NODE_STOPPED,
+        ):
             reason = f"{waiting.reason}: {waiting.message}".rstrip(": ")
             # Drop the back-off prefix, so that a failing pull has the same text between attempts.
             return f'container "{status.name}": {reason[max(0, reason.find(PULL_FAILED)) :]}'

@@ -43,6 +43,7 @@ from holdfast.control.rpc.traces import TracesService
 from holdfast.control.rpc.traffic import TrafficServices
 from holdfast.control.rpc.usage import UsageService
 from holdfast.control.sessions.sessions import NodeSessions
+from holdfast.control.sessions.start_checks import StartChecks
 from holdfast.control.sessions.streams import StreamBroker
 from holdfast.control.store import formats
 from holdfast.control.store.encryption.rotation import DataKeyManager
@@ -168,6 +169,7 @@ def build_handlers(
     past_usage = UsageHistoryHandler(cache, parts.usage_ledger, ask_node, clock, require)
     changes = parts.changes or ChangeRecorder(cache, clock, age_s_max=0, bytes_max=0)
     log_nodes = ClusterLogNodes(cache, parts.sessions, parts.streams)
+    starts = StartChecks(cache, parts.sessions.get, parts.policies.check)
     return [
         resources.ResourcesService(verbs, authenticate, parts.waiter).handler(),
         cluster.ClusterService(
@@ -177,7 +179,7 @@ def build_handlers(
         access.AccessService(deps, clock, rng).handler(),
         DashboardService(parts.dashboard, authenticate, require, flow_control).handler(),
         SessionsService(
-            parts.sessions, parts.streams, authenticate, verbs.batch, require, parts.policies.check
+            parts.sessions, parts.streams, authenticate, verbs.batch, require, starts.check
         ).handler(),
         ChangeHistoryService(changes, cache, clock).handler(authenticate, require, flow_control),
         parts.federation.handler(authenticate, require, flow_control),

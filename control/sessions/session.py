@@ -259,7 +259,7 @@ class NodeSession:
         pending = ""
         if len(self._policy_checks) > POLICY_CHECKS_MAX:
             pending = "too many pods of the node are waiting"
-        elif check.address:
+        elif check.address or check.dependencies:
             pending = await check_policies(self.node, check)
         status = self._policy_status()
         result = wire.PolicyCheckResult(number=check.number, status=status, pending=pending)

@@ -424,6 +424,7 @@ class NodeAgent:
                 self._network.set_conf_dir(self._runtime_config.cni_conf_dir)
                 await self._network.remove_corrupt_state()
                 self._inventory = await take_inventory(self._deps)
+                self.executor.order_starts([s for own, _ in self._inventory.values() for s in own])
                 if self._images is not None:
                     await self._images(self._runtime_config.sandbox_image)
                 inventory_taken.set()

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any
 from weakref import WeakValueDictionary
@@ -21,6 +21,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.objects.pods.bandwidth import requested_limits as requested_bandwidth
 from holdfast.api.side_work import log_failure
 from holdfast.node.agent import bandwidth, containers, resize, sandboxes
+from holdfast.node.agent.dependency_gate import DependencyGate
 from holdfast.node.agent.policy_gate import PolicyGate
 from holdfast.node.agent.step_reporter import StepReporter
 from holdfast.node.dependencies import NodeDependencies
@@ -36,7 +37,7 @@ from holdfast.node.uplink.writer import StatusWriter
 from holdfast.node.volumedata import pause
 from holdfast.node.volumemanager import mounter
 from holdfast.node.volumes.files import VolumeError
-from holdfast.runtime.interface import ContainerRuntimeError, RuntimeEvent
+from holdfast.runtime.interface import ContainerRuntimeError, RuntimeEvent, Sandbox
 
 SANDBOXES_MAX = 8
 """The most sandboxes that are created at once. The same limit applies to cleaning up pods."""
@@ -75,7 +76,7 @@ class InstructionExecutor:
         traffic to a pod, and returns whether the pod may have had traffic until then.
         `check_fencing` returns why a pod's containers must not start in a sandbox, or ""; it may
         raise ApiError or OSError. `policies` makes a pod wait until its NetworkPolicy rules are in
-        force; if it is None, pods do not wait.
+        force, and its session serves the wait for dependencies; if it is None, pods do not wait.
         """
         self._deps = deps
         self._writer = writer
@@ -88,6 +89,7 @@ class InstructionExecutor:
             deps.runtime, deps.objects, deps.node_context.data / "image-pulls.json"
         )
         self.steps = StepReporter()
+        self._dependencies = DependencyGate(policies.send) if policies else None
         self._starting_once = 0  # The starts in progress of containers that may run only once.
         self._tasks: set[asyncio.Task[None]] = set()
         self._cgroup_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
@@ -114,6 +116,11 @@ class InstructionExecutor:
             instructions.RemoveSandbox: self._remove_sandbox,
             instructions.RemoveContainer: self._remove_container,
         }
+
+    def order_starts(self, found: Sequence[Sandbox]) -> None:
+        """Start pods after their dependencies, if the agent's first listing shows a node start."""
+        if self._dependencies is not None:
+            self._dependencies.begin(sandboxes.pod_uids_on_node(self._deps, found), found)
 
     def execute(self, machine: PodMachine, instruction: Instruction) -> None:
         """Start an instruction. No event is delivered before this returns."""
@@ -151,6 +158,11 @@ class InstructionExecutor:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _perform(self, machine: PodMachine, instruction: Instruction) -> None:
+        if self._dependencies is not None and isinstance(instruction, instructions.RunSandbox):
+            # This comes before the semaphore, which the dependencies need too.
+            await self._dependencies.wait(
+                machine, lambda text: self._deliver(machine.uid, events.DependenciesPending(text))
+            )
         started_at = self.steps.begin(machine, instruction)
         semaphore = self._semaphores.get(type(instruction))
         if semaphore is None:

@@ -40,7 +40,7 @@ class PolicyGate:
     """Decides when the containers of a new sandbox may start."""
 
     def __init__(self, send: SendCheck, now: Callable[[], float]) -> None:
-        self._send = send
+        self.send = send
         self._now = now
         self._started_at = now()
         self._has_seen_proxy = False
@@ -66,7 +66,7 @@ class PolicyGate:
             if self._revision < revision:
                 async with asyncio.timeout(CONFIRM_S), self._confirming:
                     while self._revision < revision:
-                        await self._send(PolicyCheck(revision=revision))
+                        await self.send(PolicyCheck(revision=revision))
                         if self._revision < revision:
                             await asyncio.sleep(RECONNECT_S)
         self._revision = max(self._revision, revision)
@@ -95,7 +95,7 @@ class PolicyGate:
                     check.has_proxy = (
                         self._has_seen_proxy or sent_at < self._started_at + PROXY_START_S
                     )
-                    result = await self._send(check)
+                    result = await self.send(check)
                     if result is None and check.has_proxy:
                         report(f"{WAITING}: the node is not connected to the control plane")
                         await asyncio.sleep(RECONNECT_S)

@@ -13,7 +13,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import readiness
+from holdfast.api.objects import readiness, terminations
 from holdfast.api.objects.operations import RESTARTED
 from holdfast.node.machine.backoff import (
     CRASH_FIRST_S,
@@ -29,7 +29,7 @@ from holdfast.node.machine.probes import ProbeState
 AFTER_WAIT_S = 2
 """The minimum time from SIGTERM to SIGKILL if a preStop hook or other containers delayed a stop."""
 OUT_OF_MEMORY = "OOMKilled"  # The reason that users see.
-STATUS_UNKNOWN = "ContainerStatusUnknown"
+STATUS_UNKNOWN = terminations.STATUS_UNKNOWN
 """The reason for an exit that was not observed. Its exit code is UNKNOWN_CODE."""
 UNKNOWN_CODE = 137
 NODE_STOPPED = readiness.NODE_STOPPED

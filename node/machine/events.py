@@ -79,6 +79,12 @@ class SandboxExited(NamedTuple):
     id: str
 
 
+class DependenciesPending(NamedTuple):
+    """RunSandbox waits for the pod's dependencies. `message` names them, or is "" at the end."""
+
+    message: str
+
+
 class PoliciesPending(NamedTuple):
     """AwaitPolicies has to wait. `message` says why, for the pod's status."""
 
@@ -276,6 +282,7 @@ Event: TypeAlias = (
     | SandboxStarted
     | SandboxFailed
     | SandboxExited
+    | DependenciesPending
     | PoliciesPending
     | PoliciesApplied
     | ImageReady

@@ -139,6 +139,7 @@ class PodState:
     - `close_retry`, `clean_retry`: the backoff after a failed StopSandbox, and a failed CleanPod.
     - `failure`: set once the pod must fail and its containers are being stopped.
     - `mount_error`: why the last attempt to mount the volumes failed, until one succeeds.
+    - `dependency_wait`: what the pod waits for after its node's start, or "".
     - `policy_wait`: None if the pod is on the host network or on a simulated node.
     - `grace_s`: the grace period, set once the pod is terminating.
     - `concluded`: the pod has finished, or had finished before its deletion began.
@@ -157,6 +158,7 @@ class PodState:
         "conditions",
         "containers",
         "deleting",
+        "dependency_wait",
         "dirty",
         "drain",
         "ephemerals",
@@ -231,7 +233,7 @@ class PodState:
         self.additional_ips: tuple[str, ...] = ()
         self.volumes_ready = not (spec.volumes or has_account_files(pod))
         self.mounting = False
-        self.mount_error = ""
+        self.mount_error = self.dependency_wait = ""
         self.policy_wait: PolicyWait | None = None
         self.deleting = False
         self.drain = DrainState.NONE
@@ -351,7 +353,7 @@ class PodState:
         """Why no container of the pod can start, or ""."""
         if self.policy_wait is not None and self.waits_for_policies(self.sandbox_id):
             return self.mount_error or self.policy_wait.message
-        return self.mount_error
+        return self.mount_error or self.dependency_wait
 
     def outlives(self, record: ContainerRecord) -> bool:
         """Return whether the sidecar `record` must wait for other containers before it stops.

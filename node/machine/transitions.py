@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from holdfast.api.objects import terminations
 from holdfast.node.machine import events, pod_resize, restarts, termination
 from holdfast.node.machine.containers import (
     OUT_OF_MEMORY,
@@ -156,6 +157,13 @@ def _sandbox_exited(state: PodState, event: events.SandboxExited, _now: float, o
     if state.lifecycle is PodLifecycle.LIVE:
         message = "Pod sandbox changed, it will be killed and re-created."
         out.append(RecordPodEvent("Normal", "SandboxChanged", message))
+
+
+def _dependencies_pending(
+    state: PodState, event: events.DependenciesPending, _now: float, _out: Out
+) -> None:
+    state.dirty |= state.dependency_wait != event.message
+    state.dependency_wait = event.message
 
 
 def _policies_pending(
@@ -405,7 +413,7 @@ def _fail_for_node_stop(state: PodState, grace_s: int) -> None:
         state.suspend_grace_s = grace_s  # Only its sidecars are left.
     else:
         message = "Pod was terminated in response to imminent node shutdown."
-        state.failure = PodFailure("Terminated", message, grace_s, disrupts=True)
+        state.failure = PodFailure(terminations.NODE_SHUTDOWN, message, grace_s, disrupts=True)
         state.dirty = True
 
 
@@ -448,6 +456,7 @@ TRANSITIONS: dict[type, Callable[[PodState, Any, float, Out], None]] = {
     events.SandboxStarted: _sandbox_started,
     events.SandboxFailed: _sandbox_failed,
     events.SandboxExited: _sandbox_exited,
+    events.DependenciesPending: _dependencies_pending,
     events.PoliciesPending: _policies_pending,
     events.PoliciesApplied: _policies_applied,
     events.ImageReady: _image_ready,

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import readiness, requests
+from holdfast.api.objects import readiness, requests, terminations
 
 if TYPE_CHECKING:
     from holdfast.api.batch.v1 import batch_pb2 as batch
@@ -74,9 +74,16 @@ def has_failed(job: batch.Job, pod: core.Pod) -> bool:
 
 
 def restart_count(pod: core.Pod) -> int:
-    """Return the total number of restarts of the pod's containers."""
+    """Return the total number of restarts of the pod's containers.
+
+    A container whose last restart was no crash counts nothing, so that a stop never fails a Job.
+    """
     statuses = [*pod.status.initContainerStatuses, *pod.status.containerStatuses]
-    return sum(status.restartCount for status in statuses)
+    return sum(
+        status.restartCount
+        for status in statuses
+        if status.restartCount and not terminations.restarted_without_fault(pod, status)
+    )
 
 
 def ended_at(pod: core.Pod) -> int:

@@ -8,9 +8,10 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.objects import operations, readiness, rollouts
+from holdfast.api.objects import readiness, rollouts, terminations
 from holdfast.api.rollout.status import pod_problem, readiness_problem
 
 if TYPE_CHECKING:
@@ -34,6 +35,9 @@ START_ERRORS = frozenset(
     )
 )
 MESSAGE_CHARACTERS_MAX = 500
+
+RestartCounts = Mapping[tuple[str, str], int]
+"""Numbers of restarts, by a pod's uid and a container's name."""
 
 
 class PlacedPod(NamedTuple):
@@ -82,16 +86,33 @@ def is_failing(pods: Sequence[PlacedPod]) -> bool:
     return 2 * sum(not readiness.pod_ready(placed.pod) for placed in pods) > len(pods)
 
 
+def excused_restarts(pods: Sequence[PlacedPod], before: RestartCounts) -> RestartCounts:
+    """Return each container's count at its last restart that was no crash.
+
+    `before` is the previous result, because a status describes only the last restart.
+    """
+    counts = {}
+    for pod, _ in pods:
+        for status in _container_statuses(pod):
+            key = (pod.metadata.uid, status.name)
+            if status.restartCount and terminations.restarted_without_fault(pod, status):
+                counts[key] = status.restartCount
+            elif key in before:
+                counts[key] = before[key]
+    return counts
+
+
 def examine(
     pods: Sequence[PlacedPod],
     start_errors: Mapping[str, float],
     deadline_s: float,
     counted_from: float,
     now: float,
+    excused: RestartCounts = MappingProxyType({}),
 ) -> PodHealth:
     """Examine the new pods. No deadline starts before `counted_from`.
 
-    `start_errors` is that field of the previous result.
+    `start_errors` is that field of the previous result, and `excused` is from `excused_restarts`.
     """
     has_ready_pod = any(readiness.pod_ready(placed.pod) for placed in pods)
     first_seen: dict[str, float] = {}
@@ -100,12 +121,13 @@ def examine(
         name, uid = pod.metadata.name, pod.metadata.uid
         for status in _container_statuses(pod):
             ended = status.lastState.terminated
-            if operations.RESTARTED in (ended.reason, status.state.terminated.reason):
+            if terminations.restarted_without_fault(pod, status):
                 continue
             is_early = ended.finishedAt.seconds < pod.status.startTime.seconds + EARLY_S
-            if status.restartCount > (EARLY_RESTARTS_MAX if is_early else RESTARTS_MAX):
+            crashes = status.restartCount - excused.get((uid, status.name), 0)
+            if crashes > (EARLY_RESTARTS_MAX if is_early else RESTARTS_MAX):
                 cause = f"{ended.reason or 'Error'}, exit code {ended.exitCode}"
-                text = f'container "{status.name}" restarted {status.restartCount} times ({cause})'
+                text = f'container "{status.name}" restarted {crashes} times ({cause})'
                 return PodHealth(f"pod {name}: {text}", None, first_seen)
         if readiness.pod_ready(pod):
             continue
@@ -116,7 +138,7 @@ def examine(
         if has_error and not has_ready_pod:
             deadlines.append((first_seen[uid] + START_ERROR_S, f"pod {name}: {problem}"))
         text = f"pod {name} was not ready within {rollouts.format_duration(deadline_s)}"
-        started_at = max(counted_from, node_ready_at, _unready_since(pod))
+        started_at = max(counted_from, node_ready_at, _unready_since(pod), _resumed_at(pod, now))
         deadlines.append((started_at + deadline_s, f"{text}: {problem}" if problem else text))
     if not deadlines:
         return PodHealth("", None, first_seen)
@@ -129,6 +151,16 @@ def examine(
 def _container_statuses(pod: core.Pod) -> Iterator[core.ContainerStatus]:
     yield from pod.status.initContainerStatuses
     yield from pod.status.containerStatuses
+
+
+def _resumed_at(pod: core.Pod, now: float) -> float:
+    """Return when stopped containers started again, `now` if they have yet to, or 0 for none."""
+    times = (
+        status.state.running.startedAt.seconds or now
+        for status in pod.status.containerStatuses
+        if terminations.was_stopped(status.lastState.terminated)
+    )
+    return max(times, default=0.0)
 
 
 def _unready_since(pod: core.Pod) -> int:

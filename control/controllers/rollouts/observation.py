@@ -44,6 +44,7 @@ class RolloutObservation:
         self.before: dict[str, BadShare] = {}
         """The last good revision's shares of bad requests, by `Criterion.objective`."""
         self.start_errors: Mapping[str, float] = {}
+        self.excused_restarts: Mapping[tuple[str, str], int] = {}
         self.excused_at = 0.0
         """When pods last had a reason outside their revision to be unready."""
         self.nodes: set[str] = set()

@@ -351,8 +351,10 @@ class _Review:
         if is_excused:
             rollout.excused_at = now
         pods = () if is_excused else self._placed[new.key.name]
+        restarts = health.excused_restarts(self._placed[new.key.name], rollout.excused_restarts)
+        rollout.excused_restarts = restarts
         examined = health.examine(
-            pods, rollout.start_errors, self._policy.deadline_s, rollout.excused_at, now
+            pods, rollout.start_errors, self._policy.deadline_s, rollout.excused_at, now, restarts
         )
         rollout.start_errors = examined.start_errors
         nodes = rollout.nodes | {pod.spec.nodeName for pod in self._pods[new.key.name]} - {""}

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from tests.machines.light.clusters import cluster
+from tests.machines.light.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
@@ -36,7 +37,7 @@ def _workload(kind: str, name: str, directory: Path, node: str, needs: str) -> d
     spec: dict[str, Any] = {"template": {"metadata": {"labels": {"app": name}}, "spec": pod_spec}}
     if kind != "Job":
         spec["selector"] = {"matchLabels": {"app": name}}
-        probe = {"command": ["sh", "-c", f"test -f /d/{name}"]}
+        probe = {"command": ["sh", "-c", f"test -f /d/{name} -a ! -f /d/hold"]}
         container["readinessProbe"] = {"exec": probe, "periodSeconds": 1, "timeoutSeconds": 30}
     return {
         "apiVersion": "batch/v1" if kind == "Job" else "apps/v1",
@@ -62,7 +63,20 @@ def test_pods_start_in_order_and_stop_in_reverse(tmp_path: Path) -> None:
         for workload in ("statefulset/db", "deployment/api", "deployment/web"):
             lab.holdfast("rollout", "status", workload)
         lab.holdfast("down")
-    assert (tmp_path / "log").read_text().split() == [
-        *("start-db", "start-migrate", "end-migrate", "start-api", "start-web"),
-        *("term-web", "end-web", "term-api", "end-api", "term-db", "end-db"),
-    ]
+        log = tmp_path / "log"
+        assert log.read_text().split() == [
+            *("start-db", "start-migrate", "end-migrate", "start-api", "start-web"),
+            *("term-web", "end-web", "term-api", "end-api", "term-db", "end-db"),
+        ]
+        # The second start is like one after a power cut, because the statuses still say "ready".
+        for _ in range(2):
+            for name in ("log", "db", "api", "web"):
+                (tmp_path / name).unlink()
+            (tmp_path / "hold").touch()
+            lab.holdfast("up", "--detach")
+            until(lambda: "Waiting for service/db" in lab.holdfast("why", "deploy/api"), "the wait")
+            (tmp_path / "hold").unlink()
+            until((tmp_path / "web").exists, "the start of web")
+            assert log.read_text().split() == ["start-db", "start-api", "start-web"]
+            until(lambda: "no problems" in lab.holdfast("why", "deploy/web"), "a healthy web")
+            lab.holdfast("down", "--grace-period=0")

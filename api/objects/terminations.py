@@ -1,0 +1,53 @@
+"""Distinguishes a container's crashes from the ends that its node or a user caused.
+
+Both increase `restartCount`, so whatever blames a container for its restarts must ask here.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from holdfast.api.objects import operations, readiness
+
+if TYPE_CHECKING:
+    from holdfast.api.core.v1 import core_pb2 as core
+
+NODE_SHUTDOWN = "Terminated"
+"""The reason of a pod that has failed because its node stopped."""
+STATUS_UNKNOWN = "ContainerStatusUnknown"
+"""The reason for an exit that the agent did not observe, as after `down --grace-period 0`."""
+_LOST_BY_RUNTIME = "Unknown"
+"""containerd's reason for a container whose process is gone after a reboot."""
+_STOPS = (operations.RESTARTED, readiness.NODE_STOPPED, STATUS_UNKNOWN, _LOST_BY_RUNTIME)
+
+
+def was_stopped(termination: core.ContainerStateTerminated) -> bool:
+    """Return whether a container ended with its node or on request, and not by its own fault."""
+    return termination.reason in _STOPS
+
+
+def restarted_without_fault(pod: core.Pod, status: core.ContainerStatus) -> bool:
+    """Return whether a container's last restart has another cause than a crash.
+
+    That includes an init container which runs again because its pod has started over.
+    """
+    last_run, ended = status.lastState.terminated, status.state.terminated
+    if was_stopped(last_run) or was_stopped(ended):
+        return True
+    init = next((item for item in pod.spec.initContainers if item.name == status.name), None)
+    if init is None:
+        return False
+    is_sidecar = init.restartPolicy == "Always"
+    return not (status.lastState.HasField("terminated") if is_sidecar else last_run.exitCode)
+
+
+def ended_with_node(pod: core.Pod) -> bool:
+    """Return whether a pod has failed only because its node stopped."""
+    if pod.status.phase != "Failed":
+        return False
+    ends = (status.state.terminated for status in pod.status.containerStatuses)
+    return pod.status.reason == NODE_SHUTDOWN or (
+        not pod.status.reason and any(map(was_stopped, ends))
+    )
