@@ -78,6 +78,11 @@ async def print_matches(
         click.echo(f"No matching lines{container} found.", err=True)
 
 
+async def read_matches(client: Client, request: wire.LogSearchRequest) -> list[wire.LogLine]:
+    """Return the lines of a search that has `tail_lines` and does not follow. Raises ApiError."""
+    return [line async for reply in _call(client, request) for line in reply.lines]
+
+
 async def _search(
     client: Client, request: wire.LogSearchRequest
 ) -> AsyncGenerator[list[wire.LogLine]]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from types import MappingProxyType
 from typing import TYPE_CHECKING
@@ -41,7 +41,7 @@ _VERBS = {
 """Maps the first words of the scheduler's reasons to their present tense, singular and plural."""
 
 LogExcerpts = Mapping[bytes, Sequence[str]]
-"""The lines to show for each log that a diagnosis refers to, keyed by serialized ContainerLog."""
+"""The lines to show for each log that a diagnosis refers to, keyed by serialized reference."""
 
 
 async def request_diagnosis(client: Client, kind: Kind, namespace: str, name: str) -> wire.WhyReply:
@@ -110,8 +110,31 @@ async def explain(client: Client, kind: Kind, namespace: str, name: str) -> list
 async def fetch_log_excerpts(client: Client, reply: wire.WhyReply) -> LogExcerpts:
     """Read the last lines of each container log that the diagnosis refers to."""
     logs = [log for problem in reply.troubles for log in problem.logs]
-    excerpts = await asyncio.gather(*(_excerpt(client, log) for log in logs))
-    return {log.SerializeToString(): excerpt for log, excerpt in zip(logs, excerpts, strict=True)}
+    jobs = [problem.job_log for problem in reply.troubles if problem.HasField("job_log")]
+    excerpts = await asyncio.gather(
+        *(_excerpt(client, log) for log in logs), *(_job_excerpt(client, job) for job in jobs)
+    )
+    keys = [log.SerializeToString() for log in logs] + [job.SerializeToString() for job in jobs]
+    return dict(zip(keys, excerpts, strict=True))
+
+
+async def _job_excerpt(client: Client, job: wire.JobLog) -> list[str]:
+    from holdfast.api.rpc.v1.log_search_pb2 import LogSearchRequest
+    from holdfast.cli import log_search
+
+    request = LogSearchRequest(
+        namespace=job.namespace,
+        resource="jobs.batch",
+        name=job.name,
+        since_time=job.since_time,
+        tail_lines=LOG_LINES,
+    )
+
+    async def read() -> bytes:
+        return b"\n".join(line.text for line in await log_search.read_matches(client, request))
+
+    command = f"holdfast logs job/{job.name} --search -n {job.namespace}"
+    return await _last_lines(read(), command, "its pods are gone, and no log of them was found")
 
 
 async def _excerpt(client: Client, log: wire.ContainerLog) -> list[str]:
@@ -128,9 +151,18 @@ async def _excerpt(client: Client, log: wire.ContainerLog) -> list[str]:
     )
     command = f"holdfast logs {log.pod} -c {log.container} -n {log.namespace}"
     command += " --previous" if log.previous else ""
+
+    async def read() -> bytes:
+        return b"".join([piece async for piece in streams.logs(client, request)])
+
+    return await _last_lines(read(), command, f"container {log.container} wrote nothing to its log")
+
+
+async def _last_lines(log: Awaitable[bytes], command: str, if_empty: str) -> list[str]:
+    """Return the lines that show the end of a log, or that say why it could not be read."""
     try:
         async with asyncio.timeout(LOG_TIMEOUT_S):
-            data = b"".join([piece async for piece in streams.logs(client, request)])
+            data = await log
     except TimeoutError:
         return [f"its log did not arrive within {LOG_TIMEOUT_S:g} s; try `{command}`"]
     except ApiError as error:
@@ -139,7 +171,7 @@ async def _excerpt(client: Client, log: wire.ContainerLog) -> list[str]:
         return [f"its log could not be read ({error.message}); try `{command}`"]
     last_lines = data.decode(errors="replace").splitlines()[-LOG_LINES:]
     if not last_lines:
-        return [f"container {log.container} wrote nothing to its log"]
+        return [if_empty]
     truncated = (line if len(line) <= LINE_MAX else f"{line[:LINE_MAX]}…" for line in last_lines)
     return [f"the end of its log (`{command}`):", *(f"  | {line}" for line in truncated)]
 
@@ -211,6 +243,7 @@ def _format_problem(subject: str, problem: wire.Trouble, logs: LogExcerpts) -> I
     yield from (f"  {sentence}" for sentence in problem.sentences[1:])
     for log in problem.logs:
         yield from (f"  {line}" for line in logs.get(log.SerializeToString(), ()))
+    yield from (f"  {line}" for line in logs.get(problem.job_log.SerializeToString(), ()))
     yield from _proposals(problem.proposals)
     yield from _hints(problem.hints)
 

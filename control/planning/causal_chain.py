@@ -20,7 +20,14 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api import kinds
 from holdfast.api.identity import CONTROLLER_PREFIX
-from holdfast.api.objects import conditions, configuration, readiness, references, rollouts
+from holdfast.api.objects import (
+    conditions,
+    configuration,
+    readiness,
+    references,
+    rollouts,
+    terminations,
+)
 from holdfast.api.objects.pods import sources
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.control.changes import backlog, reader, rows
@@ -331,7 +338,9 @@ def _start_effects(
 def _works(pod: core.Pod, now: float) -> bool:
     """Return whether a pod is ready, and not merely between two crashes."""
     return readiness.pod_ready(pod) and all(
-        not status.restartCount or now - status.state.running.startedAt.seconds > RELOAD_S
+        not status.restartCount
+        or terminations.restarted_without_fault(pod, status)
+        or now - status.state.running.startedAt.seconds > RELOAD_S
         for status in pod.status.containerStatuses
     )
 
@@ -343,7 +352,12 @@ def _failed_at(pod: core.Pod, now: float) -> float | None:
     from the number of restarts and the node agent's default back-off.
     """
     created = pod.metadata.creationTimestamp.seconds
-    status = max(pod.status.containerStatuses, key=lambda item: item.restartCount, default=None)
+    statuses = (
+        item
+        for item in pod.status.containerStatuses
+        if not terminations.was_stopped(item.lastState.terminated)
+    )
+    status = max(statuses, key=lambda item: item.restartCount, default=None)
     if status is not None and (status.restartCount or status.state.HasField("terminated")):
         state = status.state if status.state.HasField("terminated") else status.lastState
         run = state.terminated

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.event_correlator import REPEAT_S_MAX
-from holdfast.api.objects import intorstring, operations, readiness, taints
+from holdfast.api.objects import intorstring, readiness, taints, terminations
 from holdfast.control.planning import event_history
 
 if TYPE_CHECKING:
@@ -179,7 +179,7 @@ def _container_problems(
 
 def was_stopped(termination: core.ContainerStateTerminated) -> bool:
     """Return whether a container ended because it was asked to, and not by a fault of its own."""
-    return termination.reason in (operations.RESTARTED, readiness.NODE_STOPPED)
+    return terminations.was_stopped(termination)
 
 
 def is_restarting(status: core.ContainerStatus, now: float) -> bool:
@@ -236,6 +236,8 @@ def fatal_probe(
         if event is None:
             continue
         seen_at = event_history.seen_at(event)
+        if was_stopped(termination) and seen_at <= termination.finishedAt.seconds:
+            continue
         # The Event for a repeating failure is updated only every few seconds, so allow for that.
         in_last_run = seen_at >= termination.startedAt.seconds - REPEAT_S_MAX
         stopped = (is_terminated or is_restarting(status, now)) and in_last_run
@@ -325,6 +327,8 @@ def _describe_exit(name: str, termination: core.ContainerStateTerminated) -> str
         text = f"{name} was killed because it used more memory than its limit allows"
     elif termination.reason == "StartError":
         return f"{name} could not be started: {termination.message.strip()}"
+    elif termination.reason == readiness.NODE_STOPPED:
+        return f"{name} was stopped with its node"
     elif termination.exitCode > KILLED:
         text += f" (signal {termination.exitCode - KILLED})"
     message = termination.message.strip()

@@ -351,6 +351,9 @@ def _fill(trouble: wire.Trouble, diagnosis: Diagnosis) -> None:
         trouble.hints.add(text=text, lines=command.splitlines())
     for log in diagnosis.logs[:LOGS_MAX]:
         trouble.logs.add(**log._asdict())
+    if job := diagnosis.failed_job:
+        trouble.job_log.namespace, trouble.job_log.name = job.key[1:]
+        trouble.job_log.since_time = job.message.metadata.creationTimestamp.seconds
 
 
 def _restrict_to_volume_nodes(

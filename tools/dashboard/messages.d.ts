@@ -81,6 +81,11 @@ interface ContainerLog {
   container: string;
   previous: boolean;
 }
+interface JobLog {
+  namespace: string;
+  name: string;
+  sinceTime: number;
+}
 interface Trouble {
   pods: string[];
   count: number;
@@ -89,6 +94,7 @@ interface Trouble {
   proposals: Proposal[];
   hints: Proposal[];
   logs: ContainerLog[];
+  jobLog?: JobLog;
 }
 interface WhyReply {
   troubles: Trouble[];

@@ -27,7 +27,7 @@ _SAMPLE_S = WINDOW_S + REPORT_DELAY_S
 
 
 class RequestSample(NamedTuple):
-    """The requests of one series that finished in the period of one report."""
+    """The requests of one series that finished or hung in the period of one report."""
 
     start: float
     end: float
@@ -128,7 +128,7 @@ class SeriesTable:
                 self.overflowed_at = now
                 continue
             series.used_at = now
-            if count:
+            if count or item.hanging:
                 series.add(RequestSample(start, now, count * weight, item))
             if item.in_flight:
                 series.in_flight += item.in_flight

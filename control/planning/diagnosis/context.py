@@ -62,6 +62,8 @@ class Diagnosis:
     """Objects that this one depends on and that the caller may read; they are examined too."""
     summary: str = ""
     """The object's state in one clause, shown when nothing is wrong."""
+    failed_job: CacheEntry | None = None
+    """A Job whose pods are gone, so that only the logs that nodes keep can show the cause."""
 
     def add(self, problem: str, hint: str = "", command: str = "") -> None:
         """Record a problem, and what to do about it."""

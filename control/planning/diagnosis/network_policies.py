@@ -20,6 +20,7 @@ from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis.context import (
     Diagnosis,
     DiagnosisContext,
+    DiagnosisHint,
     format_count,
     format_names,
 )
@@ -146,9 +147,7 @@ def diagnose_configuration(
     if sample and _denies_dns(context, entry, sample[0]):
         diagnosis.add(
             "no policy lets its pods reach the cluster DNS, so they cannot resolve names",
-            "print a policy that allows DNS",
-            f"holdfast why connection pod/{sample[0].key.name} "
-            f"kube-system/service/kube-dns:53/UDP -n {namespace}",
+            *dns_hint(sample[0]),
         )
     return diagnosis
 
@@ -226,9 +225,22 @@ def _denies_dns(context: DiagnosisContext, entry: CacheEntry, pod: CacheEntry) -
     has_rules = policy.spec.egress or network_policy.domain_entries(policy)
     if not has_rules or EGRESS not in policy.spec.policyTypes:
         return False
-    if not context.may("list", network_policy.RESOURCE, namespace):
-        return False
-    policies = context.list(network_policy.RESOURCE, namespace)
+    return context.may("list", network_policy.RESOURCE, namespace) and lacks_dns(context, pod)
+
+
+def dns_hint(pod: CacheEntry) -> DiagnosisHint:
+    """Return the hint for a pod that may not query the cluster DNS."""
+    return DiagnosisHint(
+        "print a policy that allows DNS",
+        f"holdfast why connection pod/{pod.key.name} "
+        f"kube-system/service/kube-dns:53/UDP -n {pod.key.namespace}",
+    )
+
+
+def lacks_dns(context: DiagnosisContext, pod: CacheEntry) -> bool:
+    """Return whether policies, readable or not, keep a pod from querying the cluster DNS."""
+    namespace = pod.key.namespace
+    policies = context.cluster.list(network_policy.RESOURCE, namespace)
     service = context.cluster.get("services", network_policy.DNS_NAMESPACE, "kube-dns")
     address = CLUSTER_DNS_IP if service is None else service.message.spec.clusterIP
     source = connectivity.pod_end(pod.message, namespace_labels(context, namespace))

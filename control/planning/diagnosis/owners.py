@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import cron
 from holdfast.api.kinds.cells import duration
-from holdfast.api.objects import readiness
+from holdfast.api.objects import readiness, terminations
 from holdfast.api.objects.rollouts import ROLLED_BACK
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.planning import event_history, rollouts, workloads
@@ -35,14 +35,17 @@ def owned_pods(context: DiagnosisContext, entry: CacheEntry) -> Iterator[CacheEn
     """Yield a workload's pods that may have a problem, and None for each pod that is skipped.
 
     Each None gives the caller a chance to pause a long search. Succeeded pods are skipped, and a
-    completed Job yields nothing, because its failed pods no longer matter.
+    completed Job yields nothing, because its failed pods no longer matter. Neither do pods that
+    ended with their node, unless that made a Job fail.
     """
     conditions = entry.message.status.conditions
     if context.may("list", "pods", entry.key.namespace) and not (
         readiness.is_true(conditions, "Complete")
     ):
+        replaces_pods = not readiness.is_true(conditions, "Failed")
         for pod in workloads.pods_of(context.cluster, entry):
-            yield None if pod.message.status.phase == "Succeeded" else pod
+            is_replaced = replaces_pods and terminations.ended_with_node(pod.message)
+            yield None if is_replaced or pod.message.status.phase == "Succeeded" else pod
 
 
 def diagnose_workload(
@@ -65,6 +68,8 @@ def diagnose_workload(
         status = message.status
         diagnosis.summary = f"it has {format_count(status.active, 'active pod')}"
         diagnosis.summary += f", and {status.succeeded} succeeded" if status.succeeded else ""
+        if _has_condition(entry, "Failed") and all(pod.is_deleting for pod in pods):
+            diagnosis.failed_job = entry
         return diagnosis
     ready, wanted = _replicas(entry)
     diagnosis.summary = (

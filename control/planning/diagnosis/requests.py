@@ -23,7 +23,7 @@ from holdfast.control.planning.diagnosis.context import (
     format_count,
 )
 from holdfast.control.planning.gateway import failures, gateway_api, ingresses, policies
-from holdfast.control.planning.gateway.failures import RequestFailure
+from holdfast.control.planning.gateway.failures import RequestFailure, RequestSymptom
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -34,6 +34,12 @@ if TYPE_CHECKING:
 
 SHOWN_MAX = 3
 """The most failures that are explained for one object."""
+_SYMPTOMS = {
+    RequestSymptom.UNREACHED: "could not be reached from the gateway",
+    RequestSymptom.REFUSED: "refused the connection, so they may not listen on its targetPort",
+    RequestSymptom.NO_ANSWER: "did not answer in time",
+    RequestSymptom.SERVER_ERROR: "caused server errors (5xx)",
+}
 _SERVERS = (workloads.DEPLOYMENTS, workloads.STATEFUL_SETS, workloads.DAEMON_SETS)
 
 
@@ -123,9 +129,9 @@ class FailingRequests:
             policies.check_backends(context, ports, cause)
         if cause.problems:
             return cause
-        if not failure.controllers[0]:
-            return Diagnosis([f"service/{name} had no ready endpoint"])
-        cause.add(f"the pods of service/{name} answered with server errors (5xx), or not at all")
+        if failure.symptom is RequestSymptom.UNREACHED and not failure.controllers[0]:
+            return Diagnosis([f"service/{name} had no ready endpoint for the gateway"])
+        cause.add(f"the pods of service/{name} {_SYMPTOMS[failure.symptom]}")
         if pod := self._sample_pod(namespace, failure.controllers[0]):
             containers = pod.message.spec.containers
             server = next((item for item in containers if item.ports), containers[0])

@@ -18,6 +18,7 @@ from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import (
     autoscalers,
     backups,
+    deletions,
     federation,
     generic,
     multicluster,
@@ -91,6 +92,7 @@ _BY_RESOURCE: Mapping[str, Examination] = {
         autoscalers.diagnose_autoscaler, configuration=autoscalers.diagnose_configuration
     ),
     slo.RESOURCE: Examination(objectives.diagnose, configuration=objectives.diagnose_configuration),
+    deletions.NAMESPACES: Examination(deletions.diagnose_namespace),
     "nodes": Examination(nodes.node, nodes.stranded_pods),
     "peernodes.holdfast.dev": Examination(peer_nodes.diagnose),
     eviction.RESOURCE: Examination(policies.disruption_budget, policies.covered_pods),

@@ -8,13 +8,15 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections import Counter
+from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api.objects.gateway import STALLED_MS
 from holdfast.control.planning.gateway.wording import owner_key
 from holdfast.control.store.commands import Key
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from holdfast.api.rpc.v1.traffic_pb2 import SeriesReport
     from holdfast.control.gateway.metrics.series import RequestSample, RequestSeries, SeriesTable
@@ -26,7 +28,16 @@ IDLE_S = 30.0
 """If no request follows, how long the last ones count, so that a user has time to ask why."""
 FAILED_MIN, FAILED_SHARE_MIN = 2, 0.01
 """Fewer failures than either of these are ignored, unless no request succeeded."""
-_SERVER_ERROR = 5
+_UPGRADE, _SERVER_ERROR = 1, 5
+
+
+class RequestSymptom(StrEnum):
+    """How a request failed."""
+
+    UNREACHED = "Unreached"
+    REFUSED = "Refused"
+    NO_ANSWER = "NoAnswer"
+    SERVER_ERROR = "ServerError"
 
 
 class RequestFailure(NamedTuple):
@@ -37,6 +48,8 @@ class RequestFailure(NamedTuple):
     """None if the gateway responded without choosing a backend."""
     total: int
     failed: int
+    symptom: RequestSymptom
+    """How most of them failed."""
     controllers: tuple[str, ...]
     """The controllers of the pods that were chosen for the failed requests, the worst first.
 
@@ -63,28 +76,62 @@ def _last_samples(group: Sequence[RequestSeries], now: float) -> list[RequestSam
     samples = [series.last_sample for series in group if series.last_sample]
     end = max([now - IDLE_S, *(sample.end for sample in samples)])
     last = [sample for sample in samples if sample.end == end]
-    return last if all(_failed(item.report) == _total(item.report) for item in last) else []
+    return [] if any(_succeeded(sample.report) for sample in last) else last
 
 
 def _evaluate(samples: Sequence[RequestSample]) -> RequestFailure | None:
-    failing = [sample for sample in samples if _failed(sample.report)]
+    failing = [sample for sample in samples if _failed(sample.report) or sample.report.hanging]
     if not failing:
         return None
+    succeeded = sum(_succeeded(sample.report) for sample in samples)
     by_controller: Counter[str] = Counter()
+    by_symptom: Counter[RequestSymptom] = Counter()
     for sample in failing:
-        by_controller[sample.report.controller] += _failed(sample.report)
-    failed, total = by_controller.total(), sum(_total(sample.report) for sample in samples)
-    if failed < min(total, max(FAILED_MIN, FAILED_SHARE_MIN * total)):
+        symptoms = _symptoms(sample.report, counts_timeouts=not succeeded)
+        by_controller[sample.report.controller] += symptoms.total()
+        by_symptom += symptoms
+    last = max(failing, key=lambda sample: sample.end)
+    report = last.report
+    if not (by_symptom or succeeded):  # Nothing new has happened, but requests still hang.
+        by_controller[report.controller] = by_symptom[RequestSymptom.NO_ANSWER] = report.hanging
+    failed = by_symptom.total()
+    if succeeded and failed < max(FAILED_MIN, FAILED_SHARE_MIN * (failed + succeeded)):
         return None
-    first = failing[0].report
+    service = Key("services", report.service_namespace, report.service)
     return RequestFailure(
-        route=owner_key(first.route),
-        service=Key("services", first.service_namespace, first.service) if first.service else None,
-        total=total,
+        route=owner_key(report.route),
+        service=service if report.service else None,
+        total=failed + succeeded,
         failed=failed,
-        controllers=tuple(name for name, _ in by_controller.most_common()),
-        last_failed_at=max(sample.end for sample in failing),
+        symptom=by_symptom.most_common(1)[0][0],
+        controllers=tuple(name for name, count in by_controller.most_common() if count),
+        last_failed_at=last.end,
     )
+
+
+def _symptoms(report: SeriesReport, *, counts_timeouts: bool) -> Counter[RequestSymptom]:
+    """Count a report's failures. A request that hangs counts as soon as it stalls.
+
+    Its timeout can come a minute after the application has recovered, so that counts only with
+    `counts_timeouts`.
+    """
+    delivered = _failed(report) - report.unreached - report.refused
+    slow = _stalled(report.by_duration_ms) - _stalled(report.succeeded_by_latency_ms)
+    timeouts = max(0, min(delivered, slow - report.by_status_class.get(_UPGRADE, 0)))
+    unanswered = max(timeouts, report.abandoned)
+    hangs = min(report.stalled, report.hanging)
+    return Counter(
+        {
+            RequestSymptom.UNREACHED: report.unreached,
+            RequestSymptom.REFUSED: report.refused,
+            RequestSymptom.NO_ANSWER: hangs + unanswered - (0 if counts_timeouts else timeouts),
+            RequestSymptom.SERVER_ERROR: delivered - unanswered,
+        }
+    )
+
+
+def _stalled(by_duration_ms: Mapping[int, int]) -> int:
+    return sum(count for ms, count in by_duration_ms.items() if ms >= STALLED_MS)
 
 
 def _failed(report: SeriesReport) -> int:
@@ -93,5 +140,5 @@ def _failed(report: SeriesReport) -> int:
     return report.failed
 
 
-def _total(report: SeriesReport) -> int:
-    return sum(report.by_status_class.values())
+def _succeeded(report: SeriesReport) -> int:
+    return sum(report.by_status_class.values()) - _failed(report) - report.cancelled

@@ -64,8 +64,7 @@ def diagnose_gateway(
         entrances.check_entrance(context, entrances.GatewayEntrance(entry.key), ports, diagnosis)
     if not diagnosis.problems:
         _add_conditions(status, ("Programmed",), "it", diagnosis)
-    for listener in listeners:
-        _check_certificates(context, entry.key.namespace, listener, diagnosis)
+    check_certificates(context, entry, diagnosis)
     issuance.check_issuance(context, entry, diagnosis)
     addresses = format_names(address["value"] for address in status.get("addresses", ()))
     routes = sum(listener.get("attachedRoutes", 0) for listener in status.get("listeners", ()))
@@ -221,12 +220,30 @@ def _add_conditions(
                 diagnosis.add(problem, _HINTS.get(reason, ""))
 
 
+def check_certificates(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """Report the certificates of a served Gateway that are expired or are for other hosts."""
+    for listener in spec_of(entry).get("listeners", ()) if _is_ours(context, entry) else ():
+        _check_certificates(context, entry.key.namespace, listener, diagnosis)
+
+
+def check_certificate_references(entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """Report the listeners of a Gateway whose Secrets are missing, unusable or not permitted."""
+    for listener in content_of(entry.message).get("status", {}).get("listeners", ()):
+        reasons = {condition["reason"] for condition in listener.get("conditions", ())}
+        if reasons & {"InvalidCertificateRef", "RefNotPermitted"}:
+            subject = f'its listener "{listener["name"]}"'
+            _add_conditions(listener, ("ResolvedRefs",), subject, diagnosis)
+
+
 def _check_certificates(
     context: DiagnosisContext, namespace: str, listener: Tree, diagnosis: Diagnosis
 ) -> None:
     usable = []
     for reference in listener.get("tls", {}).get("certificateRefs", ()):
-        secret = context.get("secrets", reference.get("namespace") or namespace, reference["name"])
+        secret_namespace = reference.get("namespace") or namespace
+        # Every client receives the certificate, unless it needs a ReferenceGrant that is missing.
+        view = context.cluster if secret_namespace == namespace else context
+        secret = view.get("secrets", secret_namespace, reference["name"])
         if secret is None:
             return  # it is missing, which the status says, or it might be the right one
         with contextlib.suppress(certificates.UnusableSecretError):

@@ -38,7 +38,7 @@ _HINTS = {
 
 def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry]) -> Diagnosis:
     """Check an Ingress's class, hosts, address, certificates and backends."""
-    ingress, namespace = entry.message, entry.key.namespace
+    ingress = entry.message
     if not queries.is_served(context.cluster, ingress):
         diagnosis = services.diagnose_ingress(context, entry, pods)
         if not ingress.status.loadBalancer.ingress:
@@ -47,17 +47,27 @@ def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheE
     diagnosis, entrance = Diagnosis(), entrances.GatewayEntrance()
     add_problems(context, entry, diagnosis)
     entrances.check_entrance(context, entrance, frontends.PORTS, diagnosis)
-    secrets = claims.tls_secrets(ingress, parse_options(ingress))
-    for host, name in [*secrets.items()][:PROBLEMS_MAX]:
-        if secret := context.get("secrets", namespace, name):
-            with contextlib.suppress(certificates.UnusableSecretError):  # it is reported above
-                certificate = certificates.serving_certificate(secret.message)
-                entrances.check_certificates([certificate], host, context.now, diagnosis)
+    check_certificates(context, entry, diagnosis)
     issuance.check_issuance(context, entry, diagnosis)
     policies.check_backends(context, backends_of(entry), diagnosis)
     diagnosis.summary = f"it is served at {format_names(entrance.exposure(context).addresses)}"
-    generic.add_warnings(context, entry, diagnosis, explained=list(IngressReason))
+    outdated = () if diagnosis.problems else (frontends.NO_ADDRESS, frontends.NOT_SERVED)
+    generic.add_warnings(context, entry, diagnosis, explained=[*IngressReason, *outdated])
     return diagnosis
+
+
+def check_certificates(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """Report the certificates of a served Ingress that are expired or are for other hosts.
+
+    The caller need not be allowed to read their Secrets, because every client receives them.
+    """
+    ingress, namespace = entry.message, entry.key.namespace
+    secrets = claims.tls_secrets(ingress, parse_options(ingress))
+    for host, name in [*secrets.items()][:PROBLEMS_MAX]:
+        if secret := context.cluster.get("secrets", namespace, name):
+            with contextlib.suppress(certificates.UnusableSecretError):  # see `add_problems`
+                certificate = certificates.serving_certificate(secret.message)
+                entrances.check_certificates([certificate], host, context.now, diagnosis)
 
 
 def backends_of(entry: CacheEntry) -> Iterator[tuple[str, str, int | str]]:

@@ -19,8 +19,8 @@ from holdfast.api.objects import configuration, readiness, slo
 from holdfast.api.objects.storage import claims, moves, restores, snapshots
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.cache.indexes import NODE
+from holdfast.control.planning.diagnosis import deletions, objectives, signals, volume_moves
 from holdfast.control.planning.diagnosis import nodes as node_diagnosis
-from holdfast.control.planning.diagnosis import objectives, signals, volume_moves
 from holdfast.control.planning.diagnosis import pods as pod_diagnosis
 from holdfast.control.planning.diagnosis.context import Diagnosis
 from holdfast.control.planning.overview import applications, backups, faults, nodes, traffic
@@ -165,6 +165,9 @@ async def _find_problems(scope: OverviewScope, reply: wire.ProblemsReply) -> lis
     async for entry, condition in backups.failures(scope):
         since, summary = condition.lastTransitionTime.seconds, condition.reason
         problems.append(_ListedProblem(_Severity.PARTIAL, entry, summary, since, condition.message))
+    reported = {problem.entry.key for problem in problems}
+    reported.update(pod.key for pods in groups.values() for pod in pods.failing)
+    problems += await _deletion_problems(scope, reported)
     return problems + await _objective_problems(scope, {state.entry.key for state in degraded})
 
 
@@ -294,6 +297,9 @@ async def _traffic_problems(
             state, cause, _ = traffic.route_state(scope.readiness, entry)
             if state is ReadinessState.FAILED:
                 problems.append(_ListedProblem(_Severity.TRAFFIC, entry, "Not served", 0, cause))
+            elif cause := traffic.certificate_fault(scope.readiness, entry):
+                summary = traffic.BAD_CERTIFICATE
+                problems.append(_ListedProblem(_Severity.TRAFFIC, entry, summary, 0, cause))
     async for entry, summary, cause in service_faults(scope):
         problems.append(_ListedProblem(_Severity.TRAFFIC, entry, summary, 0, cause))
     return problems
@@ -315,6 +321,25 @@ async def _request_problems(
             explained.update(failures)
             summary, cause = traffic.REQUESTS_FAIL, scope.requests.describe(failures[0])
             problems.append(_ListedProblem(_Severity.TRAFFIC, entry, summary, 0, cause))
+    return problems
+
+
+async def _deletion_problems(scope: OverviewScope, reported: set[Key]) -> list[_ListedProblem]:
+    """List the stuck deletions of objects not yet reported. A namespace stands for its contents."""
+    problems, stuck_namespaces = [], set()
+    for key, entry in sorted(scope.tracker.deleting.items(), key=lambda item: item[0].namespace):
+        await scope.slices.pause()
+        is_namespace = key.resource == deletions.NAMESPACES
+        if is_namespace:
+            is_included = scope.namespace in ("", key.name) and scope.caller.may_read(*key)
+        else:
+            is_included = scope.includes(key.resource, key.namespace)
+        if not is_included or key in reported or key.namespace in stuck_namespaces:
+            continue
+        if stuck := deletions.stuck_deletion(scope.readiness, entry):
+            problems.append(_ListedProblem(_Severity.PARTIAL, entry, "Terminating", *stuck))
+            if is_namespace:
+                stuck_namespaces.add(key.name)
     return problems
 
 

@@ -1,6 +1,6 @@
-"""Tracks the pods and Events that may indicate a problem, and wakes the streams of summaries.
+"""Tracks the objects that may indicate a problem, and wakes the streams of summaries.
 
-The first watcher scans all pods and Events once. After that, a commit only records which of them
+The first watcher scans all objects once. After that, a commit only records which of them
 changed, and the next summary looks at those. Everything is dropped once nobody watches for a while.
 """
 
@@ -46,13 +46,15 @@ _WATCHED = frozenset(
 
 
 class SuspectTracker:
-    """The suspect pods and Events of the whole cluster, shared by all streams."""
+    """The suspect objects of the whole cluster, shared by all streams."""
 
     def __init__(self, cache: Cache) -> None:
         self.pods: dict[Key, CacheEntry] = {}
         """The pods for which `faults.is_suspect` holds."""
         self.events: dict[Key, CacheEntry] = {}
         """The Events that report a fault which no status shows."""
+        self.deleting: dict[Key, CacheEntry] = {}
+        """The objects of any kind that are being deleted."""
         self._cache = cache
         self._watchers: dict[asyncio.Event, str] = {}
         self._changed: set[Key] = set()
@@ -82,11 +84,11 @@ class SuspectTracker:
                 self._linger = loop.call_later(LINGER_S, self._stop)
 
     async def sync(self, now: float) -> None:
-        """Bring `pods` and `events` up to date. Call it only inside `watch`."""
+        """Bring `pods`, `events` and `deleting` up to date. Call it only inside `watch`."""
         async with self._lock:
             slices = Slices()
             while self._scanned != (generation := self._generation):
-                for resource in _TRACKED:
+                for resource in [*self._cache.resources()]:
                     await self._scan(resource, now, slices)
                 self._scanned = generation
             # Later changes wait for the next call, so that this one ends under any write load.
@@ -99,7 +101,9 @@ class SuspectTracker:
         after = None
         while page := self._cache.list(resource, after=after, limit=_PAGE):
             for entry in page:
-                self._update(entry.key, entry, now)
+                self._update_deleting(entry.key, entry)
+                if resource in _TRACKED:
+                    self._update(entry.key, entry, now)
             after = page[-1].key
             await slices.pause()
 
@@ -114,12 +118,18 @@ class SuspectTracker:
         else:
             self.events.pop(key, None)
 
+    def _update_deleting(self, key: Key, entry: CacheEntry | None) -> None:
+        if entry is not None and entry.is_deleting:
+            self.deleting[key] = entry
+        else:
+            self.deleting.pop(key, None)
+
     def _stop(self) -> None:
         self._linger = None
         self._forget()
 
     def _forget(self) -> None:
-        self.pods, self.events, self._changed = {}, {}, set()
+        self.pods, self.events, self.deleting, self._changed = {}, {}, {}, set()
         self._generation += 1
 
     def _on_commit(self, changes: Sequence[Change], updates: list[CacheUpdate]) -> None:
@@ -128,6 +138,7 @@ class SuspectTracker:
         namespaces = set()
         for change, update in zip(changes, updates, strict=True):
             key, entry = change.key, update.new or update.old
+            self._update_deleting(key, update.new)
             if key.resource == "events":
                 if entry is None or entry.message.reason not in signals.REASONS:
                     continue

@@ -11,13 +11,16 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.objects import gateway, intorstring, load_balancer_pool, readiness
 from holdfast.api.objects.ingress.classes import INGRESSES
+from holdfast.api.objects.ingress.problems import IngressReason
 from holdfast.api.objects.references import selects
 from holdfast.api.objects.service_proxy import PROXY_NAME_LABEL
 from holdfast.api.rpc.v1.resources_pb2 import WaitTarget
 from holdfast.control.cache.indexes import SERVICE
 from holdfast.control.controllers.gateway.gateway_api.objects import ROUTES
+from holdfast.control.controllers.gateway.ingress import queries
 from holdfast.control.planning.diagnosis import services
 from holdfast.control.planning.diagnosis.context import Diagnosis
+from holdfast.control.planning.gateway import gateway_api, ingresses, issuance
 from holdfast.control.planning.readiness import table
 from holdfast.control.planning.readiness.context import (
     ObjectReadiness,
@@ -32,6 +35,9 @@ if TYPE_CHECKING:
 
 ROUTING = (INGRESSES, *ROUTES, gateway.GATEWAYS)
 REQUESTS_FAIL = "Requests fail"
+BAD_CERTIFICATE = "Invalid certificate"
+ISSUANCE_S = 120.0
+"""How long a new Ingress or Gateway may wait for its certificates."""
 SAMPLE_MAX = 3
 """The most pods of a Service whose ports are compared with its own."""
 
@@ -95,3 +101,21 @@ def route_state(context: ReadinessContext, entry: CacheEntry) -> ObjectReadiness
     ):
         return in_progress(result.reason)
     return result
+
+
+def certificate_fault(context: ReadinessContext, entry: CacheEntry) -> str:
+    """Return why clients reject a certificate of an Ingress or a Gateway, or ""."""
+    caller, message, diagnosis = context.caller, entry.message, Diagnosis()
+    is_due = context.has_lasted(message.metadata.creationTimestamp.seconds, ISSUANCE_S)
+    if entry.key.resource == gateway.GATEWAYS:
+        gateway_api.check_certificates(caller, entry, diagnosis)
+        if is_due:
+            gateway_api.check_certificate_references(entry, diagnosis)
+    elif entry.key.resource == INGRESSES and queries.is_served(caller.cluster, message):
+        ingresses.check_certificates(caller, entry, diagnosis)
+        if is_due and message.spec.tls:
+            reasons = [IngressReason.INVALID_CERTIFICATE]
+            ingresses.add_problems(caller, entry, diagnosis, reasons=reasons)
+    if diagnosis.problems:
+        issuance.check_issuance(caller, entry, diagnosis)
+    return "; ".join(diagnosis.problems)

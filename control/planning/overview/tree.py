@@ -105,10 +105,7 @@ class _TreeBuilder:
             async for route in scope.entries(resource):
                 backends, urls = _targets(route)
                 if not backends.isdisjoint(routes) and len(self._reply.items) < RELATED_MAX:
-                    state, reason, _ = traffic.route_state(scope.readiness, route)
-                    if scope.requests.of(route.key) and state is not ReadinessState.FAILED:
-                        state, reason = ReadinessState.FAILED, traffic.REQUESTS_FAIL
-                    position = self._add(route.key, _HEALTH[state], reason or "Served", (), urls)
+                    position = self._add(route.key, *self._route_health(route), (), urls)
                     for name in backends.intersection(routes):
                         routes[name].append(position)
         positions = []
@@ -116,6 +113,15 @@ class _TreeBuilder:
             await scope.slices.pause()
             positions.append(self._add_service(service, routes[service.key.name]))
         return positions
+
+    def _route_health(self, route: CacheEntry) -> tuple[HealthState, str]:
+        state, reason, _ = traffic.route_state(self._scope.readiness, route)
+        if state is not ReadinessState.FAILED:
+            if traffic.certificate_fault(self._scope.readiness, route):
+                return HealthState.DEGRADED, traffic.BAD_CERTIFICATE
+            if self._scope.requests.of(route.key):
+                return HealthState.DEGRADED, traffic.REQUESTS_FAIL
+        return _HEALTH[state], reason or "Served"
 
     def _add_service(self, entry: CacheEntry, parents: Sequence[int]) -> int:
         scope, spec = self._scope, entry.message.spec

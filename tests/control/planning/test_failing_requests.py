@@ -111,6 +111,26 @@ async def test_rare_and_old_failures_are_ignored(
     await shop.assert_all_say("through ingress/shop failed", is_failing)
 
 
+@pytest.mark.parametrize(
+    ("field", "cause"),
+    [("unreached", "not be reached"), ("refused", "refused"), ("abandoned", "did not answer")],
+)
+async def test_the_symptom_is_named(shop: MeasuredWorld, field: str, cause: str) -> None:
+    shop.report(5, 3, **{field: 2})
+    await shop.assert_all_say(cause)
+
+
+async def test_a_hang_is_reported_before_its_timeout_and_not_after_recovery(
+    shop: MeasuredWorld,
+) -> None:
+    for second in range(10):
+        shop.report(0, 0, stalled=0 if second else 4, hanging=4)
+        assert "4 of 4 requests" in await shop.why(DEPLOYMENTS, "web")
+    await shop.assert_all_say("did not answer")
+    shop.report(9, 4, by_duration_ms={20: 9, 60_000: 4})
+    await shop.assert_all_say("failed", 0)
+
+
 async def test_a_policy_that_blocks_the_gateway_is_the_cause(shop: MeasuredWorld) -> None:
     await shop.create(network_policy.RESOURCE, named("deny"))
     shop.report(0, 3)
@@ -119,7 +139,7 @@ async def test_a_policy_that_blocks_the_gateway_is_the_cause(shop: MeasuredWorld
 
 async def test_requests_that_find_no_pod_concern_the_workload(shop: MeasuredWorld) -> None:
     await shop.change(DEPLOYMENTS, "web", lambda web: setattr(web.spec, "replicas", 0))
-    shop.report(0, 3, controller="")
+    shop.report(0, 3, controller="", unreached=3)
     await shop.assert_all_say("service/web had no ready endpoint")
 
 

@@ -55,6 +55,7 @@ from tests.control.controllers.world import ADMIN
 from tests.control.gateway.objects import add_gateway_node, annotate, label_node
 from tests.control.networkpolicy.model import GATEWAY_PEER
 from tests.control.planning.test_connections import named, only_default
+from tests.control.planning.test_diagnosis import report
 from tests.control.planning.test_plan import creation, dependencies, plan, workload
 
 URL = "http://shop.example/"
@@ -230,6 +231,12 @@ async def test_the_way_in_is_checked(shop: ExplainedWorld) -> None:
         assert "no gateway accepts connections" in text.splitlines()[0]
         assert "holdfast label node NAME" in text
     assert "holdfast-ingress" not in await shop.ask(permits=only_default)
+
+
+async def test_a_warning_about_the_address_ends_when_there_is_one(shop: ExplainedWorld) -> None:
+    await shop.add(ingress("shop"))
+    await report(shop, shop.all(INGRESSES)[0], "NoAddress", "The Service has no address.")
+    assert "no problems found" in await shop.why(INGRESSES, "shop")
 
 
 async def test_a_wait_gets_no_advice_on_the_address_that_it_does_not_need(

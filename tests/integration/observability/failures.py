@@ -18,6 +18,7 @@ from typing import Any
 
 import psutil
 
+from tests.control.controllers.gateway.ingress.cluster import key_pair
 from tests.machines.light.clusters import Cluster
 
 NAMESPACE = "failures"
@@ -91,6 +92,37 @@ def _break_configuration(lab: Cluster) -> None:
     lab.holdfast("patch", "configmap/settings", "-n", NAMESPACE, "-p", '{"data":{"MODE":"fsat"}}')
 
 
+def _ingress(name: str, service: str, **spec: Any) -> Manifest:
+    backend = {"service": {"name": service, "port": {"number": 80}}}
+    paths = [{"path": "/", "pathType": "Prefix", "backend": backend}]
+    rules = [{"host": f"{name}.example", "http": {"paths": paths}}]
+    return _object(_NETWORKING, "Ingress", name, spec={"rules": rules, **spec})
+
+
+def _isolation(name: str, app: str, direction: str) -> Manifest:
+    spec = {"podSelector": {"matchLabels": {"app": app}}, "policyTypes": [direction]}
+    return _object(_NETWORKING, "NetworkPolicy", name, spec=spec)
+
+
+def _visited(name: str, handler: str) -> list[Manifest]:
+    """Return a server with a CGI script, which keeps requesting itself through the gateway."""
+    script = (
+        f"mkdir /tmp/cgi-bin; printf '#!/bin/sh\\n{handler}' >/tmp/cgi-bin/page; "
+        "chmod +x /tmp/cgi-bin/page; httpd -p 8080 -h /tmp; while sleep 1; do "
+        f"timeout 8 wget -q -O /dev/null --header 'Host: {name}.example' "
+        "http://holdfast-ingress.kube-system/cgi-bin/page; done"
+    )
+    return [_deployment(name, command=_shell(script)), _service(name, name), _ingress(name, name)]
+
+
+def _delete_held_namespace(lab: Cluster) -> None:
+    held = _object("v1", "ConfigMap", "held")
+    held["metadata"]["finalizers"] = ["example.com/never"]
+    lab.holdfast("create", "namespace", "abandoned")
+    lab.holdfast("create", "-n", "abandoned", "-f", "-", stdin=json.dumps(held))
+    lab.holdfast("delete", "namespace", "abandoned", "--wait=false")
+
+
 def _signal_agent(lab: Cluster, number: int) -> None:
     for pid in lab.pids("holdfast.node"):
         if LOST_NODE in psutil.Process(pid).cmdline():
@@ -99,8 +131,12 @@ def _signal_agent(lab: Cluster, number: int) -> None:
 
 _DATA = [{"name": "data", "mountPath": "/data"}]
 _NETWORKING = "networking.k8s.io/v1"
-_MISSING_BACKEND = {"service": {"name": "gone", "port": {"number": 80}}}
-_PATHS = [{"path": "/", "pathType": "Prefix", "backend": _MISSING_BACKEND}]
+_CERTIFICATE = {key: pem.decode() for key, pem in key_pair("blog.example").items()}
+_MIGRATION = _deployment("migrate", command=_shell("echo table $((6 * 7)) is missing; exit 3"))
+_FAILING_JOB = {
+    "backoffLimit": 1,
+    "template": {"spec": {**_MIGRATION["spec"]["template"]["spec"], "restartPolicy": "OnFailure"}},
+}
 _NAMESPACES = {
     NAMESPACE: {},
     "limited": {},
@@ -280,14 +316,56 @@ FAILURES = (
         "Ingress to a missing Service",
         "ingress/no-backend",
         ("Service", "gone"),
+        [_ingress("no-backend", "gone")],
+    ),
+    EverydayFailure(
+        "server errors",
+        "deployment/erring",
+        ("through ingress/erring failed", "server errors"),
+        _visited("erring", "echo HTTP/1.0 500 Error; echo"),
+    ),
+    EverydayFailure(
+        "no answer",
+        "deployment/hanging",
+        ("through ingress/hanging failed", "did not answer"),
+        _visited("hanging", "sleep 30"),
+    ),
+    EverydayFailure(
+        "blocked gateway",
+        "deployment/walled",
+        ("through ingress/walled failed", "NetworkPolicy denies the gateway"),
+        [_isolation("wall", "walled", "Ingress"), *_visited("walled", "echo")],
+    ),
+    EverydayFailure(
+        "blocked DNS",
+        "deployment/no-dns",
+        ("cannot resolve names", "no-egress"),
         [
-            _object(
-                _NETWORKING,
-                "Ingress",
-                "no-backend",
-                spec={"rules": [{"host": "shop.example", "http": {"paths": _PATHS}}]},
-            )
+            _isolation("no-egress", "no-dns", "Egress"),
+            _deployment("no-dns", command=_shell("while sleep 2; do nslookup web; done")),
         ],
+    ),
+    EverydayFailure(
+        "wrong certificate",
+        "ingress/secure",
+        ("the certificate is for blog.example, not for secure.example",),
+        [
+            _object("v1", "Secret", "blog", stringData=_CERTIFICATE),
+            _ingress("secure", "web", tls=[{"hosts": ["secure.example"], "secretName": "blog"}]),
+        ],
+    ),
+    EverydayFailure(
+        "failed Job",
+        "job/migrate",
+        ("backoff limit",),
+        [_object("batch/v1", "Job", "migrate", spec=_FAILING_JOB)],
+    ),
+    EverydayFailure(
+        "stuck namespace",
+        "namespace/abandoned",
+        ("configmap/held", "example.com/never"),
+        action=_delete_held_namespace,
+        namespace="",
     ),
     EverydayFailure(
         "lost node",

@@ -44,6 +44,10 @@ def test_why_names_the_root_cause(lab: Cluster, failure: EverydayFailure) -> Non
         time.sleep(failures.POLL_S)
 
 
+def test_a_failed_job_shows_the_log_of_its_deleted_pod(lab: Cluster) -> None:
+    until(lambda: "| table 42" in lab.holdfast("why", "job/migrate", "-n", NAMESPACE), "the log")
+
+
 def test_each_root_cause_is_listed_once_and_the_lost_node_first(lab: Cluster) -> None:
     expected = sorted(failure.path for failure in FAILURES)
     until(lambda: sorted(failures.listed_causes(lab)) == expected, "exactly the failures")
@@ -59,6 +63,8 @@ def test_the_first_page_of_the_dashboard_names_each_root_cause(lab: Cluster) -> 
             for text in failure.cause:
                 expect(header.filter(has_text=text), failure.title).to_have_count(1)
         tab.inspect("failures")
+        tab.page.get_by_role("link", name="migrate", exact=True).first.click()
+        expect(tab.page.get_by_text("table 42 is missing").first).to_be_visible()
 
 
 def test_a_viewer_gets_the_problems_of_one_namespace(lab: Cluster) -> None:

@@ -9,6 +9,7 @@ import { dateAndTime, plainText, plural, sentence, timeOfDay } from "../ui/forma
 import { Icon } from "../ui/icons.js";
 import { Card } from "../ui/layout.js";
 import { html } from "../vendor/core.js";
+import { useLogLines } from "./log-lines.js";
 
 const REFRESH_MS = 5_000;
 const LOG_LINES = 6;
@@ -44,7 +45,8 @@ export function Diagnosis({ reply: { chain, troubles, others } }) {
 }
 
 /** @param {{trouble: Trouble}} props */
-function TroubleSteps({ trouble: { pods, count, sentences, obstacles, proposals, hints, logs } }) {
+function TroubleSteps({ trouble }) {
+  const { pods, count, sentences, obstacles, proposals, hints, logs, jobLog } = trouble;
   const unnamed = count - pods.length;
   return html`
     <li>
@@ -60,6 +62,7 @@ function TroubleSteps({ trouble: { pods, count, sentences, obstacles, proposals,
       </div>
     </li>
     ${logs.map((log) => may("get", "pods/log", log.namespace, log.pod) && html`<${LastLines} log=${log} />`)}
+    ${jobLog && may("get", "pods/log", jobLog.namespace) && html`<${JobLines} log=${jobLog} />`}
     ${[...proposals, ...hints].map(
       ({ text, lines }) => html`
       <li>
@@ -94,6 +97,22 @@ function LastLines({ log: { namespace, pod, container, previous } }) {
       <div>
         <div class="chain-change"><p>Last log lines of container ${container}</p><a href=${objectHref(target, { tab: "logs" })}>All logs</a></div>
         ${error ? html`<p class="muted">${sentence(error.message)}</p>` : html`<pre class="code">${plainText(data).trimEnd()}</pre>`}
+      </div>
+    </li>
+  `;
+}
+
+/** The last lines of a Job whose pods are gone. @param {{log: JobLog}} props */
+function JobLines({ log }) {
+  const request = { ...log, resource: "jobs.batch", tailLines: LOG_LINES };
+  const { lines, error } = useLogLines(request, Infinity);
+  if (lines.length === 0 && !error) return null;
+  return html`
+    <li>
+      <span class="chain-mark"><${Icon} name="logs" /></span>
+      <div>
+        <p>Last log lines of Job ${log.name}</p>
+        ${error ? html`<p class="muted">${sentence(error.message)}</p>` : html`<pre class="code">${lines.map((line) => line.text).join("\n")}</pre>`}
       </div>
     </li>
   `;

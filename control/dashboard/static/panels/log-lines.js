@@ -22,7 +22,7 @@ const emptyBuffer = () => ({ lines: [], dropped: 0, warnings: [], caughtUp: fals
 
 /**
  * Search logs. After a lost connection, the search starts again.
- * @param {object} request A LogSearchRequest without its start time and its limit.
+ * @param {object} request A LogSearchRequest. Its start time and its limit are optional.
  * @param {number} periodS
  */
 export function useLogLines(request, periodS) {
@@ -42,7 +42,7 @@ export function useLogLines(request, periodS) {
     const sinceTime = Math.max(Date.now() / 1000 - periodS, 0);
     const call = {
       method: "LogSearch/Search",
-      request: { ...request, sinceTime, tailLines: LINES_MAX },
+      request: { sinceTime, tailLines: LINES_MAX, ...request },
     };
     const subscription = subscribe(
       { call },

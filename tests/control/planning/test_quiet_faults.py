@@ -1,0 +1,131 @@
+"""Test the faults that no pod's status shows, and the stops that are no faults."""
+
+from __future__ import annotations
+
+import pytest
+
+from holdfast.api.objects import network_policy
+from holdfast.control.controllers.namespace import NamespaceController
+from holdfast.control.registry import Intent, IntentVerb
+from tests.control.controllers.gateway.gateway_api.cluster import terminating
+from tests.control.controllers.gateway.ingress.cluster import ingress, key_pair
+from tests.control.planning.test_connections import named
+from tests.control.planning.test_diagnosis import (
+    ago,
+    named_manifest,
+    report,
+    set_status,
+    why,
+    why_reply,
+)
+from tests.control.planning.test_gateway import TLS, ExplainedWorld, populate
+from tests.control.planning.test_overview import (
+    DEPLOYMENTS,
+    HEALTHY,
+    JOB_SPEC,
+    VIEWER,
+    OverviewLab,
+    allow_viewer,
+    with_web,
+)
+
+CENTURY_S = 100 * 365 * 86400
+
+
+@pytest.mark.parametrize("subject", ["Ingress/shop", "Gateway/main"])
+async def test_a_missing_wrong_or_expired_certificate_is_listed(subject: str) -> None:
+    world = ExplainedWorld()
+    await world.install()
+    await populate(world)
+    if subject == "Ingress/shop":
+        await world.add(ingress("shop", tls=TLS))
+    else:
+        await world.gateway(terminating("tls", hostname="shop.example"))
+
+    async def cause(age_s: float) -> str:
+        await world.idle()
+        return (await OverviewLab(world, age_s).causes()).get(subject, "")
+
+    assert not await cause(20), "an issuer has time to create the Secret"
+    assert "Secret" in await cause(200)
+    await world.secret("tls", key_pair("blog.example"))
+    assert "the certificate is for blog.example, not for shop.example" in await cause(20)
+    await world.secret("tls", key_pair())
+    assert not await cause(200)
+    assert "the certificate for shop.example expired on" in await cause(CENTURY_S)
+
+
+async def test_a_stuck_deletion_is_listed_once_with_its_finalizer() -> None:
+    world = await with_web(HEALTHY)
+    world.start(NamespaceController())
+    await allow_viewer(world)
+    await world.create("namespaces", {"metadata": {"name": "old"}})
+    for namespace in ("default", "old"):
+        metadata = {"name": namespace, "namespace": namespace, "finalizers": ["a.example/never"]}
+        await world.create("configmaps", {"metadata": metadata})
+    await world.do(Intent(IntentVerb.DELETE, "configmaps", "default", "default"))
+    lab = OverviewLab(world)
+    assert await lab.causes() == {}
+    await world.do(Intent(IntentVerb.DELETE, "namespaces", "", "old"))
+    await world.settle(agents=False)
+    lab.age_s = 90
+    causes = await lab.causes()
+    assert [*causes] == ["Namespace/old", "ConfigMap/default"]
+    for text in (causes["Namespace/old"], await why(world, "namespaces", "old")):
+        assert "configmap/old waits for these finalizers: a.example/never" in text
+    assert [*await lab.causes(VIEWER)] == ["ConfigMap/default"]
+    await world.change("configmaps", "default", lambda held: held.metadata.ClearField("finalizers"))
+    assert await lab.causes(VIEWER) == {}
+
+
+async def test_denied_dns_is_listed_until_a_policy_allows_it() -> None:
+    world = await with_web(HEALTHY, 1)
+    (client,), lab = world.all("pods"), OverviewLab(world)
+    await world.create(network_policy.RESOURCE, named("closed", policyTypes=["Egress"]))
+    assert await lab.causes() == {}, "a pod that looks up no name needs no DNS"
+    message = (
+        f"Denied a connection from pod default/{client.metadata.name} to 10.96.0.10 on UDP port "
+        "53: no egress rule of NetworkPolicy default/closed allows it"
+    )
+    await report(world, client, "NetworkPolicyDenied", message, age_s=0)
+    await world.create(network_policy.RESOURCE, named("unrelated"))
+    cause = "it cannot resolve names: no egress rule of NetworkPolicy closed allows DNS"
+    assert await lab.causes() == {"Deployment/web": cause}
+    dns = [{"ports": [{"port": 53, "protocol": "UDP"}]}]
+    await world.create(network_policy.RESOURCE, named("dns", egress=dns))
+    assert await lab.causes() == {}
+
+
+async def test_a_denial_ends_with_the_deletion_of_its_policy() -> None:
+    world = await with_web(HEALTHY, 1)
+    await world.create(
+        network_policy.RESOURCE, named("db", podSelector={"matchLabels": {"a": "b"}})
+    )
+    await world.create(network_policy.RESOURCE, named("closed"))
+    message = "Denied a connection: no ingress rule of NetworkPolicy default/closed allows it"
+    await report(world, world.all("pods")[0], "NetworkPolicyDenied", message, age_s=0)
+    assert "denied" in await why(world, DEPLOYMENTS, "web")
+    await world.do(Intent(IntentVerb.DELETE, network_policy.RESOURCE, "default", "closed"))
+    assert "no problems found" in await why(world, DEPLOYMENTS, "web")
+
+
+async def test_a_failed_job_without_pods_refers_to_their_logs() -> None:
+    world = await with_web(HEALTHY)
+    job = await world.create("jobs.batch", named_manifest("migrate", spec=JOB_SPEC))
+    conditions = [{"type": name, "status": "True"} for name in ("FailureTarget", "Failed")]
+    await set_status(
+        world, "jobs.batch", "migrate", {"conditions": conditions, "startTime": ago(0)}
+    )
+    log = (await why_reply(world, "jobs.batch", "migrate")).troubles[0].job_log
+    assert (log.name, log.since_time) == ("migrate", job.metadata.creationTimestamp.seconds)
+
+
+async def test_a_pod_that_ended_with_its_node_is_no_problem_once_it_is_replaced() -> None:
+    world = await with_web(HEALTHY, 1)
+    (old,) = world.all("pods")
+    await set_status(world, "pods", old.metadata.name, {"phase": "Failed", "reason": "Terminated"})
+    await world.settle(agents=False)
+    (new,) = (pod for pod in world.all("pods") if pod.status.phase != "Failed")
+    await set_status(world, "pods", new.metadata.name, HEALTHY)
+    await world.settle(agents=False)
+    assert "no problems found" in await why(world, DEPLOYMENTS, "web")
