@@ -145,6 +145,7 @@ class RoutingAgent:
                 applied_sequence=self._applied_sequence,
                 listening_ports=sorted(status.listening_ports),
                 problem=status.problem,
+                serves_path_responses=True,
             )
             await stream.write(report)
             await self._unreported.wait()

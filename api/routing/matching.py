@@ -18,7 +18,7 @@ from holdfast.api.rpc.v1.gateways_pb2 import ValueMatch
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from holdfast.api.rpc.v1.gateways_pb2 import RouteMatch, RouteRule, RoutingItem
+    from holdfast.api.rpc.v1.gateways_pb2 import PathResponse, RouteMatch, RouteRule, RoutingItem
 
 ACME_PREFIX = b"/.well-known/acme-challenge/"
 
@@ -142,6 +142,12 @@ def select_route(
             if _path_matches(match.path, path) and conditions_hold(match, request):
                 return RouteSelection(0, tls_host, listener, route, rule, match)
     return RouteSelection(404, tls_host, listener)
+
+
+def select_path_response(rule: RouteRule, request: GatewayRequest) -> PathResponse | None:
+    """Return the rule's own response to a request that has selected it, if it has one."""
+    path = normalize_path(request.target.partition("?")[0]) or b""
+    return next((item for item in rule.path_responses if _path_matches(item.path, path)), None)
 
 
 def conditions_hold(match: RouteMatch, request: GatewayRequest) -> bool:

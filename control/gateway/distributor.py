@@ -14,13 +14,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import gateway, network_policy
+from holdfast.api.objects import gateway
 from holdfast.api.routing.keys import STANDBY_KEY
-from holdfast.api.rpc.v1.gateways_pb2 import GatewayReport, RoutingItem, RoutingUpdate
+from holdfast.api.rpc.v1.gateways_pb2 import GatewayReport, RoutingItem
 from holdfast.control.controllers.gateway.endpoints import GatewayEndpointsController, GatewayState
 from holdfast.control.controllers.gateway.inventory import is_gateway_node
 from holdfast.control.controllers.runner import ControllerRunner
-from holdfast.control.gateway import backends
+from holdfast.control.gateway import backends, tailoring
 from holdfast.control.gateway.feed import RoutingFeed, TablePosition
 from holdfast.control.gateway.table import RoutingTable
 from holdfast.control.sessions.session import HELLO_TIMEOUT_S
@@ -46,6 +46,7 @@ class _GatewayStream:
 
     def __init__(self, feed: RoutingFeed) -> None:
         self.feed = feed
+        self.serves_path_responses = False
         self.may_send = asyncio.Event()
         self.ended: asyncio.Future[BaseException | None] = (
             asyncio.get_running_loop().create_future()
@@ -192,19 +193,15 @@ class RoutingTerm:
                     await stream.may_send.wait()
                     continue
                 for message in stream.feed.take_update(self._position):
-                    self._fill_in_bridge(node, message)
+                    entry = self._cache.get("nodes", "", node)
+                    tailoring.tailor(
+                        message, entry, serves_path_responses=stream.serves_path_responses
+                    )
                     await call.write(message)
                     await asyncio.sleep(0)
 
-    def _fill_in_bridge(self, node: str, message: RoutingUpdate) -> None:
-        """Add the only part of the table that differs between gateways."""
-        bridges = [item.backend.bridge for item in message.items if item.backend.HasField("bridge")]
-        if bridges and (entry := self._cache.get("nodes", "", node)):
-            addresses = network_policy.gateway_bridge_addresses(entry.message)
-            for bridge in bridges:
-                bridge.addresses.extend(addresses)
-
     def _on_report(self, node: str, stream: _GatewayStream, report: GatewayReport) -> None:
+        stream.serves_path_responses = report.serves_path_responses
         stream.feed.acknowledge(report.applied_sequence)
         self._report_progress(node, stream)
         self._notify_waiters()

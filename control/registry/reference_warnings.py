@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import owners, references
+from holdfast.api.objects.ingress import classes
 from holdfast.api.objects.references import COMPARED_MAX, ObjectDependency
 from holdfast.control.access.authorization import decide
 from holdfast.control.registry.strategies import configuration
@@ -84,7 +85,7 @@ class ReferenceChecker:
         namespace = dependency.namespace(referrer_namespace)
         entry = self._view.get(resource, namespace, name)
         problem = dependency.absence() if entry is None else dependency.problem_in(entry.message)
-        if not problem:
+        if not problem or self._has_stand_in(dependency):
             return ""
         if entry is None and dependency.part:  # one sentence for all keys of a missing object
             return "".join(self.check(referrer_namespace, [dependency._replace(part="")]))
@@ -98,6 +99,12 @@ class ReferenceChecker:
         start = max(0, min(position - COMPARED_MAX // 2, len(entries) - COMPARED_MAX))
         nearby = entries[start : start + COMPARED_MAX]
         return problem + references.suggestion(name, (entry.key.name for entry in nearby))
+
+    def _has_stand_in(self, dependency: ObjectDependency) -> bool:
+        if (dependency.resource, dependency.name) != (classes.INGRESS_CLASSES, classes.NGINX_CLASS):
+            return False
+        stored = (entry.message for entry in self._view.list(classes.INGRESS_CLASSES))
+        return classes.served_classes(stored).stands_in_for_nginx
 
     def _may_suggest(self) -> bool:
         self._suggestions += 1

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from holdfast.gateway.haproxy.pool import PoolServer
 
 BUFFER_BYTES = 20480
-"""The size of HAProxy's buffers, which limits a request's headers and an admin command.
+"""The default size of HAProxy's buffers, which limits a request's headers and an admin command.
 
 HAProxy copies a whole buffer for each request that it may retry, so larger ones cost time.
 """
@@ -71,13 +71,17 @@ def render(
     sizes: Mapping[str, int],
     servers: Iterable[PoolServer],
     trace_ratio: float | None = None,
+    header_bytes: int = 0,
 ) -> str:
-    """Return the configuration. `DataPlane.set_trace_ratio` explains `trace_ratio`."""
+    """Return the configuration.
+
+    `DataPlane.set_trace_ratio` explains `trace_ratio`, and `HttpRoute` explains `header_bytes`.
+    """
     frontends = sorted(frontends)
     spare_descriptors = 200 + 8 * len(frontends)
     connections = max((min(host.descriptor_limit, _DESCRIPTORS_MAX) - spare_descriptors) // 2, 30)
     private = "mode 600" + (f" uid {host.account[0]}" if host.account else "")
-    sections = [_global(host, load, connections), _SHARED.format(private=private)]
+    sections = [_global(host, load, connections, header_bytes), _SHARED.format(private=private)]
     for frontend in frontends:
         binds = f"    bind ipv4@0.0.0.0:{frontend.port}\n"
         if host.has_ipv6:
@@ -110,7 +114,7 @@ _TCP_ROUTING = f"""\
 """
 
 
-def _global(host: ProxyHost, load: int, connections: int) -> str:
+def _global(host: ProxyHost, load: int, connections: int, header_bytes: int) -> str:
     account = "    uid {}\n    gid {}\n".format(*host.account) if host.account else ""
     return f"""\
 global
@@ -121,7 +125,7 @@ global
     # All threads share one Lua state, so more of them would mostly wait for its lock.
     nbthread {min(max(host.cpus // 2, 1), 4)}
     hard-stop-after 1h
-    tune.bufsize {BUFFER_BYTES}
+    tune.bufsize {max(BUFFER_BYTES, header_bytes + _REWRITE_BYTES)}
     tune.maxrewrite {_REWRITE_BYTES}
     # No request may see half of a change.
     tune.lua.forced-yield 50000000
@@ -136,6 +140,21 @@ global
     lua-load lua/main.lua
 """
 
+
+_STRICT_SYNTAX = r"""
+    acl http1 fc_http_major eq 1
+    acl valid_headers req.hdrs -m reg '^(?:[\w!#-\x27*+.^`|~-]++: [^\x00\r\n]*+\r\n)*+\r\n\z'
+    acl origin_form url -m beg /
+    acl same_authority 'url,field(3,/),field(1,?),lower,strcmp(req.host)' eq 0
+    http-request deny deny_status 400 if { url -m sub '#' } || http1 METH_CONNECT
+    http-request deny deny_status 400 if http1 !valid_headers || http1 !{ req.ver 1.0 1.1 }
+    http-request set-var(req.host) req.fhdr(host),lower if http1 !origin_form
+    http-request deny deny_status 400 if http1 !origin_form !same_authority
+"""
+"""The checks that HAProxy's parser omits once it accepts raw UTF-8 in a target, as nginx does.
+
+Without them, a backend could read another path, host or body length than the gateway did.
+"""
 
 _TIMEOUTS = """\
     timeout connect 1s
@@ -155,6 +174,11 @@ defaults http_frontend
     timeout http-keep-alive 75s
     option idle-close-on-response
     option http-ignore-probes
+.if version_atleast(3.1)
+    option accept-unsafe-violations-in-http-request
+.else
+    option accept-invalid-http-request
+.endif
 
 defaults tcp_frontend
     mode tcp
@@ -294,12 +318,15 @@ frontend http{port} from http_frontend
     acl simple_path path -m reg '^(?:/(?![/.])[^/%\\\\]*+)++$'
     acl stream status 101
     acl stream res.fhdr(content-type) -m beg text/event-stream application/grpc
+{_STRICT_SYNTAX}
     http-request set-var-fmt(txn.request) "{summary_format}"
     http-request set-var(txn.route) var(txn.request),map_beg({SHORTCUTS_FILE}) if simple_path
     http-request set-var(txn.route) var(txn.request),lua.route unless {{ var(txn.route) -m found }}
     http-request set-var(txn.trace) {_TRACE} unless new_trace
     http-request set-var-fmt(txn.trace) %[var(proc.trace_prefix)]%[{_RANDOM_ID}] if new_trace
     http-request del-header forwarded
+    # CGI applications would take it for the variable HTTP_PROXY.
+    http-request del-header proxy
     http-request set-header x-forwarded-for %[src]
     http-request set-header x-real-ip %[src]
     http-request set-header x-forwarded-host %[req.fhdr(host)]

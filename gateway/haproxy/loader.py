@@ -30,7 +30,7 @@ class ProxyLayout(NamedTuple):
     """What only a reload can change."""
 
     code: str
-    """A digest of the router and of the configuration's template, and any trace ratio."""
+    """A digest of the router and the configuration's template, any trace ratio and header size."""
     frontends: frozenset[FrontendPort]
     sizes: dict[str, int]
 
@@ -84,6 +84,8 @@ class ProxyLoader:
         """Return the layout for a table, without the ports that something else has bound."""
         frontends = self._bindable(table.frontends.values())
         code = self._code if self.trace_ratio is None else f"{self._code} {self.trace_ratio}"
+        if table.header_bytes:
+            code += f" headers={table.header_bytes}"
         return ProxyLayout(code, frontends, dict(table.pool.sizes))
 
     async def load(
@@ -98,7 +100,13 @@ class ProxyLoader:
         files["table.data"] = "\n".join(table.records.values())
         files[config.SHORTCUTS_FILE] = ""
         files[process.CONFIG_FILE] = config.render(
-            self._host, load, layout.frontends, layout.sizes, table.all_servers(), self.trace_ratio
+            self._host,
+            load,
+            layout.frontends,
+            layout.sizes,
+            table.all_servers(),
+            self.trace_ratio,
+            table.header_bytes,
         )
         if self.trace_ratio is None:
             (self._directory / _TRACE_RATIO_FILE).unlink(missing_ok=True)

@@ -46,12 +46,18 @@ class ProxyTable:
         """By backend key."""
         self._groups: dict[str, list[ServerGroup]] = {}  # by backend key
         self.frontends: dict[str, FrontendPort] = {}
+        self._header_bytes: dict[str, int] = {}  # by route key
         self.certificates = CertificateIndex()
         self.targets = TokenRegistry[RequestTarget]()
         self.endpoints = TokenRegistry[RequestTarget]()
         """By server name. These targets have no owner."""
         self.problems: dict[str, str] = {}
         """Why an item is not served, or not all of it, by key."""
+
+    @property
+    def header_bytes(self) -> int:
+        """The largest `header_bytes` of any route, or 0."""
+        return max(self._header_bytes.values(), default=0)
 
     def difference(self, update: RoutingUpdate) -> dict[str, bytes | None]:
         """Return the items that an update changes, with None for the removed ones."""
@@ -81,6 +87,9 @@ class ProxyTable:
                 self.frontends[key] = FrontendPort(
                     frontend.port, frontend.public_port, frontend.tls
                 )
+            self._header_bytes.pop(key, None)
+            if item.route.header_bytes:
+                self._header_bytes[key] = item.route.header_bytes
             self.certificates.replace(key, item)
             self.targets.replace(key, item_targets(item))
             change.records.append(record or records.removal_record(key))

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from holdfast.api import names
-from holdfast.api.objects.ingress import snippets, values
+from holdfast.api.objects.ingress import directives, snippets, values
 from holdfast.api.objects.ingress.problems import IngressProblem, IngressReason
 from holdfast.api.rpc.v1 import gateways_pb2 as routing
 
@@ -28,6 +28,10 @@ SHARE_ANNOTATION = "holdfast.dev/share-hosts-with"
 """The comma-separated namespaces that may also use the hosts that this Ingress owns."""
 FAILS_CLOSED = "so requests get 503"
 
+HEADER_SIZES_BYTES = (16 << 10, 32 << 10, 64 << 10, 128 << 10)
+"""The limits on headers that a gateway can have, from its default. A change reloads HAProxy."""
+
+_FOUND = 302
 _TIMEOUT_DEFAULT_S = 60
 _CANARY_TOTAL_MIN = 100
 _CORS_METHODS = ("GET", "PUT", "POST", "DELETE", "PATCH", "OPTIONS")
@@ -85,6 +89,12 @@ class IngressOptions:
     canary: CanaryPolicy | None = None
     shared_with: frozenset[str] = frozenset()
     problems: list[IngressProblem] = field(default_factory=list)
+    header_bytes: int = 0
+    """One of `HEADER_SIZES_BYTES`, or 0 for the default."""
+    path_responses: list[directives.SnippetResponse] = field(default_factory=list)
+    """Those of the configuration snippet, which apply within the Ingress's paths."""
+    host_responses: list[directives.SnippetResponse] = field(default_factory=list)
+    """Those of the server snippet, which apply to all paths of the Ingress's hosts."""
 
     @property
     def fails_closed(self) -> bool:
@@ -94,6 +104,8 @@ class IngressOptions:
     @property
     def is_protected(self) -> bool:
         """Return whether the annotations keep any client out."""
+        if any(item.response.status for item in (*self.path_responses, *self.host_responses)):
+            return True
         has_ranges = self.rule.allowed_sources or self.rule.denied_sources
         return bool(has_ranges or self.auth_secret or self.auth_url or self.fails_closed)
 
@@ -130,6 +142,17 @@ class _Reader:
         message = f"The annotation {_full_name(name)} {complaint}, {effect}"
         self._problems.append(IngressProblem(reason, message))
 
+    def skip(self, name: str, value: str, complaint: str) -> None:
+        """Report an unsupported annotation. A snippet that restricts access fails closed."""
+        if restriction := _snippet_restriction(name, value):
+            self.reject(name, f"{complaint} and {restriction}", protects=True)
+        else:
+            self.warn(name, f"{complaint}, so it is ignored")
+
+    def warn(self, name: str, complaint: str) -> None:
+        message = f"The annotation {_full_name(name)} {complaint}"
+        self._problems.append(IngressProblem(IngressReason.UNSUPPORTED_ANNOTATION, message))
+
 
 def _full_name(name: str) -> str:
     return name if "/" in name else NGINX_PREFIX + name
@@ -152,6 +175,8 @@ def parse_options(ingress: Ingress) -> IngressOptions:
     _read_external_authentication(reader, options)
     _read_redirects(reader, options)
     _read_proxying(reader, options)
+    _read_buffering(reader, options)
+    _read_snippets(reader, options)
     _read_rate_limit(reader, options.rule)
     _read_cors(reader, options.rule)
     _read_affinity(reader, options.rule)
@@ -162,13 +187,10 @@ def parse_options(ingress: Ingress) -> IngressOptions:
     for name in sorted(unread):
         if name.startswith(f"{NGINX_PREFIX}auth-tls-"):
             reader.reject(name, "is not supported", protects=True)
-        elif restriction := _snippet_restriction(name, unread[name]):
-            reader.reject(name, f"is not supported and {restriction}", protects=True)
         else:
-            message = f"The annotation {name} is not supported, so it is ignored"
-            options.problems.append(IngressProblem(IngressReason.UNSUPPORTED_ANNOTATION, message))
+            reader.skip(name, unread[name], "is not supported")
     if options.passthrough and options.is_protected:
-        complaint = "cannot be combined with authentication or source ranges"
+        complaint = "cannot be combined with authentication, source ranges or denied paths"
         reader.reject("ssl-passthrough", complaint, protects=True)
     return options
 
@@ -181,6 +203,52 @@ def _snippet_restriction(name: str, value: str) -> str:
         return "is too long to be checked for access restrictions"
     directive = snippets.access_directive(value)
     return f'restricts access with "{directive}"' if directive else ""
+
+
+def _read_snippet(reader: _Reader, name: str, rule: routing.RouteRule) -> directives.SnippetEffects:
+    text = reader.read(name, str) or ""
+    try:
+        effects = directives.translate(text, is_server=name == "server-snippet")
+        if effects.allowed_sources and rule.allowed_sources:
+            raise values.AnnotationValueError("has a second list of allowed clients")
+    except values.AnnotationValueError as error:
+        reader.skip(name, text, str(error))
+        return directives.SnippetEffects()
+    rule.allowed_sources.extend(effects.allowed_sources)
+    rule.denied_sources.extend(effects.denied_sources)
+    if effects.request_headers.ListFields():
+        rule.request_headers.MergeFrom(effects.request_headers)
+    if effects.response_headers.ListFields():
+        rule.response_headers.MergeFrom(effects.response_headers)
+    return effects
+
+
+def _read_snippets(reader: _Reader, options: IngressOptions) -> None:
+    """Read the snippets, after the annotations whose headers and ranges they add to."""
+    rule = options.rule
+    server = _read_snippet(reader, "server-snippet", rule)
+    location = _read_snippet(reader, "configuration-snippet", rule)
+    options.host_responses, options.path_responses = server.responses, location.responses
+    is_replaced = "authorization" in rule.external_authentication.response_headers
+    if options.auth_secret and not (location.forwards_authorization or is_replaced):
+        rule.request_headers.remove.append("authorization")  # The password is for the gateway.
+    directives.replace_removed(rule.request_headers)
+    directives.replace_removed(rule.response_headers)
+
+
+def _read_buffering(reader: _Reader, options: IngressOptions) -> None:
+    size = reader.read("proxy-buffer-size", values.size_bytes) or 0
+    default, *_, largest = HEADER_SIZES_BYTES
+    if size > default:
+        options.header_bytes = next((n for n in HEADER_SIZES_BYTES if n >= size), largest)
+    if size > largest:
+        reader.warn("proxy-buffer-size", f"is limited to {largest >> 10}k")
+    # These keep nginx from delaying bodies or writing them to files. The gateway streams them all.
+    for name in ("client-body-buffer-size", "proxy-busy-buffers-size", "proxy-max-temp-file-size"):
+        reader.read(name, values.size_bytes)
+    reader.read("proxy-buffers-number", _count)
+    reader.read("proxy-buffering", values.one_of("on", "off"))
+    reader.read("proxy-request-buffering", values.one_of("on", "off"))
 
 
 def _read_sources(reader: _Reader, rule: routing.RouteRule) -> None:
@@ -238,14 +306,23 @@ def _read_redirects(reader: _Reader, options: IngressOptions) -> None:
             options.rule.redirect.CopyFrom(redirect)
 
 
+def _rewrite_target(value: str) -> routing.PathChange | routing.RequestRedirect:
+    if values.is_url(value):
+        return values.redirect_target(value, _FOUND)
+    return values.rewrite_target(value)
+
+
 def _read_proxying(reader: _Reader, options: IngressOptions) -> None:
     rule = options.rule
     options.use_regex = bool(reader.read("use-regex", values.boolean))
     has_target = reader.has("rewrite-target")
-    if (target := reader.read("rewrite-target", values.rewrite_target)) is not None:
+    target = reader.read("rewrite-target", _rewrite_target)
+    if isinstance(target, routing.PathChange):
         rule.rewrite.path.CopyFrom(target)
     elif has_target:
         options.use_regex = True  # the paths must still match what they protect
+        if target is not None and not rule.HasField("redirect"):
+            rule.redirect.CopyFrom(target)
     if hostname := reader.read("upstream-vhost", values.host_header):
         rule.rewrite.hostname = hostname
     if prefix := reader.read("x-forwarded-prefix", values.path):

@@ -32,6 +32,7 @@ _VARIABLE = re.compile(r"\$\w*")
 _VARIABLE_ALIASES = {
     "$http_host": "$host",
     "$best_http_host": "$host",
+    "$server_name": "$host",
     "$pass_access_scheme": "$scheme",
 }
 _SIGN_IN_VARIABLES = ("$host", "$scheme", "$request_uri", "$escaped_request_uri")
@@ -84,6 +85,10 @@ origin = matching(
 )
 _template = matching(
     r"(?=[/$])([^ ?#$]|\$[1-9])+", "a path without a query, and without variables but $1 to $9"
+)
+_redirect_template = matching(
+    r"(?=[/?$])([^ $]|\$[1-9])+",
+    "a URL whose path is $request_uri or has no variables but $1 to $9",
 )
 
 
@@ -192,6 +197,33 @@ def redirect(value: str) -> RequestRedirect:
         hostname="" if url["host"] == "$host" else url["host"].lower(),
         port=int(url["port"] or 0),
     )
+
+
+def is_url(value: str) -> bool:
+    """Return whether nginx takes the target of a rewrite for a URL to redirect to."""
+    return value.startswith(("http://", "https://", "$scheme"))
+
+
+def redirect_target(value: str, status: int, *, keeps_query: bool = True) -> RequestRedirect:
+    """Parse the URL or path of nginx's `rewrite`, or with `keeps_query=False` of its `return`.
+
+    It may have $1 to $9 in its path. A final "?" drops the request's query.
+    """
+    keeps_query, value = keeps_query and not value.endswith("?"), value.removesuffix("?")
+    result, rest = RequestRedirect(status=status), value
+    if is_url(value):
+        url = _url(value)
+        result.scheme = "" if url["scheme"] == "$scheme" else url["scheme"]
+        result.hostname = "" if url["host"] == "$host" else url["host"].lower()
+        result.port, rest = int(url["port"] or 0), url["rest"] or "/"
+    if rest in ("$request_uri", "$uri$is_args$args"):
+        return result
+    result.drops_query = not keeps_query
+    if "$" not in rest:
+        result.path.full_path = _redirect_template(rest)
+    elif rest != "$uri":
+        result.path.template = _redirect_template(rest)
+    return result
 
 
 def auth_url(value: str) -> AuthUrl:

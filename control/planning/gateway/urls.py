@@ -266,6 +266,9 @@ class _RequestTrace:
         if rule.redirect_to_https and not self._url.tls:
             self._outcome = f"redirected with 308 to https://{self._url.host}{request.target}"
             return
+        if response := matching.select_path_response(rule, request):
+            self.sentences.append(f"rule: a snippet answers the paths {response.path.value}")
+            rule = routing.RouteRule(status=response.status, redirect=response.redirect)
         self.sentences += (f"rule: {step}" for step in wording.admission_steps(rule))
         if rule.external_authentication.HasField("backend"):
             reference = rule.external_authentication.backend

@@ -76,7 +76,7 @@ class IngressStrategy(Strategy):
         if context.caller.is_controller:
             return ()
         if not stored_classes(context.view).serves(new):
-            return ()
+            return _unknown_class_warnings(new, context)
         options = parse_options(new)
         lookup = stored_claimants(context.view)
         is_template = placements.target_namespace(context.view, new.metadata.namespace)
@@ -85,6 +85,17 @@ class IngressStrategy(Strategy):
             claims.ownership_problems(lookup, new.metadata.namespace, hosts) + options.problems
         )
         return tuple(problem.message for problem in problems[:WARNINGS_MAX])
+
+
+def _unknown_class_warnings(new: Any, context: RequestContext) -> tuple[str, ...]:
+    """Warn if the annotation names a class that neither exists nor has given it an address."""
+    name = "" if new.spec.ingressClassName else new.metadata.annotations.get(CLASS_ANNOTATION, "")
+    if not name or new.status.loadBalancer.ingress or context.view.get(INGRESS_CLASSES, "", name):
+        return ()
+    return (
+        f"The annotation {CLASS_ANNOTATION} names {name[:100]!a}, which is not an IngressClass, "
+        "so the built-in gateway does not serve this Ingress",
+    )
 
 
 STRATEGIES = {INGRESSES: IngressStrategy()}

@@ -136,6 +136,12 @@ local function prepare_route(key, route)
         index.rejected[key] = true
       end
     end
+    for _, response in ipairs(rule.path_responses or NONE) do
+      response.rule, response.regex = rule, patterns.for_path(response.path)
+      if not response.regex then
+        index.rejected[key] = true
+      end
+    end
     for _, override in ipairs(rule.overrides or NONE) do
       if not prepare_conditions(override.match or NONE) then
         index.rejected[key] = true

@@ -12,6 +12,7 @@ local holding = require("holding")
 local index = require("index")
 local limits = require("limits")
 local matching = require("matching")
+local patterns = require("patterns")
 local rewriting = require("rewriting")
 local shortcuts = require("shortcuts")
 local tracing = require("tracing")
@@ -88,6 +89,20 @@ local function redirect(policy, match, request)
   request:reply(policy.status or 302, headers)
 end
 
+-- An expression that cannot be evaluated must not let a denied path through.
+local function check_paths(rule, request)
+  for _, response in ipairs(rule.path_responses or NONE) do
+    local matches = response.regex and patterns.path_matches(response.regex, request.path)
+    if matches == nil then
+      request:reply(response.regex and 400 or 503)
+    elseif matches and response.status then
+      request:reply(response.status)
+    elseif matches then
+      redirect(response.redirect, response, request)
+    end
+  end
+end
+
 -- Take the steps that may answer a request without a backend.
 local function admit(match, request)
   local rule = match.rule
@@ -95,6 +110,7 @@ local function admit(match, request)
   if rule.redirect_to_https and not request.frontend.tls then
     redirect({ scheme = "https", status = 308 }, match, request)
   end
+  check_paths(rule, request)
   limits.check_rate(rule, request)
   limits.check_body(rule, request)
   if rule.cors then

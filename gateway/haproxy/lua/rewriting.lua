@@ -55,7 +55,8 @@ function rewriting.location(redirect, match, request)
   if port and port ~= DEFAULT_PORTS[scheme] then
     authority = authority .. ":" .. port
   end
-  local target = request:target(rewriting.path(redirect.path, match, request))
+  local path = rewriting.path(redirect.path, match, request)
+  local target = redirect.drops_query and path or request:target(path)
   return uri.sanitize(scheme .. "://" .. authority .. target)
 end
 

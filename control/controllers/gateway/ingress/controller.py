@@ -143,8 +143,9 @@ class IngressController:
         items, problems = translate(inputs, entry)
         self._index.depend(key, dependencies | inputs.objects_read)
         actions, service = [], view.get(*frontends.SERVICE_KEY)
-        # Another controller may also consider an Ingress without a class its own.
-        if class_name(entry.message) or status.status_managers(entry.message) <= {self._manager}:
+        # Another controller may also consider an Ingress without an IngressClass its own.
+        is_ours = self._classes is not None and class_name(entry.message) in self._classes.names
+        if is_ours or status.status_managers(entry.message) <= {self._manager}:
             addresses = frontends.addresses_of(service)
             actions = _write_status(entry, status.load_balancer_status(addresses, problems))
         reasons: dict[str, str] = {item.message: item.reason for item in problems[:EVENTS_MAX]}

@@ -28,6 +28,7 @@ class MatchRank(IntEnum):
     """Orders the matches that the table considers equally specific."""
 
     APP_ROOT = 0
+    """Also the rank of a server snippet's responses."""
     PATH = 1
     DEFAULT_BACKEND = 2
     WWW_REDIRECT = 3
@@ -87,6 +88,14 @@ def regex_match(path: IngressPath) -> ValueMatch:
     pattern = values.regular_expression(path.path)
     anchored = values.regular_expression(f"(?:{pattern})$")  # the gateway puts it in a group too
     return _regex(anchored if path.type == "Exact" else pattern)
+
+
+def snippet_match(path: ValueMatch, *, host_has_regex: bool) -> ValueMatch:
+    """Return the match for a server snippet's path, which the host's other paths cannot evade."""
+    if not host_has_regex or path.type == ValueMatch.EXACT:
+        return path
+    is_regex = path.type == ValueMatch.REGULAR_EXPRESSION
+    return _regex(path.value if is_regex else re.escape(path.value))
 
 
 def covering_match(path: IngressPath) -> ValueMatch:

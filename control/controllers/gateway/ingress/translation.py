@@ -25,6 +25,7 @@ from holdfast.control.controllers.gateway.ingress.backends import (
 from holdfast.control.controllers.gateway.ingress.matches import MatchRank
 
 if TYPE_CHECKING:
+    from holdfast.api.objects.ingress.directives import SnippetResponse
     from holdfast.control.cache import CacheEntry
     from holdfast.control.controllers.gateway.ingress.inputs import IngressInputs
 
@@ -96,6 +97,7 @@ class _Translator:
         for port in frontends.PORTS:
             route.attachments.add(listener=frontends.listener_key(port), hostnames=[host])
         route.rules.extend(rules)
+        route.header_bytes = self._options.header_bytes
         route.fallback = not self._ingress.spec.rules
 
     def _rules(self, host: str, paths: list[IngressPath]) -> list[routing.RouteRule]:
@@ -116,6 +118,8 @@ class _Translator:
                 rule.ClearField("rewrite")
             rules.append(rule)
             self._check_conflict(path)
+        if responses := self._responses(self._options.host_responses, host):
+            rules += self._server_rules(template, rules, responses, has_regex=has_regex)
         if self._options.app_root and not template.status:
             rules.append(self._app_root_rule(template))
         # Keep the host's remaining requests from other namespaces' wildcards and catch-alls.
@@ -139,7 +143,62 @@ class _Translator:
             return routing.RouteRule(status=_UNAVAILABLE)
         if self._options.ssl_redirect and self._has_tls(host):
             rule.redirect_to_https = True
+        rule.path_responses.extend(self._responses(self._options.path_responses, host))
         return rule
+
+    def _responses(self, items: list[SnippetResponse], host: str) -> list[routing.PathResponse]:
+        """Return a snippet's responses for the rules of a host."""
+        responses = []
+        for item in items:
+            if item.host in ("", host):
+                responses.append(item.response)
+            elif host in ("", claims.covering_wildcard(item.host)) and (
+                item.host not in claims.rule_hosts(self._ingress)
+            ):
+                message = f'A snippet\'s condition on "{item.host}" needs a rule for that host'
+                if item.response.status:
+                    self._report(IngressReason.FAILED_CLOSED, f"{message}, {FAILS_CLOSED}", host)
+                    responses.append(
+                        routing.PathResponse(path=item.response.path, status=_UNAVAILABLE)
+                    )
+                else:
+                    self._report(
+                        IngressReason.UNSUPPORTED_ANNOTATION, f"{message}, so it is ignored", host
+                    )
+        return responses
+
+    def _server_rules(
+        self,
+        template: routing.RouteRule,
+        path_rules: list[routing.RouteRule],
+        responses: list[routing.PathResponse],
+        *,
+        has_regex: bool,
+    ) -> list[routing.RouteRule]:
+        """Return a rule for each of a server snippet's responses.
+
+        The table tries exact paths before these rules, so their rules get the responses too.
+        """
+        regex = routing.ValueMatch.REGULAR_EXPRESSION
+        for rule in path_rules:
+            path = rule.matches[0].path
+            if path.type == path.EXACT and not path.value.startswith(matches.ACME_PREFIX):
+                rule.path_responses.extend(item for item in responses if item.path.type == regex)
+        rules = []
+        for position, response in enumerate(responses):
+            rule = routing.RouteRule(status=response.status)
+            if response.status:
+                path = matches.snippet_match(response.path, host_has_regex=has_regex)
+            else:
+                # Ignoring case could redirect "/docs" to itself, where "/Docs" is meant.
+                is_literal = response.path.type != regex
+                path = matches.snippet_match(response.path, host_has_regex=has_regex and is_literal)
+                rule.redirect.CopyFrom(response.redirect)
+                rule.redirect_to_https = template.redirect_to_https
+            rank = matches.precedence(MatchRank.APP_ROOT, self._created, position=position)
+            rule.matches.add(path=path, precedence=rank)
+            rules.append(rule)
+        return rules
 
     def _has_tls(self, host: str) -> bool:
         """Return whether any Ingress that may use the host asks for TLS on it."""
