@@ -1,8 +1,8 @@
 """An import hook that keeps the module and attribute names of earlier Holdfast releases working.
 
 `holdfast/__init__.py` installs the hook. It hands each failed lookup to `holdfast.renamed`, which
-knows the names of earlier releases. A program that uses only current names never loads that
-module or reads its table.
+knows the names of earlier releases, and has it restore the old members and parameters of each
+imported module. Holdfast's own programs use only current names, and never load that module.
 """
 
 from __future__ import annotations
@@ -16,6 +16,16 @@ _PREFIX = "holdfast."
 _RENAMED = "holdfast.renamed"
 _own_getattrs: dict[ModuleType, object] = {}
 """The modules that were given a fallback, each with the `__getattr__` that it had, or None."""
+
+
+def _is_own_program() -> bool:
+    """Return whether this process is the `holdfast` script, or `python -m holdfast.MODULE`."""
+    if sys.argv[:1] == ["-m"]:  # Python is still looking for the module.
+        return sys.orig_argv[-len(sys.argv)].startswith(_PREFIX)
+    return bool(sys.argv) and sys.argv[0].rpartition("/")[2] == "holdfast"
+
+
+_IS_OWN_PROGRAM = _is_own_program()
 
 
 class RenamedModuleFinder:
@@ -60,9 +70,10 @@ class _FallbackLoader(SourceFileLoader):
 
         vars(module)["__getattr__"] = fallback
         _own_getattrs[module] = own_getattr
-        # If the program has used an old name, also restore this module's old members and keywords.
-        if adapt := getattr(sys.modules.get(_RENAMED), "adapt_module", None):
-            adapt(module)
+        if not _IS_OWN_PROGRAM:
+            from holdfast import renamed
+
+            renamed.adapt_module(module)
 
 
 def _may_be_old(module: ModuleType, name: str) -> bool:

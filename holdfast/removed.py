@@ -7,10 +7,12 @@ errors to `found`.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
+from inspect import Parameter, Signature
 from typing import Any
 
 from holdfast.api.client import Event, decoding
+from holdfast.api.describe.related import RelatedObjects
 from holdfast.api.kinds import Kind
 from holdfast.api.kinds.kind import AGE, NAME, Column
 from holdfast.api.objects.field_errors import FieldErrors
@@ -23,6 +25,38 @@ SERVICE_ACCOUNT_COLUMNS = (
     NAME,
     Column("Secrets", "integer", 0, lambda account, _now: str(len(account.secrets))),
     AGE,
+)
+
+
+def with_released_constructor(
+    current: type, required: str, optional: str = "", convert: Callable[..., Any] = dict
+) -> type:
+    """Return a stand-in for a class that creates its instances from a release's parameters.
+
+    `required` and `optional` list their names in order. `convert` turns the given arguments into
+    the keyword arguments of `current`. A subclass of the stand-in has the current constructor.
+    """
+    kind = Parameter.POSITIONAL_OR_KEYWORD
+    signature = Signature(
+        [Parameter(name, kind) for name in required.split()]
+        + [Parameter(name, kind, default=...) for name in optional.split()]
+    )
+
+    class StandIn(type):
+        def __call__(cls, *args: Any, **kwargs: Any) -> Any:
+            if cls is not stand_in:
+                return super().__call__(*args, **kwargs)
+            return current(**convert(**signature.bind(*args, **kwargs).arguments))
+
+        def __instancecheck__(cls, instance: object) -> bool:
+            return issubclass(type(instance), current if cls is stand_in else cls)
+
+    stand_in = StandIn(current.__name__, (current,), {"__signature__": signature})
+    return stand_in
+
+
+Related = with_released_constructor(
+    RelatedObjects, "", "events pods replica_sets slices ranges quotas"
 )
 
 

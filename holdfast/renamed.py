@@ -3,9 +3,8 @@
 `holdfast.import_hook` calls this module when a program asks for a module or a top-level name that
 does not exist. An old name resolves to the current object, with a DeprecationWarning.
 
-A failed lookup of a method, field or keyword argument cannot be intercepted without slowing down
-every other lookup. Their old names are therefore restored when a program first uses an old module
-or top-level name.
+The use of an old method, field or keyword argument cannot be intercepted, so the hook has
+`adapt_module` restore them as each module is imported.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ import functools
 import importlib
 import importlib.util
 import inspect
-import sys
+import operator
 import tomllib
 import warnings
 from collections.abc import Callable, Mapping
@@ -25,23 +24,33 @@ from types import ModuleType
 from typing import Any
 
 _PREFIX = "holdfast."
-_adapted: set[str] = set()
-"""The modules whose old member and keyword argument names have been restored.
-
-The set is empty until the program first uses an old name. This module's own name is then added, so
-a non-empty set means that modules need adapting.
-"""
+_REMOVED = "holdfast.removed"
+"""The start of the names of the modules that exist only for programs of earlier releases."""
+_TABLE = Path(__file__).with_suffix(".toml")
 
 
 @functools.cache
 def table() -> dict[str, dict[str, Any]]:
     """Return the contents of `renamed.toml`, whose header describes the format."""
-    return tomllib.loads(Path(__file__).with_suffix(".toml").read_text(encoding="utf-8"))
+    return tomllib.loads(_TABLE.read_text(encoding="utf-8"))
+
+
+@functools.cache
+def _texts_by_header() -> dict[str, str]:
+    parts = (part.partition("]\n") for part in _TABLE.read_text(encoding="utf-8").split("\n["))
+    return {header: text for header, _, text in parts}
+
+
+@functools.cache
+def _parse(header: str) -> dict[str, Any]:
+    """Parse one table. The whole file would add a tenth of a second to a program's start."""
+    return tomllib.loads(_texts_by_header().get(header, ""))
 
 
 def _section(section: str, module: str) -> Any:
     """Return a module's entry in one section of `renamed.toml`, or {} if it has none."""
-    return table()[section].get(module.removeprefix(_PREFIX), {})
+    name = module.removeprefix(_PREFIX)
+    return _parse(section).get(name, {}) if section == "modules" else _parse(f'{section}."{name}"')
 
 
 def find_module(name: str) -> ModuleSpec | None:
@@ -54,7 +63,7 @@ def find_module(name: str) -> ModuleSpec | None:
 
 def _was_package(name: str) -> bool:
     prefix = f"{name.removeprefix(_PREFIX)}."
-    return any(old.startswith(prefix) for old in table()["modules"])
+    return any(old.startswith(prefix) for old in _parse("modules"))
 
 
 def find_name(module: ModuleType, name: str) -> Any:
@@ -66,10 +75,10 @@ def find_name(module: ModuleType, name: str) -> Any:
         current_module, _, current_name = current.rpartition(":")
         current_module = current_module or _section("modules", old_module) or old_module
         current_module = _PREFIX + current_module.removeprefix(_PREFIX)
-        replacement = "" if current_module == "holdfast.removed" else f"{current_module}.{current_name}"
-        _warn(f"{old_module}.{name}", replacement)
-        _adapt_loaded_modules()
-        return getattr(importlib.import_module(current_module), current_name)
+        is_replaced = current_name[:1].isalpha() and not current_module.startswith(_REMOVED)
+        _warn(f"{old_module}.{name}", f"{current_module}.{current_name}" if is_replaced else "")
+        owner = importlib.import_module(current_module)
+        return getattr(owner, current_name) if current_name else owner
     if name in _section("constants", old_module):
         _warn(f"{old_module}.{name}", "")
         return _section("constants", old_module)[name]
@@ -100,7 +109,9 @@ class _MovedModule(ModuleType):
 
     def __getattr__(self, name: str) -> Any:
         if name == "__all__":
-            public = [attribute for attribute in vars(self._current) if not attribute.startswith("_")]
+            public = [
+                attribute for attribute in vars(self._current) if not attribute.startswith("_")
+            ]
             names = getattr(self._current, "__all__", public)
             return [*names, *_section("names", self.__name__)]
         if name.startswith("__") or name == "_current":
@@ -113,7 +124,8 @@ class _MovedModule(ModuleType):
     def __setattr__(self, name: str, value: object) -> None:
         # The import system sets the special attributes, and a package's submodules.
         if name.startswith("__") or isinstance(value, _MovedModule):
-            super().__setattr__(name, value)
+            if name not in _section("names", self.__name__):  # A function can hide its module.
+                super().__setattr__(name, value)
             return
         module, _, current = _section("names", self.__name__).get(name, name).rpartition(":")
         owner = importlib.import_module(_PREFIX + module) if module else self._current
@@ -131,29 +143,17 @@ class _MovedModuleLoader(InspectLoader):
 
     def exec_module(self, module: ModuleType) -> None:
         _warn(module.__name__, self._current)
-        _adapt_loaded_modules()
         vars(module)["_current"] = importlib.import_module(self._current)
 
     def get_source(self, fullname: str) -> str:  # noqa: ARG002
         return f"import runpy; runpy.run_module({self._current!r}, None, '__main__', True)"
 
 
-def _adapt_loaded_modules() -> None:
-    """Call `adapt_module` on the modules imported so far, the first time an old name is used."""
-    if _adapted:
-        return
-    _adapted.add(__name__)
-    for name, module in list(sys.modules.items()):
-        # A module that is still being imported is adapted when its import ends.
-        if name.startswith(_PREFIX) and "__getattr__" in vars(module):
-            adapt_module(module)
-
-
 def adapt_module(module: ModuleType) -> None:
-    """Restore the old members and keywords of a module, if the program has used an old name."""
-    if not _adapted or module.__name__ in _adapted:
-        return
-    _adapted.add(module.__name__)
+    """Restore the old members and parameters of a module that has just been executed."""
+    for path, names in _section("optional", module.__name__).items():
+        function = operator.attrgetter(path)(module)
+        function.__defaults__ = (None,) * len(names) + (function.__defaults__ or ())
     for path, keywords in _section("keywords", module.__name__).items():
         class_name, _, name = path.rpartition(".")
         owner = getattr(module, class_name) if class_name else module
@@ -164,7 +164,8 @@ def adapt_module(module: ModuleType) -> None:
             setattr(owner, name, _accept_keywords(function, keywords))
     for class_name, members in _section("members", module.__name__).items():
         for old, current in members.items():
-            setattr(getattr(module, class_name), old, _RenamedMember(class_name, old, current))
+            descriptor = _RemovedMember if ":" in current else _RenamedMember
+            setattr(getattr(module, class_name), old, descriptor(class_name, old, current))
 
 
 def _accept_keywords(function: Callable[..., Any], keywords: Mapping[str, str]) -> Any:
@@ -191,14 +192,33 @@ class _RenamedMember:
 
     def __init__(self, class_name: str, old: str, current: str) -> None:
         self._old = f"{class_name}.{old}"
-        self._current = current
+        self.current_name = current
+        self._advice = "" if current.startswith("_") else current
 
     def __get__(self, instance: object, owner: type) -> Any:
-        _warn(self._old, self._current)
-        if instance is None:
-            return getattr(owner, self._current, self)
-        return getattr(instance, self._current)
+        if instance is None:  # No warning, because `abc` and `inspect` read every member.
+            return getattr(owner, self.current_name, self)
+        _warn(self._old, self._advice)
+        return getattr(instance, self.current_name)
 
     def __set__(self, instance: object, value: object) -> None:
-        _warn(self._old, self._current)
-        setattr(instance, self._current, value)
+        _warn(self._old, self._advice)
+        setattr(instance, self.current_name, value)
+
+
+class _RemovedMember:
+    """A descriptor that forwards to the function or property at "module:name", imported on use."""
+
+    def __init__(self, class_name: str, old: str, location: str) -> None:
+        self._old = f"{class_name}.{old}"
+        self._module, _, self._name = location.partition(":")
+
+    def __get__(self, instance: object, owner: type) -> Any:
+        return self._load().__get__(instance, owner)
+
+    def __set__(self, instance: object, value: object) -> None:
+        self._load().__set__(instance, value)
+
+    def _load(self) -> Any:
+        _warn(self._old, "")
+        return getattr(importlib.import_module(_PREFIX + self._module), self._name)

@@ -22,7 +22,10 @@ import structlog
 from xdist.remote import Producer  # type: ignore[import-untyped]
 from xdist.scheduler import LoadScopeScheduling  # type: ignore[import-untyped]
 
+from holdfast import import_hook
 from tests.suites import suites_of
+
+import_hook.uninstall()  # Test the code as Holdfast's own programs run it.
 
 CLUSTER = "tests/cli/"
 """The folder whose tests share one cluster, which stops after the last of them."""

@@ -1,172 +1,150 @@
-"""Record the Python names of the released commits, and check that they all still work.
+"""Check that the names, class members and signatures of a released commit still work.
 
-    python -m tests.released.python_names record    rewrite python-names.json from the git history
-    python -m tests.released.python_names check     import every recorded name; print what fails
+    python -m tests.released.python_names [COMMIT...]
 
-The record has each module's public top-level names. Under `holdfast.api` it also has the members of
-classes and the parameters of functions. `check` needs a process of its own, because using an old
-name restores the old members of all classes.
+It prints one line for each difference that would break a program. It needs a process of its own,
+because it imports every module under each name that the module ever had.
 """
 
 from __future__ import annotations
 
-import ast
+import dis
+import gc
 import importlib
 import inspect
 import io
-import json
-import re
-import subprocess
 import sys
 import tarfile
 import warnings
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
+from inspect import Parameter
 from pathlib import Path
 from typing import Any
 
-from tests.tidy.source import PARTS, ROOT
+from tests.released import commits, declarations
+from tests.released.declarations import Declaration
+from tests.tidy.source import PARTS
 
-RELEASES = ("a09a1d2", "9b8cb40")
-RECORD = Path(__file__).with_name("python-names.json")
-REMOVED = Path(__file__).with_name("python-names-removed.txt")
-"""Names outside `holdfast.api` whose code was deleted, not moved."""
-
-_FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
+_POSITIONAL = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
+_VARIADIC = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 
 
-def released_files(commit: str) -> Iterator[tuple[str, str]]:
-    """Yield the path and text of each source file of the product at a commit."""
-    command = ["git", "archive", commit, *PARTS, "proto"]
-    data = subprocess.run(command, cwd=ROOT, check=True, capture_output=True).stdout
-    with tarfile.open(fileobj=io.BytesIO(data)) as archive:
+def released_modules(commit: str) -> Iterator[tuple[str, list[Declaration]]]:
+    """Yield the name, without "holdfast.", and the declarations of each module of a commit."""
+    with tarfile.open(fileobj=io.BytesIO(commits.archive(commit))) as archive:
         for member in archive:
-            if member.name.endswith((".py", ".proto")) and (file := archive.extractfile(member)):
-                yield member.name, file.read().decode()
+            path = Path(member.name)
+            if path.suffix not in (".py", ".proto") or not (file := archive.extractfile(member)):
+                continue
+            name, text = ".".join(path.with_suffix("").parts), file.read().decode()
+            if name.startswith("proto.holdfast."):
+                yield f"{name.removeprefix('proto.holdfast.')}_pb2", declarations.of_proto(text)
+            elif path.parts[0] in PARTS:
+                found = declarations.of_python(text, is_package=path.stem == "__init__")
+                yield name.removesuffix(".__init__"), found
 
 
-def _assigned(node: ast.stmt) -> list[str]:
-    targets = getattr(node, "targets", None) or [getattr(node, "target", ast.Pass())]
-    return [one.id for target in targets for one in ast.walk(target) if isinstance(one, ast.Name)]
-
-
-def _signature(node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
-    """Return a function's parameter names, as in "(a,b,*,c)". A property has none."""
-    if any(re.search("property|setter", ast.unparse(one)) for one in node.decorator_list):
+def difference(module: object, released: Declaration) -> str:
+    """Return how a module breaks the users of a released declaration, or "" if it does not."""
+    *classes, name = released.path.split(".")
+    owner: Any = module
+    for class_name in classes:
+        if (owner := getattr(owner, class_name, None)) is None:
+            return ""  # The class's own declaration reports that.
+    if classes:
+        name = getattr(inspect.getattr_static(owner, name, None), "current_name", name)
+    if not hasattr(owner, name):
+        return "" if classes and has_field(owner, name) else "is missing"
+    if released.parameters is None:
         return ""
-    names = [one.arg for one in node.args.posonlyargs + node.args.args]
-    names += ["*", *(one.arg for one in node.args.kwonlyargs)] if node.args.kwonlyargs else []
-    return f"({','.join(name for name in names if name not in ('self', 'cls'))})"
+    current = getattr(owner, name)
+    if not callable(current):
+        return "is not callable"
+    if _is_async(current) != released.is_async:
+        return "is no longer async" if released.is_async else "has become async"
+    parameters = list(inspect.signature(current).parameters.values())
+    if classes and parameters and parameters[0].name == "self":
+        del parameters[0]
+    return _signature_difference(released.parameters, parameters, _old_keywords(current))
 
 
-def _names(body: list[ast.stmt], detailed: bool, prefix: str = "") -> Iterator[str]:
-    for node in body:
-        if isinstance(node, _FUNCTIONS):
-            yield prefix + node.name + (_signature(node) if detailed else "")
-        elif isinstance(node, ast.ClassDef):
-            yield prefix + node.name
-            if detailed:
-                yield from _names(node.body, detailed, f"{prefix}{node.name}.")
-        elif isinstance(node, ast.Assign | ast.AnnAssign):
-            yield from (prefix + name for name in _assigned(node))
+def has_field(owner: type, name: str) -> bool:
+    """Return whether a class annotates an attribute, or its constructor sets it."""
+    for base in getattr(owner, "__mro__", ()):
+        code = getattr(inspect.unwrap(vars(base).get("__init__", id)), "__code__", None)
+        steps = dis.get_instructions(code) if code else ()
+        if name in inspect.get_annotations(base) or any(
+            (step.opname, step.argval) == ("STORE_ATTR", name) for step in steps
+        ):
+            return True
+    return False
 
 
-def _exported(tree: ast.Module, is_package: bool) -> Iterator[str]:
-    """Yield the names that a module imports in order to export them."""
-    for node in tree.body:
-        if "__all__" in _assigned(node):
-            yield from (
-                one.value
-                for one in getattr(node.value, "elts", ())
-                if hasattr(one, "value") and isinstance(one.value, str)
-            )
-        elif is_package and isinstance(node, ast.ImportFrom) and "holdfast" in (node.module or ""):
-            yield from (one.asname or one.name for one in node.names if one.name[0].isupper())
+def _is_async(function: Any) -> bool:
+    function = inspect.unwrap(function)
+    return inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
 
 
-def _module_names(path: str, text: str) -> tuple[str, set[str]]:
-    if path.endswith(".proto"):
-        module = path.removeprefix("proto/holdfast/").removesuffix(".proto") + "_pb2"
-        return module.replace("/", "."), set(re.findall(r"(?m)^(?:message|enum) (\w+)", text))
-    module = path.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
-    tree = ast.parse(text)
-    names = {*_names(tree.body, path.startswith("api/")), *_exported(tree, "__init__" in path)}
-    private = re.compile(r"(^|\.)_(?!_init__\()|^log$")
-    return module, {name for name in names if not private.search(name)}
+def _old_keywords(current: Any) -> dict[str, str]:
+    functions = (current.__new__, current.__init__) if inspect.isclass(current) else (current,)
+    tables = (getattr(function, "old_keywords", {}) for function in functions)
+    return {old: new for table in tables for old, new in table.items()}
 
 
-def record() -> None:
-    """Write the names of all releases to the record."""
-    modules: dict[str, set[str]] = {}
-    for commit in RELEASES:
-        for path, text in released_files(commit):
-            module, names = _module_names(path, text)
-            modules.setdefault(module, set()).update(names)
-    lines = [f'"{name}": "{" ".join(sorted(modules[name]))}"' for name in sorted(modules)]
-    RECORD.write_text("{\n" + ",\n".join(lines) + "\n}\n")
-
-
-def _has_member(owner: Any, name: str) -> bool:
-    """Return whether a class has a method, or declares a field, of this name."""
-    annotated = any(name in getattr(base, "__annotations__", ()) for base in owner.__mro__)
-    return annotated or hasattr(owner, name)
-
-
-def _accepts(function: Any, parameters: list[str]) -> bool:
-    """Return whether a function can be called with these parameters, by position and by name."""
-    keywords = getattr(function, "old_keywords", {})
-    signature = inspect.signature(function)
-    this = [None] if next(iter(signature.parameters), "") == "self" else []
-    split = parameters.index("*") if "*" in parameters else len(parameters)
-    names = [keywords.get(name, name) for name in parameters if name != "*"]
-    try:
-        signature.bind(*this, *names[:split], **dict.fromkeys(names[split:]))
-        positional_only = any(
-            one.kind is one.POSITIONAL_ONLY for one in signature.parameters.values()
-        )
-        if not positional_only and not any(name.startswith("_") for name in names):
-            signature.bind(*this, **dict.fromkeys(names))
-    except TypeError:
-        return False
-    return True
-
-
-def _works(module: Any, entry: str) -> bool:
-    path, called, parameters = entry.rstrip(")").partition("(")
-    *owners, name = path.split(".")
-    try:
-        for owner in owners:
-            module = getattr(module, owner)
-        if owners and not called:
-            return _has_member(module, name)
-        found = getattr(module, name)
-    except AttributeError:
-        return False
-    return not called or _accepts(found, parameters.split(",") if parameters else [])
-
-
-def check() -> Iterator[str]:
-    """Yield each recorded module or name that does not work."""
-    warnings.simplefilter("ignore", DeprecationWarning)
-    removed = set(REMOVED.read_text().split())
-    # Old members and keywords come back with the first use of an old name.
-    importlib.import_module("holdfast.api.customs")
-    for name, entries in json.loads(RECORD.read_text()).items():
-        if name in removed:
+def _signature_difference(
+    released: Sequence[Parameter], current: Sequence[Parameter], renamed: Mapping[str, str]
+) -> str:
+    """Return why a call that the released parameters allowed now fails or means something else."""
+    by_name = {parameter.name: parameter for parameter in current}
+    by_position = dict(enumerate(item for item in current if item.kind in _POSITIONAL))
+    always_given = set()
+    for position, old in enumerate(released):
+        if old.kind in _VARIADIC:
+            new = next((parameter for parameter in current if parameter.kind is old.kind), None)
+        elif old.kind is old.POSITIONAL_ONLY or old.name.startswith("_"):
+            new = by_position.get(position)
+        else:
+            new = by_name.get(renamed.get(old.name, "")) or by_name.get(old.name)
+        if old.name.startswith("_") and old.default is not old.empty:
             continue
+        if new is None or (new.kind is new.POSITIONAL_ONLY and old.kind is not new.kind):
+            return f"has no parameter {old.name}"
+        if old.kind in _POSITIONAL and by_position.get(position) is not new:
+            return f"takes {old.name} in another position"
+        if old.default is old.empty:
+            always_given.add(new.name)
+    for new in current:
+        if new.default is new.empty and new.kind not in _VARIADIC and new.name not in always_given:
+            return f"requires {new.name}"
+    return ""
+
+
+def differences(commit: str) -> Iterator[tuple[str, str]]:
+    """Yield the full name of everything in a commit that no longer works, and the reason."""
+    released = dict(released_modules(commit))
+    by_origin = {(name, item.path): item for name, items in released.items() for item in items}
+    # Packages are checked again, because importing a submodule can replace one of their names.
+    for name in (*released, *sorted({name.rpartition(".")[0] for name in released} & {*released})):
         try:
             module = importlib.import_module(f"holdfast.{name}")
-        except ImportError as error:
-            yield f"{name}: {error}"
+        except ImportError:
+            yield name, "cannot be imported"
             continue
-        for entry in entries.split():
-            if f"{name}.{entry}" not in removed and not _works(module, entry):
-                yield f"{name}.{entry}"
+        for item in released[name]:
+            if reason := difference(
+                module, by_origin.get(item.origin, item)._replace(path=item.path)
+            ):
+                yield f"{name}.{item.path}", reason
+
+
+def main(releases: Sequence[str]) -> None:
+    """Print each difference as the commit, the name and the reason."""
+    warnings.simplefilter("ignore", DeprecationWarning)
+    gc.disable()  # The syntax trees cause many collections, and have no cycles.
+    for commit in releases:
+        for name, reason in dict(differences(commit)).items():
+            sys.stdout.write(f"{commit} {name} {reason}\n")
 
 
 if __name__ == "__main__":
-    if sys.argv[1:] == ["record"]:
-        record()
-    elif sys.argv[1:] == ["check"]:
-        sys.exit("\n".join(check()) or 0)
-    else:
-        sys.exit(__doc__)
+    main(sys.argv[1:] or commits.RELEASES)

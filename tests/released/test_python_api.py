@@ -10,21 +10,24 @@ import dataclasses
 import enum
 import importlib
 import inspect
+import operator
 import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
 import pytest
 
 from holdfast import renamed
 from tests.cli.harness import cluster
-from tests.released.python_names import REMOVED
+from tests.released import commits, declarations, python_names
 from tests.tidy.source import ROOT
 
 PUBLIC = ("client", "codec", "errors", "kinds", "kubeconfig")
 PINNED = Path(__file__).with_name("public-api.txt")
+KNOWN_DIFFERENCES = Path(__file__).with_name("python-differences.txt")
 
 
 def python(*arguments: str) -> subprocess.CompletedProcess[str]:
@@ -77,13 +80,74 @@ def test_the_public_api_is_as_pinned() -> None:
     assert public_api().splitlines() == PINNED.read_text().splitlines()
 
 
-def test_every_name_of_every_release_still_works() -> None:
-    done = python("-m", "tests.released.python_names", "check")
-    assert done.returncode == 0, f"add these to holdfast/renamed.toml:\n{done.stderr}"
+@pytest.mark.timeout(300)
+def test_the_names_members_and_signatures_of_every_release_still_work() -> None:
+    for commit in commits.RELEASES:
+        commits.require(commit)
+    done = python("-m", "tests.released.python_names")
+    assert done.returncode == 0, done.stderr
+    known = {line for line in KNOWN_DIFFERENCES.read_text().splitlines() if line[:1].isalnum()}
+    found = set(done.stdout.splitlines())
+    assert not sorted(found - known), "undo these changes, or add them to holdfast/renamed.toml"
+    assert not sorted(known - found), f"remove these lines from {KNOWN_DIFFERENCES.name}"
 
 
-def test_nothing_was_removed_from_the_api_package() -> None:
-    assert not [name for name in REMOVED.read_text().split() if name.startswith("api.")]
+@pytest.mark.parametrize(
+    ("released", "current", "difference"),
+    [
+        ("def f(a, *, b): ...", "def f(a, b=1, c=2): ...", ""),
+        ("def f(a): ...", "def f(b): ...", "has no parameter a"),
+        ("def f(a, b): ...", "def f(b, a): ...", "takes a in another position"),
+        ("def f(a=1): ...", "def f(a): ...", "requires a"),
+        ("def f(): ...", "def f(*, a): ...", "requires a"),
+        ("def f(): ...", "async def f(): ...", "has become async"),
+        ("def f(): ...", "import os as f", "is not callable"),
+        ("class C:\n def m(self): ...", "class C: ...", "is missing"),
+        ("class C:\n def __init__(self): self.a = 1", "class C: ...", "is missing"),
+        ("class C: a: int", "class C:\n def __init__(self): self.a = 1", ""),
+        ("@dataclass\nclass C: a: int", "class C: a = 1", "has no parameter a"),
+    ],
+)
+def test_the_comparison_finds_what_breaks_a_program(
+    released: str, current: str, difference: str
+) -> None:
+    exec(current, vars(module := ModuleType("current")))
+    found = (python_names.difference(module, item) for item in declarations.of_python(released))
+    assert "".join(found) == difference
+
+
+def test_no_old_member_or_keyword_hides_a_current_one() -> None:
+    hidden = []
+    for section in ("members", "keywords"):
+        for name, entries in renamed.table()[section].items():
+            module = importlib.import_module(f"holdfast.{name}")
+            for path, old_names in entries.items():
+                owner = operator.attrgetter(path)(module)
+                current = (
+                    dir(owner) if section == "members" else inspect.signature(owner).parameters
+                )
+                hidden += [
+                    f"{name}.{path}: {old}"
+                    for old in old_names
+                    if old in current or python_names.has_field(owner, old)
+                ]
+    assert not hidden
+
+
+def test_old_members_and_keywords_work_without_any_other_old_name() -> None:
+    program = (
+        "from holdfast.api.client.channels import Channels\n"
+        "from holdfast.api.client.retry import RetryPolicy\n"
+        "assert Channels.turn_from is Channels.mark_unreachable\n"
+        "assert 'refusal' in RetryPolicy.pause_s.old_keywords\n"
+    )
+    done = python("-c", program)
+    assert done.returncode == 0, done.stderr
+
+
+def test_a_program_for_the_second_release_runs() -> None:
+    done = python(str(Path(__file__).with_name("old_internals.py")))
+    assert done.returncode == 0, done.stderr[-2000:]
 
 
 def test_a_program_for_the_first_client_runs(tmp_path: Path) -> None:
@@ -128,11 +192,19 @@ def test_the_installer_of_the_gateway_crds_keeps_its_names() -> None:
     assert done.stdout == "3 install_gateway_crds\ngateway.networking.k8s.io\n", done.stderr
 
 
-def test_current_names_never_load_the_table() -> None:
+@pytest.mark.parametrize(
+    "program", [["-m", "holdfast.node"], [str(Path(sys.executable).with_name("holdfast"))]]
+)
+def test_own_programs_never_load_the_table(program: list[str]) -> None:
+    done = python("-v", *program, "--help")
+    assert "import 'holdfast.import_hook'" in done.stderr
+    assert "import 'holdfast.renamed'" not in done.stderr
+
+
+def test_current_names_cause_no_warning() -> None:
     program = (
-        "import sys, holdfast.control.main, holdfast.node.main, holdfast.netproxy.main\n"
+        "import holdfast.control.main, holdfast.node.main, holdfast.netproxy.main\n"
         "from holdfast.api import client, codec, errors, kinds, kubeconfig\n"
-        "sys.exit('holdfast.renamed' in sys.modules)"
     )
     done = python("-W", "error", "-c", program)
     assert (done.returncode, done.stderr) == (0, "")

@@ -27,8 +27,9 @@ from tests.integration.ansible.playbooks import (
     holdfast,
     run_playbook,
 )
-from tests.integration.versions.builds import RELEASED, require_release
+from tests.integration.versions.builds import RELEASED
 from tests.machines import sets
+from tests.released import commits
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 
@@ -60,7 +61,7 @@ def test_upgrade_rotate_remove_and_restore(tmp_path: Path) -> None:
 
 def _released_bundle(scratch: Path) -> Path:
     """Build a bundle of the first release."""
-    require_release()
+    commits.require(RELEASED)
     tree = scratch / "released"
     git = ["git", "-C", str(ROOT), "worktree"]
     subprocess.run([*git, "add", "--detach", str(tree), RELEASED], check=True, capture_output=True)

@@ -1,6 +1,6 @@
-"""Builds of Holdfast for mixed-version tests: this tree and the first release.
+"""Builds of Holdfast for mixed-version tests: this tree and the released commits.
 
-The release is built from the Git history in about three seconds. In a shallow clone or an archive,
+A release is built from the Git history in about three seconds. In a shallow clone or an archive,
 the tests that need it are skipped.
 """
 
@@ -9,15 +9,15 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+import tomllib
 from dataclasses import dataclass
 from pathlib import Path
 
-import pytest
+from tests.released import commits
 
 ROOT = Path(__file__).parents[3]
-RELEASED = "a09a1d2"
+RELEASED = commits.RELEASES[0]
 """The commit of the first release, whose data, messages and programs must keep working."""
-FOLDERS = ("holdfast", "api", "control", "node", "netproxy", "runtime", "cli", "proto")
 GENERATE = "import hatch_build; hatch_build.generate()"
 
 
@@ -60,25 +60,14 @@ NEXT = Build("next", ROOT, _NEXT)
 """A simulated next release with a newer data format."""
 
 
-def require_release() -> None:
-    """Skip the test if the clone lacks the released commit."""
-    git = ["git", "-C", str(ROOT), "cat-file", "-e", f"{RELEASED}^{{commit}}"]
-    if subprocess.run(git, capture_output=True).returncode:
-        pytest.skip(f"this clone lacks the released commit {RELEASED}: git fetch --unshallow")
-
-
-def released(directory: Path) -> Build:
-    """Build the first release in an empty directory."""
-    require_release()
-    archive = subprocess.run(
-        ["git", "-C", str(ROOT), "archive", RELEASED, *FOLDERS, "hatch_build.py"],
-        capture_output=True, check=True,
-    )  # fmt: skip
-    subprocess.run(["tar", "x", "-C", str(directory)], input=archive.stdout, check=True)
+def released(directory: Path, commit: str = RELEASED) -> Build:
+    """Build a released commit in an empty directory."""
+    commits.require(commit)
+    subprocess.run(["tar", "x", "-C", str(directory)], input=commits.archive(commit), check=True)
     subprocess.run([sys.executable, "-c", GENERATE], cwd=directory, check=True, capture_output=True)
-    dist_info = (
-        directory / "holdfast-0.1.0.dist-info"
-    )  # Found before the installed package's metadata.
-    dist_info.mkdir()
-    (dist_info / "METADATA").write_text("Metadata-Version: 2.1\nName: holdfast\nVersion: 0.1.0\n")
+    version = tomllib.loads((directory / "pyproject.toml").read_text())["project"]["version"]
+    # It is found before the installed package's metadata.
+    metadata = directory / f"holdfast-{version}.dist-info/METADATA"
+    metadata.parent.mkdir()
+    metadata.write_text(f"Metadata-Version: 2.1\nName: holdfast\nVersion: {version}\n")
     return Build("old", directory)
