@@ -82,6 +82,12 @@ SUITES = (
         packages=MACHINE_PACKAGES,
     ),
     LongSuite(
+        "year",
+        60,
+        "two teams' databases, charts and Compose projects through every pair of operations",
+        commands=("python -m tests.year",),
+    ),
+    LongSuite(
         "seeds",
         10,
         "over a thousand seeds of the simulation, and that a seed replays exactly",

@@ -1,0 +1,116 @@
+"""A year in an hour: run real applications of two teams through every pair of operations.
+
+This is the long suite `year`. It exits with 1 if a step fails.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Sequence
+from pathlib import Path
+
+import click
+
+from tests.year import driver, plan
+from tests.year.operations import OPERATIONS
+from tests.year.plan import YearStep
+
+
+def _parse_steps(_: click.Context, __: click.Parameter, words: Sequence[str]) -> list[YearStep]:
+    known = {
+        str(step): step
+        for team in plan.TEAMS
+        for operation, variants in OPERATIONS.items()
+        for step in (YearStep(team, operation, variant) for variant in variants)
+    }
+    for word in words:
+        if word not in known:
+            raise click.BadParameter(f"{word!r} is not a step; --plan prints some")
+    return [known[word] for word in words]
+
+
+@click.command(help=(__doc__ or "").partition("\n\n")[0])
+@click.argument("steps", nargs=-1, metavar="[TEAM:OPERATION:VARIANT]...", callback=_parse_steps)
+@click.option(
+    "--seed",
+    "seeds",
+    type=click.IntRange(1),
+    multiple=True,
+    help="Seed of a run. Repeat the option for several runs. Defaults to 1, 2 and 3.",
+)
+@click.option("--plan", "only_plan", is_flag=True, help="Print the steps, and run nothing.")
+@click.option(
+    "--shrink-trials",
+    type=click.IntRange(0),
+    default=30,
+    show_default=True,
+    help="How many clusters to start, at most, to shorten a sequence that fails.",
+)
+@click.option(
+    "--report",
+    "directory",
+    type=click.Path(path_type=Path, file_okay=False, resolve_path=True),
+    default=Path("year-report"),
+    show_default=True,
+    help="Output directory for the logs and objects of a cluster in which a step fails.",
+)
+def main(
+    steps: list[YearStep],
+    seeds: Sequence[int],
+    only_plan: bool,
+    shrink_trials: int,
+    directory: Path,
+) -> None:
+    runs = {"steps": steps} if steps else {}
+    for seed in seeds or (() if steps else range(1, plan.SEEDS_PER_YEAR + 1)):
+        runs[f"seed-{seed}"] = plan.steps_of(seed, OPERATIONS)
+    if only_plan:
+        for name, sequence in runs.items():
+            click.echo(f"{name}: {_words(sequence)}")
+        return
+    passed = [name for name in runs if _passes(runs[name], directory / name, shrink_trials)]
+    pairs = set().union(*(plan.pairs_of(runs[name]) for name in passed))
+    click.echo(f"{len(pairs)} of {len(OPERATIONS) ** 2} ordered pairs of operations are covered")
+    click.echo(f"{len(passed)} passed, {len(runs) - len(passed)} failed")
+    sys.exit(len(passed) < len(runs))
+
+
+def _passes(steps: Sequence[YearStep], evidence: Path, shrink_trials: int) -> bool:
+    def report(text: str) -> None:
+        click.echo(f"{time.strftime('%H:%M:%S')} {evidence.name}: {text}")
+
+    try:
+        driver.run(steps, evidence, report)
+    except driver.StepFailedError as failure:
+        report(f"FAILED at step {failure.count}, {failure}\nThe cluster's state is in {evidence}")
+        if failure.count:
+            shortest = _shrink(steps[: failure.count], failure.check, evidence, shrink_trials)
+            report(f"to repeat it, run: bin/test --long year -- {_words(shortest)}")
+        return False
+    return True
+
+
+def _shrink(steps: Sequence[YearStep], check: str, evidence: Path, trials: int) -> list[YearStep]:
+    """Return the shortest sequence that was seen to fail the same check at the same step."""
+    remaining = iter(range(trials))
+
+    def fails(candidate: Sequence[YearStep]) -> bool:
+        if next(remaining, None) is None:
+            return False
+        click.echo(f"trying {_words(candidate)}")
+        try:
+            driver.run(candidate, evidence / "last-trial", lambda _: None)
+        except driver.StepFailedError as failure:
+            return (failure.count, failure.check) == (len(candidate), check)
+        return False
+
+    return plan.shrink(steps, fails)
+
+
+def _words(steps: Sequence[YearStep]) -> str:
+    return " ".join(map(str, steps))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,138 @@
+"""Run a sequence of steps on a new cluster, with the checkers after each step."""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+import shutil
+import time
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from pathlib import Path
+
+from tests.clients import conda
+from tests.machines.light import public_images
+from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
+from tests.year import checkers, operations
+from tests.year.checkers import eventually
+from tests.year.operations import OPERATIONS, MayAffect
+from tests.year.plan import TEAMS, YearStep
+from tests.year.teams import COMMAND_S, YearTeam
+
+IMAGE = public_images.Recipe(
+    packages=("postgresql", "gosu", "nginx", "redis-server", "python3-psycopg2", "python3-redis")
+)
+EVIDENCE = {
+    "why.txt": ("why", "-A"),
+    "pods.txt": ("get", "pods", "-A", "-o", "wide"),
+    "events.txt": ("events", "-A"),
+    "objects.yaml": ("get", "deploy,rs,sts,pods,pvc,ingress,configmaps", "-A", "-o", "yaml"),
+}
+
+
+class StepFailedError(Exception):
+    """An operation or a check failed."""
+
+    def __init__(self, count: int, check: str, cause: Exception) -> None:
+        super().__init__(f"{check}: {type(cause).__name__}: {cause}")
+        self.count = count
+        """The number of steps that were begun, so 0 if the installation failed."""
+        self.check = check
+        """The name of the check, which tells this failure from others when it is shrunk."""
+
+
+def run(steps: Sequence[YearStep], evidence: Path, report: Callable[[str], None]) -> None:
+    """Run the steps. On a failure, save the cluster's state and raise StepFailedError."""
+    # Downloads come first, because the cluster's network namespace leads nowhere.
+    image = public_images.build_archive("localhost/year:1", IMAGE)
+    conda.program("helm")
+    with cluster() as lab, lab.home.entered(), contextlib.ExitStack() as loads:
+        teams = [YearTeam(lab, name) for name in TEAMS]
+        try:
+            with _checking(0, "the installation"):
+                _install(lab, image, teams, loads)
+            for count, step in enumerate(steps, 1):
+                began = time.monotonic()
+                _run_step(count, step, teams)
+                report(f"{count}/{len(steps)} {step} ({time.monotonic() - began:.0f} s)")
+        except StepFailedError:
+            _save_evidence(lab, evidence)
+            raise
+        rows = sum(len(team.load.acknowledged) for team in teams)
+        report(f"{sum(team.load.sent for team in teams)} requests, {rows} acknowledged rows")
+
+
+@contextlib.contextmanager
+def _checking(count: int, check: str) -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:  # an unexpected state can also break the suite's own assumptions
+        raise StepFailedError(count, check, error) from error
+
+
+def _install(
+    lab: Cluster, image: Path, teams: Sequence[YearTeam], loads: contextlib.ExitStack
+) -> None:
+    """Start the cluster, the applications and the load, and take a first backup and snapshot."""
+    lab.run(HOLDFAST, "up", "--detach", "--nodes=2", timeout_s=COMMAND_S)
+    lab.run(HOLDFAST, "image", "import", str(image), timeout_s=COMMAND_S)
+    lab.holdfast("annotate", "namespace", "kube-system", "holdfast.dev/gateway-host-ports=80,443")
+    password, repository = lab.data_dir.parent / "password", lab.data_dir.parent / "backups"
+    password.touch(0o600)
+    password.write_text(secrets.token_hex())
+    lab.holdfast(
+        "backup", "repository", "add", "main", str(repository), f"--password-file={password}"
+    )
+    for team in teams:
+        team.set_up()
+        eventually(partial(checkers.requests_succeed, team))
+        loads.enter_context(team.load.running(team.gateway))
+    for team in teams:
+        operations.back_up(team)
+        operations.take_snapshot(team)
+    _check_teams(0, teams)
+
+
+def _run_step(count: int, step: YearStep, teams: Sequence[YearTeam]) -> None:
+    perform, may_affect = OPERATIONS[step.operation][step.variant]
+    (actor,) = (team for team in teams if team.namespace == step.team)
+    affected = teams if MayAffect.BOTH_TEAMS in may_affect else [actor]
+    allowed = {team: may_affect if team in affected else MayAffect.NOTHING for team in teams}
+    with _checking(count, "the operation"):
+        before = {
+            team: checkers.fingerprint(team, with_pods=MayAffect.PODS not in allowed[team])
+            for team in teams
+        }
+        began = time.monotonic()
+        perform(actor)
+    _check_teams(count, teams)
+    for team, flags in allowed.items():
+        with _checking(count, f"team {team.namespace} is untouched"):
+            if MayAffect.OBJECTS not in flags:
+                checkers.is_untouched(team, before[team], with_pods=MayAffect.PODS not in flags)
+            if MayAffect.REQUESTS not in flags:
+                checkers.no_request_failed(team, since=began)
+
+
+def _check_teams(count: int, teams: Sequence[YearTeam]) -> None:
+    for team in teams:
+        with _checking(count, "requests succeed"):
+            eventually(partial(checkers.requests_succeed, team))
+        with _checking(count, "every workload runs"):
+            for user in (team, team.copy) if team.restored else (team,):
+                eventually(partial(checkers.workloads_run, user))
+        with _checking(count, "`why` is green"):
+            eventually(partial(checkers.why_agrees, team, succeeding=True))
+        with _checking(count, "no data is lost"):
+            checkers.data_is_kept(team)
+
+
+def _save_evidence(lab: Cluster, directory: Path) -> None:
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir(mode=0o700, parents=True)
+    searches = {f"{name}.log": ("logs", "-n", name, "--search", "--since=5m") for name in TEAMS}
+    for name, arguments in (EVIDENCE | searches).items():
+        result = lab.attempt(HOLDFAST, *arguments)
+        (directory / name).write_text(result.stdout + result.stderr)
+    with contextlib.suppress(FileNotFoundError):
+        shutil.copytree(lab.data_dir / "logs", directory / "logs")

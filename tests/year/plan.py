@@ -1,0 +1,97 @@
+"""Turn a seed into a sequence of steps, and shrink a sequence that fails.
+
+An operation, such as a bad release, has one or more variants, such as one that crashes and one that
+hangs. Every variant can run in every state, so any part of a plan is a plan too.
+"""
+
+from __future__ import annotations
+
+import itertools
+import random
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import NamedTuple
+
+TEAMS = ("red", "blue")
+SEEDS_PER_YEAR = 3
+"""Seeds 1 to 3 together cover every ordered pair of operations, and so do 4 to 6, and so on."""
+
+
+class YearStep(NamedTuple):
+    """One variant of an operation, performed by or for one team."""
+
+    team: str
+    operation: str
+    variant: str
+
+    def __str__(self) -> str:
+        return ":".join(self)
+
+
+def steps_of(seed: int, variants: Mapping[str, Iterable[str]]) -> list[YearStep]:
+    """Return a seed's steps. `variants` has the names of each operation's variants."""
+    year, part = divmod(seed - 1, SEEDS_PER_YEAR)
+    generator = random.Random(year)
+    circuit = _circuit(sorted(variants), generator)
+    rotations = {}
+    for operation in sorted(variants):
+        names = sorted(variants[operation])
+        generator.shuffle(names)
+        rotations[operation] = itertools.cycle(names)
+    chosen = [(operation, next(rotations[operation])) for operation in circuit]
+    # Each team gets a stretch of the circuit. Stretches overlap by one step, so no pair is cut.
+    count = SEEDS_PER_YEAR * len(TEAMS)
+    bounds = [index * (len(circuit) - 1) // count for index in range(count + 1)]
+    return [
+        YearStep(team, *choice)
+        for index, team in enumerate(TEAMS, part * len(TEAMS))
+        for choice in chosen[bounds[index] : bounds[index + 1] + 1]
+    ]
+
+
+def _circuit(operations: Sequence[str], generator: random.Random) -> list[str]:
+    """Return a random order in which each operation follows each one once (Hierholzer's method)."""
+    unused = {name: generator.sample(operations, len(operations)) for name in operations}
+    path, circuit = [generator.choice(operations)], []
+    while path:
+        if unused[path[-1]]:
+            path.append(unused[path[-1]].pop())
+        else:
+            circuit.append(path.pop())
+    return circuit
+
+
+def pairs_of(steps: Sequence[YearStep]) -> set[tuple[str, str]]:
+    """Return the pairs of operations that one team performs directly after each other."""
+    return {(a.operation, b.operation) for a, b in itertools.pairwise(steps) if a.team == b.team}
+
+
+def shrink(
+    steps: Sequence[YearStep], fails: Callable[[Sequence[YearStep]], bool]
+) -> list[YearStep]:
+    """Return a failing part of `steps` from which no single step can be removed.
+
+    `steps` must fail at its last step. A trial takes minutes, so none is repeated, and the short
+    endings come first, because most faults need only the last one or two steps.
+    """
+    *before, last = steps
+    results: dict[tuple[YearStep, ...], bool] = {}
+
+    def still_fails(candidate: Sequence[YearStep]) -> bool:
+        trial = (*candidate, last)
+        if trial not in results:
+            results[trial] = fails(trial)
+        return results[trial]
+
+    length = 0
+    while length < len(before) and not still_fails(before[len(before) - length :]):
+        length = 2 * length + 1
+    before = before[max(len(before) - length, 0) :]
+    size = (len(before) + 1) // 2
+    while size:
+        candidates = (before[:at] + before[at + size :] for at in range(0, len(before), size))
+        shorter = next(filter(still_fails, candidates), None)
+        if shorter is None:
+            size //= 2
+        else:
+            before = shorter
+    return [*before, last]
