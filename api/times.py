@@ -34,6 +34,7 @@ _UNITS_NS = {
 }
 _DURATION = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)", re.ASCII)
 _DURATIONS = re.compile(f"(?>{_DURATION.pattern})+", re.ASCII)
+_DAYS = re.compile(r"([+-]?)(\d{1,5}(?:\.\d{1,9})?)d(\d.*)?", re.ASCII)
 _NUMBER_CHARACTERS_MAX = 1000
 _INT64_MAX = 2**63 - 1
 
@@ -107,6 +108,20 @@ def parse_duration(text: str) -> int:
     if total > _INT64_MAX:
         raise ValueError(f'"{text}" is too long a duration')
     return -total if text[:1] == "-" else total
+
+
+def parse_flag_duration_s(text: str) -> float:
+    """Parse a flag's duration into seconds. It is as in Go, and may start with days, as in "1d12h".
+
+    Raises ValueError with a message for the user.
+    """
+    try:
+        if days := _DAYS.fullmatch(text):
+            seconds = (24 * parse_duration(f"{days[2]}h") + parse_duration(days[3] or "0")) / 1e9
+            return -seconds if days[1] == "-" else seconds
+        return parse_duration(text) / 1e9
+    except ValueError:
+        raise ValueError(f'"{text}" is not a duration such as 30s, 1h30m or 2d') from None
 
 
 def _decimal(value: int, unit: int) -> str:

@@ -21,7 +21,7 @@ _NUMBER = re.compile(r"-?\d+(\.\d+)?", re.ASCII)
 
 
 def parse_duration(text: str) -> float:
-    """Parse "90s", "1m30s", "1.5h", "500ms" or a bare number into seconds, as a click type.
+    """Parse "90s", "1m30s", "1.5h", "2d" or a bare number into seconds, as a click type.
 
     Raises click.BadParameter for an invalid or negative duration.
     """
@@ -41,10 +41,9 @@ def _seconds(text: str) -> float:
     from holdfast.api import times
 
     try:
-        return float(text) if _NUMBER.fullmatch(text) else times.parse_duration(text) / 1e9
-    except ValueError:
-        message = f'"{text}" is not a duration such as 30s, 5m or 1h30m'
-        raise click.BadParameter(message) from None
+        return float(text) if _NUMBER.fullmatch(text) else times.parse_flag_duration_s(text)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
 
 
 async def watch_object(

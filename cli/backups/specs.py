@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import functools
 import math
-import re
 import shlex
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
@@ -32,10 +31,9 @@ def seconds(_context: click.Context, _parameter: click.Parameter, text: str | No
     if text is None:
         return None
     try:
-        days = re.fullmatch(r"([0-9]{1,9})d", text)
-        value = int(days[1]) * 86400 if days else math.ceil(times.parse_duration(text) / 1e9)
-    except ValueError:
-        raise click.BadParameter(f'"{text}" is not a duration like 90s, 12h or 30d') from None
+        value = math.ceil(times.parse_flag_duration_s(text))
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
     if not 0 <= value <= _SECONDS_MAX:
         raise click.BadParameter(f'"{text}" is out of range')
     return value

@@ -39,7 +39,7 @@ def _seconds(_context: click.Context, _parameter: click.Parameter, text: str) ->
     from holdfast.api import times
 
     try:
-        seconds = math.ceil(times.parse_duration(text) / 1e9)
+        seconds = math.ceil(times.parse_flag_duration_s(text))
     except ValueError as error:
         raise click.BadParameter(str(error)) from None
     if not 0 < seconds <= _SECONDS_MAX:

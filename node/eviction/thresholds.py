@@ -167,7 +167,7 @@ def _amount(text: str, flag: str, *, positive: bool = False) -> ThresholdValue:
 def parse_duration_s(text: str, flag: str) -> float:
     """Parse a duration such as "1m30s". Raises ValueError that names the flag."""
     try:
-        duration_s = times.parse_duration(text) / 1e9
+        duration_s = times.parse_flag_duration_s(text)
     except ValueError as error:
         raise ValueError(f'{flag} "{text}": {error}') from None
     if duration_s < 0:
