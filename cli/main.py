@@ -20,6 +20,7 @@ from click.shell_completion import CompletionItem
 from holdfast import import_hook
 from holdfast.cli import programs, session
 from holdfast.cli.input import discovery, pflag
+from holdfast.cli.output import terminal_guard
 from holdfast.cli.program_table import PROGRAMS
 
 GC_THRESHOLD = 100_000
@@ -175,7 +176,8 @@ class LazyCommandGroup(click.Group):
 
     def main(self, args: Sequence[str] | None = None, *_: Any, **__: Any) -> NoReturn:
         """Run one command line and exit with its exit code."""
-        sys.exit(self._run_command_line(sys.argv[1:] if args is None else args))
+        with terminal_guard.installed():
+            sys.exit(self._run_command_line(sys.argv[1:] if args is None else args))
 
     def _run_command_line(self, args: Sequence[str]) -> int:
         """Run one command line, print any error, and return the exit code."""

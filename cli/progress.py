@@ -17,6 +17,9 @@ from typing import TYPE_CHECKING, Self
 
 import click
 
+from holdfast.api import escapes
+from holdfast.cli.output import terminal_guard
+
 if TYPE_CHECKING:
     from rich.live import Live
     from rich.spinner import Spinner
@@ -101,7 +104,7 @@ class StatusLine:
 
         self._live = Live(
             _spinner(self._text),
-            console=Console(stderr=True),
+            console=Console(file=terminal_guard.unguarded(sys.stderr)),
             transient=True,
             # Standard output may be a file, so rich must not redirect it to the terminal.
             redirect_stdout=False,
@@ -115,4 +118,4 @@ def _spinner(text: str) -> Spinner:
     from rich.spinner import Spinner
     from rich.text import Text
 
-    return Spinner("dots", text=Text(text))
+    return Spinner("dots", text=Text(escapes.escape(text)))

@@ -48,7 +48,7 @@ async def print_log(client: Client, route: RouteOwner, opts: dict[str, Any]) -> 
         tail_lines=None if opts["tail"] is None else min(opts["tail"], _INT64_MAX),
         after_us=max(int(since * 1e6), 0),
     )
-    output, bytes_left = terminal.ThreadedWriter(sys.stdout), opts["limit_bytes"] or _INT64_MAX
+    output, bytes_left = terminal.LogWriter(sys.stdout), opts["limit_bytes"] or _INT64_MAX
     await client.find_leader()
     call = traffic_pb2_grpc.RoutesStub(client.channel).Logs(request, metadata=client.metadata())
     try:

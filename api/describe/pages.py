@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
+from holdfast.api import escapes
 from holdfast.api.describe import (
     autoscalers,
     backups,
@@ -68,14 +69,9 @@ PAGES: Mapping[str, Page] = MappingProxyType(
     }
 )
 """The kinds with a dedicated page. Every other kind gets the generic page and needs no entry."""
-_ESCAPES = {0x1B: "^[", 0x0D: "\\r"}
-"""Visible replacements for the escape and carriage return characters.
-
-Descriptions quote container output, which must not be able to control the user's terminal.
-"""
 
 
 def describe(kind: Kind, message: Any, related: RelatedObjects, now: float) -> str:
     """Return the description of an object as text. `now` is in Unix seconds."""
     fields = PAGES.get(kind.resource, generic.describe_object)(message, related, now)
-    return "\n".join(layout.render(fields)).translate(_ESCAPES)
+    return escapes.escape("\n".join(layout.render(fields)))

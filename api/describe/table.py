@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from holdfast.api import escapes
 from holdfast.api.kinds import Kind
 
 GAP = "   "
@@ -22,7 +23,7 @@ def format_table(
 
     `min_widths` gives minimum column widths, to align new rows with rows that were printed earlier.
     """
-    cells = ([list(header)] if header else []) + [list(row) for row in rows]
+    cells = [list(map(escapes.escape, row)) for row in ([header, *rows] if header else rows)]
     widths = column_widths(cells)
     if min_widths:
         widths = [max(pair) for pair in zip(widths, min_widths, strict=True)]

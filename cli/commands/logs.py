@@ -242,7 +242,7 @@ async def _print_log(client: Client, pod: Any, container: str, opts: dict[str, A
     """Print one log as it arrives, or line by line with --prefix."""
     from holdfast.cli import streams, terminal
 
-    output = terminal.ThreadedWriter(sys.stdout)
+    output = terminal.LogWriter(sys.stdout)
     prefix = f"[pod/{pod.metadata.name}/{container}] ".encode() if opts["prefix"] else b""
     rest = b""
     async for data in streams.logs(client, _request(pod, container, opts)):

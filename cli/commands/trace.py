@@ -10,7 +10,7 @@ import click
 
 from holdfast.cli import completers, session
 from holdfast.cli.input import resource_args
-from holdfast.cli.output import printer
+from holdfast.cli.output import printer, terminal_guard
 from holdfast.cli.output.diagnosis import format_time, format_utc
 from holdfast.cli.output.waterfall import format_waterfall
 from holdfast.cli.session import ClusterTarget
@@ -57,7 +57,7 @@ def command(target: ClusterTarget, words: tuple[str, ...], limit: int, output: s
         if output:
             printer.print_json_value(_to_json(reply), printer.parse(output))
         elif reply.traces:
-            click.echo(_to_text(reply))
+            terminal_guard.echo_colored(_to_text(reply))
         else:
             click.echo(
                 f"No trace of {kind.singular}/{name}. The leader keeps only the latest changes "

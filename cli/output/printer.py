@@ -169,7 +169,8 @@ def print_json_value(tree: Any, output_format: OutputFormat) -> None:
     elif output_format.name == "jsonpath":
         from holdfast.api import jsonpath
 
-        click.echo(jsonpath.render(output_format.template, tree), nl=False)
+        # Without `color`, click would remove escape sequences from a value that goes to a file.
+        click.echo(jsonpath.render(output_format.template, tree), nl=False, color=True)
     elif output_format.name == "jsonpath-as-json":
         from holdfast.api import jsonpath
 

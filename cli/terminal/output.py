@@ -5,9 +5,17 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import queue
+import re
 import select
 import threading
 from typing import IO, Any
+
+from holdfast.api import escapes
+
+_INCOMPLETE = re.compile(
+    rb"(\r|\x1b(\[[0-9;]{0,64})?|[\xc2-\xdf]|[\xe0-\xef][\x80-\xbf]?|[\xf0-\xf4][\x80-\xbf]{0,2})\Z"
+)
+"""The start of a line end, a color or a UTF-8 character, which the next write may complete."""
 
 
 class ThreadedWriter:
@@ -42,6 +50,24 @@ class ThreadedWriter:
                 error = caught
             with contextlib.suppress(RuntimeError):  # The loop is closed, so nothing is waiting.
                 written.get_loop().call_soon_threadsafe(_settle, written, error)
+
+
+class LogWriter(ThreadedWriter):
+    """Writes logs. A terminal gets only their text and colors, and a pipe the exact bytes."""
+
+    def __init__(self, stream: IO[str]) -> None:
+        super().__init__(stream)
+        self._is_terminal = stream.isatty()
+        self._incomplete = b""
+
+    async def write(self, data: bytes) -> None:
+        """Write the next piece of the log. Raises OSError."""
+        if self._is_terminal:
+            *lines, last = (self._incomplete + data).split(b"\n")
+            self._incomplete = match[0] if (match := _INCOMPLETE.search(last)) else b""
+            lines.append(last.removesuffix(self._incomplete))
+            data = b"\n".join(map(escapes.escape_log_line, lines))
+        await super().write(data)
 
 
 def _write_and_flush(stream: Any, data: bytes) -> None:

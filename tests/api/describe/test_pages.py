@@ -15,7 +15,7 @@ def test_termination_message_is_shown_with_control_characters_escaped() -> None:
     terminated.message = "out of ink\n\x1b[2Jgone\r"
     page = pages.describe(kinds.by_resource("pods"), pod, RelatedObjects(), 0.0)
     assert "Message:      out of ink\n" in page
-    assert "^[[2Jgone" in page
+    assert r"\x1b[2Jgone" in page
     assert not {"\x1b", "\r"} & set(page)
 
 
