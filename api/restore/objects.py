@@ -95,6 +95,12 @@ def owners(tree: JsonObject) -> list[JsonObject]:
     return value_at(tree, "metadata", "ownerReferences") or []
 
 
+def is_server_side_applied(tree: JsonObject) -> bool:
+    """Return whether a server-side apply owns fields of an object."""
+    entries = value_at(tree, "metadata", "managedFields") or ()
+    return any(e.get("operation") == "Apply" and not e.get("subresource") for e in entries)
+
+
 def is_finished_job(tree: JsonObject, outcomes: tuple[str, ...] = ("Complete", "Failed")) -> bool:
     """Return whether a Job has ended with one of these conditions."""
     return any(

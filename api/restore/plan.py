@@ -18,7 +18,7 @@ from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import backups, labels, placements
 from holdfast.api.objects.storage import claims, restores
-from holdfast.api.restore import exclusions, rewriting
+from holdfast.api.restore import exclusions, revisions, rewriting
 from holdfast.api.restore.copies.isolation import HeldBackError
 from holdfast.api.restore.copies.namespace import NamespaceCopy, disown
 from holdfast.api.restore.objects import (
@@ -149,7 +149,8 @@ def prepare(
         if name != new_name
     }
     storage = StoragePlanner(_without_held_pods(contents, renamed), scope)
-    copies = exclusions.named_copies(objects)
+    running = revisions.running_revisions(objects)
+    copies = exclusions.named_copies(objects).union(*(item.copies for item in running.values()))
     repositories = exclusions.known_repositories(objects, repository_urls)
     items, skipped, held_back = [], Counter[tuple[str, str]](), {}
     for key in _select(contents, scope):
@@ -161,7 +162,9 @@ def prepare(
         if reason:
             skipped[reason, key.resource] += 1
             continue
-        tree, note = rewriting.rewrite(key, objects[key], contents.name, scope)
+        wanted, rollback_note, _ = running.get(key, (objects[key], "", ()))
+        tree, note = rewriting.rewrite(key, wanted, contents.name, scope)
+        note = "; ".join(filter(None, (rollback_note, note)))
         data_bytes = None
         if key.resource == claims.VOLUMES:
             note = storage.complete_volume(key, tree)

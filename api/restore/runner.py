@@ -25,6 +25,7 @@ from holdfast.api.restore.objects import (
     JsonObject,
     annotation,
     is_finished_job,
+    is_server_side_applied,
     owners,
     value_at,
 )
@@ -89,6 +90,8 @@ class RestoreRunner:
         restored = self._plan.with_action(*WRITES, RestoreAction.RESTORED)
         restored = [item for item in restored if item.key not in outcome.failures]
         await self._for_each([item for item in restored if owners(item.saved)], self._link_owners)
+        applied = [item for item in restored if _needs_managers(item)]
+        await self._for_each(applied, self._restore_managers)
         jobs = [item for item in restored if item.key.resource == JOBS]
         await self._for_each([job for job in jobs if is_finished_job(job.saved)], self._finish_job)
         return outcome
@@ -178,6 +181,24 @@ class RestoreRunner:
         if references:
             await self._update(item.key, with_owners)
 
+    async def _restore_managers(self, item: RestoreItem) -> None:
+        """Give the fields back to their managers, whose next server-side apply would conflict."""
+        entries = _decode(item.key, {"metadata": item.saved["metadata"]}).metadata.managedFields
+
+        def with_managers(stored: Any) -> Any:
+            del stored.metadata.managedFields[:]
+            stored.metadata.managedFields.extend(e for e in entries if e.subresource != "status")
+            return stored
+
+        try:
+            await self._update(item.key, with_managers)
+        except ApiError as error:
+            if error.reason is not Reason.FORBIDDEN:
+                raise
+            self._outcome.notes[item.key] = (
+                "its next server-side apply needs --force-conflicts, because you may not update it"
+            )
+
     async def _finish_job(self, item: RestoreItem) -> None:
         """Give a finished Job its status back, if the caller may write that.
 
@@ -229,6 +250,11 @@ class RestoreRunner:
                 if error.reason is not Reason.CONFLICT or attempt == CONFLICTS_MAX:
                     raise
         return stored
+
+
+def _needs_managers(item: RestoreItem) -> bool:
+    is_done = item.action not in WRITES and is_server_side_applied(item.existing or {})
+    return is_server_side_applied(item.saved) and not is_done
 
 
 def _decode(key: BulkKey, tree: JsonObject) -> Any:

@@ -111,7 +111,7 @@ def _check_addresses(resource: str, tree: JsonObject, addresses: Container[str])
 def _isolate_service(service: JsonObject, copy: str) -> Iterator[str]:
     spec = service.get("spec") or {}
     name = spec.get("externalName")
-    if name and not re.search(rf"\.{copy}(\.svc(\..*)?)?$", name):
+    if name and not re.search(rf"^[\w-]+\.{copy}$|\.{copy}\.svc(\.|$)", name):
         raise HeldBackError(_SERVERS)
     if spec.get("type") == "LoadBalancer":
         spec["type"] = "NodePort"

@@ -27,7 +27,7 @@ _NAMESPACE_PREFIX = re.compile(
     r"""(?i)(system:serviceaccounts?:|/namespaces/|-namespace +|namespaces?["']? *[:=] *["']?)\Z"""
 )
 _DNS_SUFFIX = re.compile(r"\.svc(?![\w-])")
-_HOST_PREFIX = re.compile(r"(/*)([\w.-]+)\.\Z")
+_HOST_PREFIX = re.compile(r"(/{0,2})(?<![\w.-])([\w.-]+)\.\Z")
 _FURTHER_LABEL = re.compile(r"\.\w")
 _CONTEXT_CHARACTERS = 256
 """How much of the text before a name decides what it means. A DNS name fits into it."""

@@ -19,7 +19,7 @@ from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.core.v1.core_pb2 import Secret
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import backups, standbys
-from holdfast.api.restore.objects import JsonObject
+from holdfast.api.restore.objects import JsonObject, is_server_side_applied
 from holdfast.api.restore.reading import OBJECTS_BYTES_MAX
 from holdfast.control.backups.archive import ArchiveSelection
 from holdfast.control.registry.intents import Intent, IntentVerb
@@ -128,7 +128,8 @@ def _encode(backup: Backup, objects: Mapping[BulkKey, bytes]) -> bytes:
     lines = [base64.b64encode(backup.SerializeToString())]
     for key, text in objects.items():
         tree = orjson.loads(text)
-        tree["metadata"].pop("managedFields", None)
+        if not is_server_side_applied(tree):
+            tree["metadata"].pop("managedFields", None)
         lines.append(orjson.dumps([*key, tree]))
     return zlib.compress(b"\n".join(lines))
 

@@ -49,6 +49,7 @@ def field(cluster, name, path):
         ("b --schedule s", "either BACKUP or --schedule"),
         ("b --to-namespace copy", "needs exactly one namespace"),
         ("b -n a --to-namespace Copy", '"Copy" is invalid'),
+        ("b --as-replacement", "needs --to-namespace"),
         ("b --to-claim copy", "needs --claim"),
         ("b --storage-class fast", "OLD=NEW"),
         ("b --password-file f", "need --from"),
@@ -127,3 +128,13 @@ def test_no_workload_starts_if_a_claim_is_rejected(local_cluster):
     outcome = restore(local_cluster, text)
     assert not outcome.written
     assert "held back" in outcome.failures["pods", local_cluster.namespace, "reader"]
+
+
+def test_a_server_side_apply_continues_after_a_restore(local_cluster):
+    text = "{apiVersion: v1, kind: ConfigMap, metadata: {name: applied}, data: {color: red}}"
+    local_cluster.run("apply", "--server-side", "-f-", stdin=text)
+    local_cluster.run("label", "configmap/applied", "a=b")
+    saved = local_cluster.run("get", "configmap/applied", "-oyaml", "--show-managed-fields")
+    local_cluster.run("delete", "configmap/applied")
+    assert not restore(local_cluster, saved).failures
+    local_cluster.run("apply", "--server-side", "-f-", stdin=text.replace("red", "blue"))
