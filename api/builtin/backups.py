@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import names
-from holdfast.api.kinds import cells
+from holdfast.api.kinds import cells, held_data
 from holdfast.api.kinds.declaration import BuiltinKind, CacheIndexes, KindRules
 from holdfast.api.kinds.kind import AGE, NAME, Column, field_column
 
@@ -126,6 +126,7 @@ KINDS = (
             AGE,
             _condition_column("Message", "Ready", "message"),
         ),
+        held_data=lambda repository: "it may hold backups" if repository.status.id else "",
         rules=_repository_rules,
         status_ignores_metadata=True,
         built=True,
@@ -170,6 +171,7 @@ KINDS = (
             field_column("Schedule", "spec.schedule")._replace(priority=1),
             Column("Message", "string", 0, _message),
         ),
+        held_data=held_data.always,
         rules=_backup_rules,
         indexes=_backup_indexes,
         status_ignores_metadata=True,

@@ -378,6 +378,14 @@ def _endpoints_rules() -> KindRules:
     return KindRules(endpoints.default_endpoints, endpoints.validate_endpoints)
 
 
+def _volume_data(volume: Any) -> str:
+    return "it belongs to a claim, and may hold data" if volume.spec.HasField("claimRef") else ""
+
+
+def _claim_data(claim: Any) -> str:
+    return "it has a volume, which may hold data" if claim.spec.volumeName else ""
+
+
 def _pod_template_rules() -> KindRules:
     from holdfast.api.objects.rules import workloads as rules
 
@@ -496,6 +504,7 @@ KINDS = (
         subresources=("status",),
         columns=storage.VOLUMES,
         selectable={"spec.nodeName": storage.node_of},
+        held_data=_volume_data,
         rules=_persistent_volume_rules,
         field_support=_PERSISTENT_VOLUME_SUPPORT,
         indexes=_persistent_volume_indexes,
@@ -506,6 +515,7 @@ KINDS = (
         "", "v1", "PersistentVolumeClaim", "persistentvolumeclaims", _MODULE, ("pvc",),
         subresources=("status",),
         columns=storage.CLAIMS,
+        held_data=_claim_data,
         rules=_persistent_volume_claim_rules,
         indexes=_persistent_volume_claim_indexes,
         field_support=_PERSISTENT_VOLUME_CLAIM_SUPPORT,

@@ -77,6 +77,7 @@ KINDS = (
             Column("Backup Age", "string", 0, _backup_age),
             AGE,
         ),
+        held_data=lambda standby: "it holds a backup" if standby.status.backup.name else "",
         rules=lambda: KindRules(_default, _validate, _validate_update),
         status_ignores_metadata=True,
         built=True,

@@ -132,6 +132,13 @@ def _priority_class_rules() -> KindRules:
     )
 
 
+def _stateful_set_data(stateful_set: Any) -> str:
+    spec = stateful_set.spec
+    policy = spec.persistentVolumeClaimRetentionPolicy
+    owns_claims = spec.volumeClaimTemplates and policy.whenDeleted == "Delete"
+    return "deleting it would delete its claims, which may hold data" if owns_claims else ""
+
+
 def _pod_group_rules() -> KindRules:
     from holdfast.api.objects.rules import classes as rules
 
@@ -174,6 +181,7 @@ KINDS = (
         categories=("all",),
         subresources=("scale", "status"),
         columns=workloads.STATEFUL_SETS,
+        held_data=_stateful_set_data,
         rules=_stateful_set_rules,
         indexes=_workload_indexes,
         read_role="view", write_role="edit",

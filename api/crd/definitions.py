@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.crd import columns
 from holdfast.api.crd.kind import CustomKind, ScalePaths
+from holdfast.api.kinds import held_data
 
 if TYPE_CHECKING:
     from holdfast.api.apiextensions.v1 import apiextensions_pb2 as wire
@@ -105,6 +106,7 @@ def _kind(
         columns=columns.printer_columns(version),
         selectable=columns.selectable_field_getters(version.selectableFields),
         built=True,
+        held_data=held_data.declared_by(definition),
         singular_name=names.singular,
         list_name=names.listKind,
         storage_version=next(

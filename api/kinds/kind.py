@@ -100,6 +100,11 @@ class Kind:
     Each maps to the name of its conversion module, relative to `holdfast.api`. A version of another
     group is written with its group: "events.k8s.io/v1".
     """
+    held_data: Callable[[Any], str] | None = field(default=None, kw_only=True)
+    """For a kind whose objects can hold data, returns why one must be kept, or "" if it has none.
+
+    No undo, prune or cleanup deletes an object for which there is a reason.
+    """
     singular: str = field(init=False)
     resource: str = field(init=False)
     """The plural qualified by the group, such as "deployments.apps" or "pods"."""

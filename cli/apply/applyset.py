@@ -41,6 +41,11 @@ flag = click.option(
     help="The ApplySet that the objects belong to, which is the scope of --prune. It is recorded"
     " in a Secret of this name, or in a ConfigMap.",
 )
+data_flag = click.option(
+    "--prune-data",
+    is_flag=True,
+    help="Let --prune include objects that hold data, such as claims and snapshots.",
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,14 +85,21 @@ class ApplySetScope(NamedTuple):
 def preview_flags(function: Callable[..., None]) -> Callable[..., None]:
     """Add --applyset and --prune to a command that shows what `apply` would do."""
     text = "Include the members of --applyset that are no longer in the files."
-    return flag(click.option("--prune", is_flag=True, help=text)(function))
+    return flag(click.option("--prune", is_flag=True, help=text)(data_flag(function)))
 
 
 def for_preview(opts: dict[str, Any], namespace: str) -> ApplySet | None:
     """Return the set that `preview_flags` name. Raises click.UsageError."""
     if opts["prune"] and not opts["applyset"]:
         raise click.UsageError("--prune needs --applyset NAME")
+    check_data_flag(opts)
     return parse(opts["applyset"], namespace)
+
+
+def check_data_flag(opts: dict[str, Any]) -> None:
+    """Raise click.UsageError if `data_flag` would have no effect."""
+    if opts.get("prune_data") and not opts["prune"]:
+        raise click.UsageError("--prune-data needs --prune")
 
 
 def parse(text: str, namespace: str) -> ApplySet | None:
@@ -186,8 +198,10 @@ async def members(client: Client, applyset: ApplySet) -> list[tuple[Kind, Any]]:
     scope = recorded_scope(applyset, await read_parent(client, applyset))
     known = {_group_kind(kind): kind for kind in kinds.all_kinds() if kind.built}
     if not scope.group_kinds <= known.keys():
-        discovery.register_crds((await client.list(CRD_RESOURCE)).objects)
+        await discovery.load_custom_kinds(client)
         known |= {_group_kind(kind): kind for kind in reversed(discovery.known_custom_kinds())}
+    if not scope.group_kinds <= known.keys():
+        await client.list(CRD_RESOURCE, limit=1)  # It raises if a CRD may merely be hidden.
     live: list[tuple[Kind, Any]] = []
     # A kind that is not known has lost its CRD, and with it all of its objects.
     for kind in (known[name] for name in sorted(scope.group_kinds & known.keys())):
@@ -202,7 +216,7 @@ async def members(client: Client, applyset: ApplySet) -> list[tuple[Kind, Any]]:
 async def departed(
     client: Client, applyset: ApplySet, objects: Sequence[ObjectManifest]
 ) -> list[tuple[Kind, Any]]:
-    """Return the members to prune: those that are not among the manifests.
+    """Return the members that are not among the manifests, for `safeguards.select_pruned`.
 
     A Namespace or CRD that the set still uses is not pruned, because that would delete members.
     Nor is an object to which a controller has copied the label. Without manifests, the result is

@@ -35,6 +35,8 @@ class ApplyOptions:
     prune: bool = False
     """Whether to delete the other members of `applyset`, or else what `selector` matches."""
     selector: str = ""
+    prune_data: bool = False
+    """Whether `prune` also deletes objects that hold data."""
 
     @property
     def prints_lines(self) -> bool:

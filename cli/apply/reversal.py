@@ -11,6 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import codec
+from holdfast.api.kinds import held_data
 from holdfast.api.objects import configuration, dependencies
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.cli.input import last_applied
@@ -73,17 +74,8 @@ def former_managers(change: AppliedChange, live: Any) -> list[Tree]:
 
 def check_deletable(change: AppliedChange, live: Any) -> None:
     """Raise IrreversibleError unless an object that the apply created can be deleted safely."""
-    resource = change.key.resource
-    if resource == CLAIMS and live.spec.volumeName:
-        raise IrreversibleError("it has a volume, which may hold data")
-    if resource == "persistentvolumes" and live.spec.HasField("claimRef"):
-        raise IrreversibleError("it belongs to a claim, and may hold data")
-    if (
-        resource == STATEFUL_SETS
-        and live.spec.volumeClaimTemplates
-        and live.spec.persistentVolumeClaimRetentionPolicy.whenDeleted == "Delete"
-    ):
-        raise IrreversibleError("deleting it would delete its claims, which may hold data")
+    if reason := held_data.reason(change.kind, live):
+        raise IrreversibleError(reason)
     if _content(change.kind, change.after) == _content(change.kind, live):
         return
     written = _managers(change.after)

@@ -20,7 +20,7 @@ from holdfast.api.bulk import batching, crd_wait, lookups
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.client.events import Write, WriteVerb
 from holdfast.api.errors import ApiError, Reason
-from holdfast.cli.apply import applyset, waiting, writes
+from holdfast.cli.apply import applyset, safeguards, waiting, writes
 from holdfast.cli.apply.options import ApplyOptions as ApplyOptions
 from holdfast.cli.apply.undo import ApplyUndo
 from holdfast.cli.apply.waiting import AwaitedObject
@@ -28,12 +28,12 @@ from holdfast.cli.apply.writes import AppliedChange
 from holdfast.cli.commands import apply_prune
 from holdfast.cli.failures import ErrorCollector, print_error
 from holdfast.cli.input import pending_references
+from holdfast.cli.input.manifests import ObjectManifest
 from holdfast.cli.output import printer, write_results
 from holdfast.cli.progress import StatusLine
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
-    from holdfast.cli.input.manifests import ObjectManifest
 
 _UNKNOWN_OUTCOMES = (Reason.UNAVAILABLE, Reason.TIMEOUT, Reason.UNKNOWN_OUTCOME)
 _SIGNALS = (signal.SIGINT, signal.SIGTERM)
@@ -96,7 +96,9 @@ class _ApplyRun:
             await self._prune(options.applyset)
         else:
             # Rejected objects are still in the manifests, so they are not pruned.
-            scope = apply_prune.PruneScope(tuple(self._objects), options.selector, options.dry_run)
+            scope = apply_prune.PruneScope(
+                tuple(self._objects), options.selector, options.dry_run, options.prune_data
+            )
             async with StatusLine("pruning") as progress:
                 await apply_prune.prune(self._client, scope, progress, failures)
 
@@ -247,9 +249,13 @@ class _ApplyRun:
         client, options = self._client, self._options
         pruned = []
         async with StatusLine("pruning") as progress:
+            candidates = await applyset.departed(client, members, self._objects)
+            selection = await safeguards.select_pruned(
+                client, candidates, with_data=options.prune_data
+            )
             departed = [
                 AwaitedObject(kind, applyset.key_of(kind, message), message.metadata.uid, True)
-                for kind, message in await applyset.departed(client, members, self._objects)
+                for kind, message in selection.pruned
             ]
             for chunk in batching.split_batches(departed, lambda item: item.key):
                 deletes = [
@@ -266,8 +272,11 @@ class _ApplyRun:
                         progress.echo(write_results.format_line(*line))
                     else:
                         click.echo(write_results.format_line(*line), err=True)
+        selection.report_kept()
         if options.dry_run == "none" and self._objects and not self._failures.count:
-            await applyset.write_parent(client, members, applyset.scope_of(self._objects))
+            # What is kept stays a member, so that a later apply prunes it.
+            kept = [ObjectManifest(kind, message, {}, "") for kind, message, _ in selection.kept]
+            await applyset.write_parent(client, members, applyset.scope_of([*self._objects, *kept]))
         if options.waits:
             await waiting.wait_until_ready(client, pruned, options.timeout_s, self._failures)
 

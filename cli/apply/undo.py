@@ -13,6 +13,7 @@ from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli.apply import reversal
 from holdfast.cli.apply.reversal import IrreversibleError
+from holdfast.cli.apply.safeguards import DataGuard
 from holdfast.cli.apply.writes import ATTEMPTS_MAX, AppliedChange
 from holdfast.cli.input import last_applied
 
@@ -31,6 +32,7 @@ class ApplyUndo:
     def __init__(self, client: Client, *, server_side: bool) -> None:
         self._client = client
         self._server_side = server_side
+        self._guard = DataGuard(client)
         self.undone: list[AppliedChange] = []
         self.remaining: list[tuple[AppliedChange, str]] = []
         """The changes that were not taken back, each with the reason."""
@@ -87,6 +89,8 @@ class ApplyUndo:
         if live is None or live.metadata.uid != change.after.metadata.uid:
             return
         reversal.check_deletable(change, live)
+        if reason := await self._guard.reason_to_keep(change.kind, live):
+            raise IrreversibleError(reason)
         resource, namespace, name = change.key
         if resource in _CONTAINERS and (content := await self._first_content(change.key)):
             raise IrreversibleError(f"deleting it would delete {content}")

@@ -51,6 +51,7 @@ MANAGER = "kubectl-client-side-apply"
     is_flag=True,
     help="With --prune, consider all objects regardless of their labels.",
 )
+@applyset.data_flag
 @applyset.flag
 @click.option(
     "--wait",
@@ -92,6 +93,7 @@ def command(target: ClusterTarget, **opts: Any) -> None:
         applyset=members,
         prune=opts["prune"],
         selector=opts["selector"],
+        prune_data=opts["prune_data"],
     )
     manager = opts["field_manager"] or (FIELD_MANAGER if opts["server_side"] else MANAGER)
     session.run(target, lambda client: run_apply(client, selected, options, failures), manager)
@@ -110,6 +112,7 @@ def _check(opts: dict[str, Any]) -> None:
         raise click.UsageError("--all needs --prune")
     if opts["timeout"] is not None and not (opts["wait"] or opts["atomic"]):
         raise click.UsageError("--timeout needs --wait or --atomic")
+    applyset.check_data_flag(opts)
     apply_server_side.check(opts)
 
 

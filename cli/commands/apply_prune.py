@@ -14,6 +14,7 @@ from holdfast.api.bulk import deletions
 from holdfast.api.bulk.batching import CRD_RESOURCE
 from holdfast.api.bulk.deletions import BulkDeleteOptions, DeleteTarget
 from holdfast.api.objects.labels import LAST_APPLIED
+from holdfast.cli.apply import applyset, safeguards
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import discovery
 from holdfast.cli.input.manifests import ObjectManifest
@@ -35,6 +36,8 @@ class PruneScope:
     """A label selector. Empty selects all objects."""
     dry_run: str
     """The value of --dry-run, where "none" means that objects are really deleted."""
+    with_data: bool = False
+    """Whether objects that hold data are deleted too."""
 
 
 async def prune(
@@ -42,22 +45,23 @@ async def prune(
 ) -> None:
     """Delete the objects that are in scope and not among the manifests."""
     keep_keys = {manifest.key for manifest in scope.kept}
-    to_delete = []
+    departed = []
     progress.text("looking for objects that are not in the files any more")
     discovery.register_crds((await client.list(CRD_RESOURCE)).objects)
     for kind in _kinds():
         for namespace in sorted({m.namespace for m in scope.kept if m.namespace}):
             listing = await client.list(kind.resource, namespace, labels=scope.selector)
-            candidates = (
-                DeleteTarget(kind, namespace, m.metadata.name, seen=True)
-                for m in listing.objects
-                if _has_last_applied(m)
-            )
-            to_delete += [
-                deletion_target
-                for deletion_target in candidates
-                if deletion_target.key not in keep_keys
+            departed += [
+                (kind, message)
+                for message in listing.objects
+                if _has_last_applied(message) and applyset.key_of(kind, message) not in keep_keys
             ]
+    selection = await safeguards.select_pruned(client, departed, with_data=scope.with_data)
+    selection.report_kept()
+    to_delete = [
+        DeleteTarget(kind, message.metadata.namespace, message.metadata.name, seen=True)
+        for kind, message in selection.pruned
+    ]
     delete = deletions.delete if scope.dry_run == "none" else deletions.dry_run_delete
     async for deletion_target, outcome in delete(client, to_delete, BulkDeleteOptions()):
         if outcome.error is None:

@@ -15,7 +15,7 @@ from holdfast.api.bulk import batching, calls, lookups
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.cli import failures, session
-from holdfast.cli.apply import applyset
+from holdfast.cli.apply import applyset, safeguards
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import discovery, last_applied, manifests
 from holdfast.cli.input.manifests import ObjectManifest
@@ -65,7 +65,12 @@ def command(target: ClusterTarget, show_secrets: bool, **opts: Any) -> None:
                         differs = True
                         progress.echo("\n".join(lines))
             if members is not None and opts["prune"] and not errors.count:
-                for kind, live in await applyset.departed(client, members, objects):
+                departed = await applyset.departed(client, members, objects)
+                selection = await safeguards.select_pruned(
+                    client, departed, with_data=opts["prune_data"]
+                )
+                selection.report_kept()
+                for kind, live in selection.pruned:
                     differs = True
                     pruned, before = ObjectManifest(kind, live, {}, ""), comparable_json(kind, live)
                     lines = unified_diff(pruned, before, {}, show_secrets=show_secrets)

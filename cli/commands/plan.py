@@ -21,7 +21,7 @@ from holdfast.api.bulk import lookups
 from holdfast.api.describe import plans
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import session
-from holdfast.cli.apply import applyset
+from holdfast.cli.apply import applyset, safeguards
 from holdfast.cli.commands import diff
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import discovery, last_applied, manifests
@@ -72,7 +72,12 @@ def command(target: ClusterTarget, show_secrets: bool, delete: bool, **opts: Any
                     current = existing.get(object_key)
                     writes[object_key] = _delete(manifest) if delete else _write(manifest, current)
             if members is not None and opts["prune"] and not errors.count:
-                for kind, live in await applyset.departed(client, members, objects):
+                departed = await applyset.departed(client, members, objects)
+                selection = await safeguards.select_pruned(
+                    client, departed, with_data=opts["prune_data"]
+                )
+                selection.report_kept()
+                for kind, live in selection.pruned:
                     pruned = ObjectManifest(kind, live, {}, "")
                     by_key[pruned.key], existing[pruned.key] = pruned, live
                     writes[pruned.key] = _delete(pruned)

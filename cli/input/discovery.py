@@ -17,6 +17,7 @@ from holdfast.api import kinds
 from holdfast.api.errors import ApiError, Reason
 
 if TYPE_CHECKING:
+    from holdfast.api.client import Client
     from holdfast.api.kinds import Kind
 
 
@@ -126,16 +127,32 @@ def fetch_custom_kinds() -> tuple[Kind, ...]:
         extensions = _fetch_extensions()
         register_crds(extensions.definitions)
         if extensions.are_definitions_hidden:
-            from holdfast.api.crd import bundles
-
-            cache.are_definitions_hidden = True
-            for directory in bundles.DIRECTORIES:
-                register_crds(bundles.read(directory))
+            _register_shipped_crds()
         specs = [
             service.spec for service in extensions.services if service.spec.HasField("service")
         ]
         cache.aggregated = tuple(f"{spec.group}/{spec.version}" for spec in specs)
     return known_custom_kinds()
+
+
+async def load_custom_kinds(client: Client) -> None:
+    """Register the cluster's custom kinds, or the shipped ones if the user may not list CRDs."""
+    from holdfast.api.bulk.batching import CRD_RESOURCE
+
+    try:
+        register_crds((await client.list(CRD_RESOURCE)).objects)
+    except ApiError as error:
+        if error.reason is not Reason.FORBIDDEN:
+            raise
+        _register_shipped_crds()
+
+
+def _register_shipped_crds() -> None:
+    from holdfast.api.crd import bundles
+
+    _discovery_cache().are_definitions_hidden = True
+    for directory in bundles.DIRECTORIES:
+        register_crds(bundles.read(directory))
 
 
 def register_crds(crds: Iterable[Any]) -> None:

@@ -7,10 +7,11 @@ from collections.abc import Container, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import codec
+from holdfast.api import codec, kinds
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.kinds import held_data
 from holdfast.api.objects import standbys
 from holdfast.api.objects.standbys import StandbyPhase
 from holdfast.api.restore.objects import NAMESPACES, JsonObject, describe
@@ -129,9 +130,11 @@ class StandbyObjects:
             return (await RestoreRunner(client, plan).run()).failures
 
     async def _delete(self, key: BulkKey) -> None:
-        """Delete an object if it belongs to the standby."""
+        """Delete an object if it belongs to the standby, and holds no data."""
         entry = self._term.cache.get(*key)
         if entry is None or not decisions.owns(self._uid, key, entry.message):
+            return
+        if held_data.reason(kinds.by_resource(key.resource), entry.message):
             return
         intent = Intent(IntentVerb.DELETE, *key, expect_revision=entry.revision)
         error = await self._term.commit(intent)

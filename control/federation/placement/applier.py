@@ -19,6 +19,8 @@ from holdfast.api import codec
 from holdfast.api.autoscaling.v1 import autoscaling_pb2
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.kinds import held_data
+from holdfast.api.kinds.table import declaration_of
 from holdfast.api.objects import conditions, placements, slo
 from holdfast.api.objects.placements import PlacedPhase
 from holdfast.api.placements.v1.placements_pb2 import PlacedState, PlacementReport
@@ -258,9 +260,9 @@ class PlacementApplier:
         return decision
 
     def _remove(self, subject: _Subject, token: str) -> Decision:
-        """Delete the object, unless it is a claim or was not placed, and confirm the removal."""
+        """Delete the object, unless it holds data or was not placed, and confirm the removal."""
         existing = subject.existing
-        if existing is not None and subject.is_owned and subject.spec.resource != placements.CLAIMS:
+        if existing is not None and subject.is_owned and not _may_hold_data(existing):
             is_deleted = existing.message.metadata.HasField("deletionTimestamp")
             return NOTHING if is_deleted else self._attempt(subject, _deletion(existing))
         subject.report.removal = token
@@ -366,6 +368,13 @@ def _scaling(existing: CacheEntry, replicas: int) -> Intent:
     return Intent(
         IntentVerb.UPDATE, *existing.key, scale, "scale", uid=existing.message.metadata.uid
     )
+
+
+def _may_hold_data(entry: CacheEntry) -> bool:
+    """Return whether an object must stay. Even an unbound claim does, as its pods may remain."""
+    resource = entry.key.resource
+    reason = held_data.reason(declaration_of(resource), entry.message)
+    return bool(reason) or resource == placements.CLAIMS
 
 
 def _deletion(entry: CacheEntry) -> Intent:

@@ -173,6 +173,19 @@ async def test_a_cluster_that_is_left_out_keeps_everything_until_the_replicas_ha
     assert not clusters["za"].cache.list(placements.REPORTS)
 
 
+@pytest.mark.parametrize("policy", ["Retain", "Delete"])
+async def test_a_stateful_set_stays_if_its_claims_would_go_with_it(
+    clusters: SimulatedFederation, policy: str
+) -> None:
+    stateful = {**deployment("db", 1), "kind": "StatefulSet"}
+    stateful["spec"]["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": CLAIM_SPEC}]
+    stateful["spec"]["persistentVolumeClaimRetentionPolicy"] = {"whenDeleted": policy}
+    await _apply(clusters, stateful, _only("za"))
+    await clusters["eu"].remove(STATEFUL_SETS, "db")
+    await clusters.run()
+    assert bool(clusters.placed("db", STATEFUL_SETS)) == (policy == "Delete")
+
+
 async def test_only_deleting_the_template_removes_the_objects(
     clusters: SimulatedFederation,
 ) -> None:
