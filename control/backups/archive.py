@@ -18,6 +18,7 @@ import holdfast.control.cache.served_kinds as served_kinds
 from holdfast.api import kinds
 from holdfast.api.codec.encode import to_json
 from holdfast.api.crd.definitions import CRD_RESOURCE
+from holdfast.api.crd.kind import CustomKind
 from holdfast.api.objects import backups
 from holdfast.api.objects.storage import claims
 
@@ -92,8 +93,13 @@ def select(view: ClusterView, namespaces: Sequence[str]) -> list[tuple[Kind, Seq
 def encode(kind: Kind, entry: CacheEntry) -> bytes:
     """Return an object as a part of the archive."""
     tree = to_json(entry.message, kind)
-    if kinds.is_custom(kind.resource) and entry.message.version:
-        tree["apiVersion"] = f"{kind.group}/{entry.message.version}"  # It may be an older one.
+    # The stored version may be an older one, or one that the CRD no longer has.
+    if (
+        isinstance(kind, CustomKind)
+        and (version := entry.message.version)
+        and (kind.webhook or version in kind.served_versions)
+    ):
+        tree["apiVersion"] = f"{kind.group}/{version}"
     data = orjson.dumps(tree, option=orjson.OPT_APPEND_NEWLINE)
     directory = f"namespaces/{entry.key.namespace}" if entry.key.namespace else "cluster"
     header = tarfile.TarInfo(f"{directory}/{kind.resource}/{entry.key.name}.json")

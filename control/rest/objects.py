@@ -14,7 +14,7 @@ import orjson
 
 from holdfast.api import kinds
 from holdfast.api.crd.kind import CustomKind
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, not_found
 from holdfast.api.identity import Identity
 from holdfast.api.kinds import Kind
 from holdfast.api.kinds.table import declaration_of
@@ -113,6 +113,9 @@ class ObjectHandler:
         if subresource or revision == 0:
             message.subresource, message.stale = subresource, revision == 0
         reply = await self._verbs.get(message, identity)
+        is_helm = not namespace and request.headers.get("User-Agent", "").startswith("Helm/")
+        if is_helm and self._verbs.is_unused_placeholder(kind.resource, name):
+            raise not_found(kind.resource, name)
         if revision:
             options.check_reached(revision, self._verbs.revision)
         return await self._object_response(request, target, reply)

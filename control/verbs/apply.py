@@ -18,6 +18,7 @@ from holdfast.control.cache.served_kinds import CrdSource, by_resource
 from holdfast.control.offload import run_offloaded
 from holdfast.control.registry import ApplyConfiguration, Intent, IntentVerb
 from holdfast.control.registry.metadata import revision_of
+from holdfast.control.verbs.requests import scoped_namespace
 from holdfast.control.verbs.write import WriteHandler
 
 
@@ -66,10 +67,12 @@ def apply_intent(request: resources_pb2.PatchRequest, view: CrdSource) -> Intent
     sent: Any = decoded
     if sent.metadata.managedFields:
         raise ApiError(Reason.BAD_REQUEST, "metadata.managedFields must be nil", kind.kind)
+    if sent.metadata.namespace and not kind.namespaced:
+        del config["metadata"]["namespace"]
     return Intent(
         IntentVerb.APPLY,
         request.resource,
-        request.namespace,
+        scoped_namespace(kind, request.namespace, sent),
         request.name or sent.metadata.name,
         sent,
         request.subresource,

@@ -147,6 +147,8 @@ def _patch_message(
         message = f"strict decoding error: {text}"
         raise ApiError(Reason.BAD_REQUEST, message, kind.kind, request.name, tuple(causes))
     patched: Any = after
+    if not kind.namespaced:
+        patched.metadata.ClearField("namespace")
     if before.metadata.name and not patched.metadata.name:
         raise ApiError(Reason.BAD_REQUEST, "a patch cannot remove metadata.name", kind.kind)
     patched_version = patched.metadata.resourceVersion

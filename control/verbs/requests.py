@@ -8,7 +8,7 @@ custom kinds.
 from __future__ import annotations
 
 from functools import cache
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from holdfast.api import codec, kinds
 from holdfast.api.core.v1 import core_pb2
@@ -36,6 +36,18 @@ _BATCH_SUBRESOURCES = ("", "status")
 _BATCH_VERBS = {resources_pb2.CREATE: IntentVerb.CREATE, resources_pb2.UPDATE: IntentVerb.UPDATE}
 
 
+def scoped_namespace(kind: kinds.Kind, namespace: str, message: Any) -> str:
+    """Clear the namespace of a cluster-scoped object as Kubernetes does, and return the request's.
+
+    gRPC clients copy the object's namespace into the request, so that copy is dropped too. Call
+    this before authorization, or a RoleBinding in that namespace would apply.
+    """
+    if kind.namespaced or not (sent := message.metadata.namespace):
+        return namespace
+    message.metadata.ClearField("namespace")
+    return "" if namespace == sent else namespace
+
+
 def create_intent(
     request: resources_pb2.CreateRequest, view: CrdSource, decoded: Message | None = None
 ) -> Intent:
@@ -51,7 +63,7 @@ def create_intent(
             decoded = decode(kind.message, request.object)
         else:
             codec.normalize(decoded, request.object)
-        namespace, name = request.namespace, request.name
+        namespace, name = scoped_namespace(kind, request.namespace, decoded), request.name
         return Intent(IntentVerb.CREATE, resource, namespace, name, decoded, owns_message=True)
     if request.subresource != "binding" or kind.resource != "pods":
         detail = f'{kind.resource} have no subresource "{request.subresource}" that can be created'
@@ -75,7 +87,7 @@ def update_intent(request: resources_pb2.UpdateRequest, view: CrdSource) -> Inte
         detail = f"a binding of {kind.resource} is created, not updated"
         raise ApiError(Reason.METHOD_NOT_ALLOWED, detail, kind.kind)
     message = decode(kinds.subresource_message(kind, request.subresource), request.object)
-    namespace, name = request.namespace, request.name
+    namespace, name = scoped_namespace(kind, request.namespace, message), request.name
     subresource = request.subresource
     return Intent(
         IntentVerb.UPDATE,
@@ -127,6 +139,8 @@ def batch_intent(write: resources_pb2.BatchWrite, view: CrdSource) -> Intent:
         raise ApiError(Reason.BAD_REQUEST, f'a batch cannot write the subresource "{subresource}"')
     message = decode(_message_of(resource), write.object)
     namespace, name, uid = write.namespace, write.name, write.uid
+    if message.metadata.namespace:
+        namespace = scoped_namespace(by_resource(view, resource), namespace, message)
     return Intent(verb, resource, namespace, name, message, subresource, uid=uid, owns_message=True)
 
 

@@ -22,6 +22,7 @@ from holdfast.control.access.oidc.authenticator import OidcAuthenticator
 from holdfast.control.access.rbac.authorizer import rules_for
 from holdfast.control.access.service_accounts import ISSUER, ServiceAccountTokens
 from holdfast.control.verbs.decoding import decode
+from holdfast.control.verbs.requests import scoped_namespace
 
 _AUTHENTICATION, _AUTHORIZATION = "authentication.k8s.io", "authorization.k8s.io"
 
@@ -61,9 +62,10 @@ class ReviewHandler:
         """Return the review with the result in its status. Raises ApiError."""
         kind = kinds.by_resource(request.resource)
         message = decode(kind.message, request.object)
-        namespace = request.namespace or message.metadata.namespace
+        requested = scoped_namespace(kind, request.namespace, message)
+        namespace = requested or message.metadata.namespace
         authorize(identity, "create", request.resource, namespace=namespace, view=self._view)
-        _check_namespace(kind, request.namespace, message.metadata)
+        _check_namespace(kind, requested, message.metadata)
         message.ClearField("status")
         if (pending := self._handlers[request.resource](message, identity)) is not None:
             await pending

@@ -25,7 +25,7 @@ from holdfast.control.cache.hub import WatchHub
 from holdfast.control.cache.served_kinds import by_resource, established_crds
 from holdfast.control.cache.watcher import DirectOutput
 from holdfast.control.event_budget import EventBudget
-from holdfast.control.registry import Registry
+from holdfast.control.registry import Registry, placeholders
 from holdfast.control.store.engine import Engine
 from holdfast.control.verbs.apply import ApplyHandler
 from holdfast.control.verbs.flowcontrol import costs
@@ -179,6 +179,10 @@ class ApiVerbs:
         replies = self._watches.watch(request, identity, reauthenticate, direct)
         recording.record_started()
         return replies
+
+    def is_unused_placeholder(self, resource: str, name: str) -> bool:
+        """See `placeholders.is_unused`. The caller must be authorized to get the object."""
+        return placeholders.is_unused(self._cache, resource, name)
 
     async def create(
         self, request: wire.CreateRequest, identity: Identity, decoded: Message | None = None

@@ -11,7 +11,8 @@ from functools import partial
 
 from google.protobuf.message import Message
 
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api import codec
+from holdfast.api.errors import ApiError, Reason, already_exists
 from holdfast.api.identity import ADMINS, Identity
 from holdfast.api.objects.conditions import BY_EVICTION
 from holdfast.api.rpc.v1 import resources_pb2
@@ -21,11 +22,13 @@ from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.event_budget import EventBudget
 from holdfast.control.offload import run_offloaded
 from holdfast.control.registry import (
+    ApplyConfiguration,
     ConcurrentWriteError,
     Intent,
     IntentVerb,
     Registry,
     WriteResult,
+    placeholders,
 )
 from holdfast.control.registry.preparation import key_of
 from holdfast.control.verbs import requests
@@ -86,7 +89,29 @@ class WriteHandler:
             len(request.object), requests.create_intent, request, self._cache, decoded
         )
         intent = self.authorize(identity, "create", requested)
+        entry = self._registry.find(intent) if intent.resource in placeholders.RESOURCES else None
+        if entry and placeholders.is_replaced(intent.resource, entry.message, intent.message):
+            return await self._replace_placeholder(intent, identity, request.options)
         return await self.write(intent, identity, request.options)
+
+    async def _replace_placeholder(
+        self, create: Intent, identity: Identity, options: resources_pb2.WriteOptions
+    ) -> resources_pb2.ObjectReply:
+        """Apply the object of a create. If that is forbidden, the object just exists already."""
+        name = key_of(create).name
+        config = codec.to_json(create.message, by_resource(self._cache, create.resource))
+        config.pop("status", None)
+        config["metadata"].pop("managedFields", None)
+        applied = ApplyConfiguration(config, force=False)
+        intent = create._replace(
+            verb=IntentVerb.APPLY, name=name, applied=applied, owns_message=False
+        )
+        try:
+            return await self.write(self.authorize(identity, "patch", intent), identity, options)
+        except ApiError as error:
+            if error.reason in (Reason.FORBIDDEN, Reason.CONFLICT):
+                raise already_exists(create.resource, name) from None
+            raise
 
     async def update(
         self, request: resources_pb2.UpdateRequest, identity: Identity

@@ -1,4 +1,4 @@
-"""Recognizes the versions of the CRDs that every new cluster installs.
+"""Recognizes the versions of the CRDs that are shipped with Holdfast.
 
 Validating their schemas would delay the cluster's first start by a quarter of a second, so a test
 validates them instead.
@@ -30,6 +30,11 @@ SHIPPED_DIGESTS = frozenset(
         "f99164bcbaae508c0743c01aa9c93e8a74dc30c39267c76f4991805d7e5f64ea",
         "fa0bb7265a0b77dea9cbe0487ec77730d067ee3bc266f1fc4428462cb8af8fd2",
         "fb32e79433948b0d416ac11dfc2e0963847cb930250e2cd22932de1c1fde4551",
+        # The Multi-Cluster Services API
+        "2403193b6a00e196b4a2ca0d06e656c22b0418e5fda2d674137896f7a1d6124a",
+        "30644b0f9880296194b3b1ac0c6455bccc89e991c4c363f5e9381979a50982c8",
+        "43ecf899557deda3d03d3094e2021718e4b9b2a963fcc07dbc715e7b556c7fb4",
+        "80dd0712e3de25834c22e409abf08514a7d9b1ffbaabbe7d5ac5a67db40bc604",
         # The VolumeSnapshot API
         "19db3a0d4e8e901292e0eef3c174c20646e1f267112cd1d834f06a7d83ebf6ad",
         "20e7329298c5bcfb5acb72cc33787737b5ce0920c6c698e933ebab6a92dfdda4",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from holdfast.api import codec
+from holdfast.api.crd import bundles
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.objects import gateway
 from holdfast.api.objects.field_errors import FieldErrors
@@ -10,7 +11,6 @@ from holdfast.control.controllers import create_controllers
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.registry.shipped_crds import (
     GATEWAY_API,
-    VOLUME_SNAPSHOTS,
     install_crds,
     shipped_definitions,
 )
@@ -24,7 +24,7 @@ def installed(world: World) -> list[str]:
 
 
 def test_the_definitions_that_skip_validation_are_valid() -> None:
-    definitions = [*shipped_definitions(GATEWAY_API), *shipped_definitions(VOLUME_SNAPSHOTS)]
+    definitions = [crd for directory in bundles.DIRECTORIES for crd in bundles.read(directory)]
     versions = [version for definition in definitions for version in definition.spec.versions]
     assert set(map(version_digest, versions)) == SHIPPED_DIGESTS
     for version in versions:
@@ -32,6 +32,7 @@ def test_the_definitions_that_skip_validation_are_valid() -> None:
         assert not is_shipped(version)
     for definition in definitions:
         definition.spec.conversion.strategy = "None"
+        definition.spec.names.listKind = f"{definition.spec.names.kind}List"
         crds.validate(definition, errors := FieldErrors())
         assert not errors
 
