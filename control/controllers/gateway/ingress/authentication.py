@@ -18,7 +18,7 @@ from holdfast.api.objects.ingress.annotations import (
     parse_options,
 )
 from holdfast.api.rpc.v1.gateways_pb2 import BackendReference, RouteRule
-from holdfast.control.controllers.gateway.ingress import backends
+from holdfast.control.controllers.gateway.ingress import backends, reachability
 
 if TYPE_CHECKING:
     from holdfast.api.objects.ingress.values import AuthUrl
@@ -47,11 +47,20 @@ def add_authentication(
     if url := options.auth_url:
         try:
             server = _service(inputs, url) if url.service else _server_on_host(inputs, url, host)
+            _require_reachable(inputs, namespace, server)
         except (backends.IngressBackendError, IngressAuthError) as error:
             message = f"The annotation {NGINX_PREFIX}auth-url cannot be used. {error}"
             raise IngressAuthError(message) from None
         rule.external_authentication.backend.CopyFrom(server)
         rule.external_authentication.host = url.host or ("" if host.startswith("*") else host)
+
+
+def _require_reachable(inputs: IngressInputs, namespace: str, server: BackendReference) -> None:
+    if not reachability.may_reach(inputs, namespace, server):
+        raise IngressAuthError(
+            f'NetworkPolicies do not allow the namespace "{namespace}" to connect to the '
+            f'authentication server in "{server.namespace}"'
+        )
 
 
 def _users(inputs: IngressInputs, namespace: str, wanted: AuthSecret) -> dict[str, str]:

@@ -25,7 +25,7 @@ from holdfast.api.objects.ingress.classes import (
     ServedClasses,
     class_name,
 )
-from holdfast.control.controllers.gateway.ingress import frontends, status
+from holdfast.control.controllers.gateway.ingress import frontends, reachability, status
 from holdfast.control.controllers.gateway.ingress.index import Dependency, IngressIndex
 from holdfast.control.controllers.gateway.ingress.inputs import IngressInputs
 from holdfast.control.controllers.gateway.ingress.translation import translate
@@ -61,6 +61,7 @@ class IngressController:
             INGRESSES: self._on_ingress,
             "services": self._on_service,
             "secrets": self._on_dependency,
+            **dict.fromkeys(reachability.RESOURCES, self._on_network_change),
         }
         self._manager = identity.for_controller(self.name).name
         self._index = IngressIndex()
@@ -110,6 +111,10 @@ class IngressController:
         entry = update.new or update.old
         assert entry is not None
         return self._index.readers(entry.key)
+
+    def _on_network_change(self, _view: ClusterView, update: CacheUpdate) -> list[ReconcileKey]:
+        inputs = reachability.changed_inputs(update) if self._index else ()
+        return [key for changed in inputs for key in self._index.readers(changed)]
 
     def _on_service(self, view: ClusterView, update: CacheUpdate) -> Collection[ReconcileKey]:
         entry = update.new or update.old

@@ -5,12 +5,16 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
+from holdfast.api.kinds.indexes import SERVICE
 from holdfast.api.objects.ingress import claims
 from holdfast.api.objects.ingress.classes import INGRESSES
+from holdfast.control.controllers.endpointslice.controller import RESOURCE as SLICES
 
 if TYPE_CHECKING:
+    from holdfast.api.discovery.v1.discovery_pb2 import EndpointSlice
     from holdfast.api.networking.v1.networking_pb2 import Ingress
     from holdfast.control.controllers.reconcile import ClusterView
 
@@ -32,6 +36,17 @@ class IngressInputs:
         self.objects_read.add((resource, namespace, name))
         entry = self._view.get(resource, namespace, name)
         return entry.message if entry else None
+
+    def list(self, resource: str, namespace: str) -> Sequence[Any]:
+        """Return all objects of a namespace. The read is recorded under an empty name."""
+        self.objects_read.add((resource, namespace, ""))
+        return [entry.message for entry in self._view.list(resource, namespace)]
+
+    def endpoint_slices(self, namespace: str, service: str) -> Sequence[EndpointSlice]:
+        """Return a Service's slices. The read is recorded under the Service's name."""
+        self.objects_read.add((SLICES, namespace, service))
+        entries = self._view.by_index(SLICES, SERVICE, f"{namespace}/{service}")
+        return [entry.message for entry in entries]
 
     def ingress_of(self, claimant: claims.Claimant) -> Ingress:
         """Return a claimant's Ingress."""
