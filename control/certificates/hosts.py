@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import names
 from holdfast.api.objects.gateway import GATEWAYS
+from holdfast.control.certificates import service_names
 from holdfast.control.certificates.requesters import CertificateRequester, is_served
 from holdfast.control.controllers.gateway.gateway_api.hostnames import covers
 from holdfast.control.controllers.gateway.gateway_api.objects import spec_of
@@ -50,13 +51,15 @@ def cluster_ca_rejection(
     `is_held` says that the namespace has a valid certificate of that CA for the host. Another
     namespace then cannot stop its renewal by starting to use the name.
     """
-    namespace, labels = requester.entry.key.namespace, host.split(".")
+    namespace = requester.entry.key.namespace
     if any(covers(host, name) for name in _API_SERVER_NAMES):
         return "is a name of the API server"
-    if "svc" in labels[1:] and labels[labels.index("svc", 1) - 1] != namespace:
+    if service_names.names_foreign_service(view, namespace, host):
         return "is the name of a Service in another namespace"
     if (rejection := _common_rejection(view, requester, host)) or is_held:
         return rejection
+    if service_names.may_name_foreign_service(view, namespace, host):
+        return "can be the short name of a Service in another namespace; use a longer name"
     covered = covered_hosts(view, host) if host.startswith("*") else ()
     if not all(may_use_host(view, namespace, name) for name in (host, *covered)):
         return _TAKEN

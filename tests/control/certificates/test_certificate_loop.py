@@ -289,3 +289,53 @@ async def test_an_internal_name_stays_with_the_namespace_that_has_it(
         await until(lambda: len(world.recorded) == 2)
     outcomes = {event.about.namespace: event.info.reason for event in world.recorded}
     assert outcomes == {"default": "CertificateIssued", "other": "CertificateHostRejected"}
+
+
+async def add_headless_service(world: CertificateWorld, name: str, namespace: str) -> None:
+    metadata = {"name": name, "namespace": namespace}
+    await world.put({"metadata": metadata, "spec": {"clusterIP": "None"}}, "services")
+
+
+@pytest.mark.parametrize(
+    "host",
+    [
+        *("db", "db-0.db", "*.db"),
+        *("db.other", "db-0.db.other", "*.db.other", "*.other", "planned.other"),
+        *("db.other.svc", "*.other.svc.corp.example", "db.other.svc.clusterset.local"),
+        *("default.svc.other.svc.cluster.local", "10-244-0-9.other.pod.cluster.local"),
+    ],
+)
+async def test_no_spelling_of_another_namespaces_service(
+    world: CertificateWorld, host: str
+) -> None:
+    await add_headless_service(world, "db", "other")
+    await world.request(INTERNAL, host)
+    assert "a Service in another namespace" in problem_of(world.statuses())
+
+
+@pytest.mark.parametrize(
+    "host",
+    [
+        "db",
+        "db-0.db",
+        "web.default",
+        "web.default.svc",
+        "www.shop.other",
+        "a.b.pod.example",
+        "a.web",
+    ],
+)
+async def test_own_services_and_similar_names(world: CertificateWorld, host: str) -> None:
+    await add_headless_service(world, "db", "default")
+    await world.request(INTERNAL, host)
+    assert world.statuses()[0].state is CertificateState.DUE
+
+
+async def test_a_held_name_is_lost_only_to_the_service_it_leads_to(world: CertificateWorld) -> None:
+    async with world.leading("CertificateIssued"):
+        await world.request(INTERNAL, "shop.test")
+    await world.create("namespaces", {"metadata": {"name": "test"}})
+    await add_headless_service(world, "test", "other")
+    assert world.statuses()[0].state is CertificateState.VALID
+    await add_headless_service(world, "shop", "test")
+    assert "a Service in another namespace" in problem_of(world.statuses())
