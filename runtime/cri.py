@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import re
+import socket
 import time
 from collections.abc import AsyncIterator, Awaitable
 from functools import partial
@@ -372,12 +373,19 @@ class CriRuntime:
 
     async def connect(self, sandbox_id: str, port: int, address: str = "") -> Connection:
         """Connect to a TCP port on the sandbox's loopback, falling back to the pod's `address`."""
+        return await podports.connect(await self._sandbox_pid(sandbox_id), port, address)
+
+    async def create_socket(self, sandbox_id: str, family: socket.AddressFamily) -> socket.socket:
+        """Return an unconnected TCP socket in the sandbox's network namespace."""
+        return await podports.create_socket(await self._sandbox_pid(sandbox_id), family)
+
+    async def _sandbox_pid(self, sandbox_id: str) -> int:
         request = cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox_id, verbose=True)
         call = self._runtime.PodSandboxStatus(request, timeout=CALL_TIMEOUT_S)
         pid = translate.process_id((await self._call(call)).info)
         if not pid:
             raise ContainerRuntimeError(RuntimeErrorCode.NOT_FOUND, "the pod's sandbox has exited")
-        return await podports.connect(pid, port, address)
+        return pid
 
     async def reopen_log(self, container_id: str) -> None:
         """Make the runtime reopen a container's log file after it was renamed."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import socket
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
@@ -240,6 +241,13 @@ class HollowRuntime:
         """Connect to the simulated echo port (RFC 862) or HTTP port. Other ports refuse."""
         await self._simulate_call()
         return await hollow_processes.connect(self._machine, sandbox_id, port)
+
+    async def create_socket(self, sandbox_id: str, family: socket.AddressFamily) -> socket.socket:
+        """Return an ordinary TCP socket, because a hollow sandbox has no network of its own."""
+        await self._simulate_call()
+        if sandbox_id not in self._machine.sandboxes:
+            raise ContainerRuntimeError(RuntimeErrorCode.NOT_FOUND, "the pod's sandbox has exited")
+        return socket.socket(family)
 
     async def reopen_log(self, container_id: str) -> None:
         """Create the container's log file, which stays empty."""

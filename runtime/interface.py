@@ -27,6 +27,7 @@ from holdfast.runtime.specs import (
 )
 
 if TYPE_CHECKING:
+    import socket
     from asyncio import StreamReader, StreamWriter
 
 __all__ = [
@@ -393,6 +394,9 @@ class Runtime(Protocol):
 
     async def connect(self, sandbox_id: str, port: int, address: str = "") -> Connection:
         """Connect to a TCP port on the sandbox's loopback, falling back to the pod's `address`."""
+
+    async def create_socket(self, sandbox_id: str, family: socket.AddressFamily) -> socket.socket:
+        """Return an unconnected TCP socket in the sandbox's network namespace."""
 
     async def reopen_log(self, container_id: str) -> None:
         """Make the runtime reopen a container's log file after it was renamed."""

@@ -1,4 +1,4 @@
-"""Open TCP connections inside a pod's network namespace, for port forwarding.
+"""Open TCP connections inside a pod's network namespace, for port forwarding, probes and hooks.
 
 A socket belongs to the namespace of the thread that created it. A new thread therefore enters the
 pod's namespace, connects and returns the socket. The thread stays in that namespace, so it is never
@@ -39,12 +39,33 @@ async def connect(process: int, port: int, address: str = "") -> Connection:
     return await asyncio.open_connection(sock=connection)
 
 
-def _connect_in_netns(process: int, port: int, addresses: tuple[str, ...]) -> socket.socket:
-    """Enter the network namespace of the PID `process`, and connect to one of the addresses."""
+async def create_socket(process: int, family: socket.AddressFamily) -> socket.socket:
+    """Return a TCP socket in the network namespace of a PID. Raises ContainerRuntimeError."""
+
+    def create() -> socket.socket:
+        _enter_netns(process)
+        return socket.socket(family)
+
+    thread = ThreadPoolExecutor(1, "holdfast-pod-port")
+    try:
+        return await asyncio.get_running_loop().run_in_executor(thread, create)
+    except OSError as error:
+        message = f"cannot open a socket in the pod's network: {error.strerror or error}"
+        raise ContainerRuntimeError(RuntimeErrorCode.FAILED, message) from None
+    finally:
+        thread.shutdown(wait=False)
+
+
+def _enter_netns(process: int) -> None:
     libc = ctypes.CDLL(None, use_errno=True)
     with Path(f"/proc/{process}/ns/net").open() as namespace:
         if libc.setns(namespace.fileno(), _CLONE_NEWNET):
             raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+
+def _connect_in_netns(process: int, port: int, addresses: tuple[str, ...]) -> socket.socket:
+    """Enter the network namespace of the PID `process`, and connect to one of the addresses."""
+    _enter_netns(process)
     first_error: OSError | None = None
     for address in addresses:
         try:

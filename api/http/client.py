@@ -7,7 +7,7 @@ import base64
 import contextlib
 import socket
 import ssl
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from urllib.parse import SplitResult, quote, unquote, urlsplit
 
 import aiohappyeyeballs
@@ -24,6 +24,8 @@ _URL_SAFE = "/%:@!$&'()*+,;=~?[]"
 _DEFAULT_PORTS = {"http": 80, "https": 443}
 
 Header = tuple[str, str]
+Connector = Callable[[str, int], Awaitable[socket.socket]]
+"""Returns a socket that is connected to a host and port."""
 Exchange = contextlib.AbstractAsyncContextManager[tuple[ResponseHead, HttpConnection]]
 
 
@@ -55,14 +57,17 @@ def get(
     *,
     proxy: str = "",
     race_addresses: bool = True,
+    connector: Connector | None = None,
 ) -> Exchange:
     """Send a GET request, and yield the response headers and the connection to read the body from.
 
     `headers` must include Host. `tls` is used for https only. If `race_addresses` is false, the
     addresses of a host are tried one after another. Redirects are not followed and there is no
-    time limit. Raises OSError, ValueError and h11.ProtocolError.
+    time limit. A `connector` opens the connection instead of this module.
+
+    Raises OSError, ValueError and h11.ProtocolError.
     """
-    return _exchange(HttpRequest("GET", url, headers), tls, proxy, race_addresses)
+    return _exchange(HttpRequest("GET", url, headers), tls, proxy, race_addresses, connector)
 
 
 def post(url: str, headers: Sequence[Header], body: bytes, tls: ssl.SSLContext) -> Exchange:
@@ -72,7 +77,11 @@ def post(url: str, headers: Sequence[Header], body: bytes, tls: ssl.SSLContext) 
 
 @contextlib.asynccontextmanager
 async def _exchange(
-    request: HttpRequest, tls: ssl.SSLContext, proxy: str, race_addresses: bool
+    request: HttpRequest,
+    tls: ssl.SSLContext,
+    proxy: str,
+    race_addresses: bool,
+    connector: Connector | None = None,
 ) -> AsyncIterator[tuple[ResponseHead, HttpConnection]]:
     """Send a request whose target is a whole URL."""
     parts, headers = urlsplit(request.target), request.headers
@@ -87,7 +96,7 @@ async def _exchange(
     request = request._replace(target=target, headers=headers)
     request.head()  # reject an invalid request before connecting
     peer_tls = tls if peer.scheme == "https" and not uses_tunnel else None
-    reader, writer = await _connect(*_address(peer), peer_tls, race_addresses)
+    reader, writer = await _connect(*_address(peer), peer_tls, race_addresses, connector)
     connection = HttpConnection(reader, writer, HEAD_BYTES_MAX)
     try:
         if uses_tunnel:
@@ -99,17 +108,25 @@ async def _exchange(
 
 
 async def _connect(
-    host: str, port: int, tls: ssl.SSLContext | None, race_addresses: bool
+    host: str,
+    port: int,
+    tls: ssl.SSLContext | None,
+    race_addresses: bool,
+    connector: Connector | None,
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     shutdown_s = TLS_SHUTDOWN_S if tls else None
-    if not race_addresses:
+    if not race_addresses and connector is None:
         return await asyncio.open_connection(host, port, ssl=tls, ssl_shutdown_timeout=shutdown_s)
-    # uvloop does not implement asyncio's `happy_eyeballs_delay`.
-    addresses = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    sock = await aiohappyeyeballs.start_connection(addresses, happy_eyeballs_delay=NEXT_ADDRESS_S)
+    sock = await (connector or _race)(host, port)
     return await asyncio.open_connection(
         sock=sock, ssl=tls, server_hostname=host if tls else None, ssl_shutdown_timeout=shutdown_s
     )
+
+
+async def _race(host: str, port: int) -> socket.socket:
+    # uvloop does not implement asyncio's `happy_eyeballs_delay`.
+    addresses = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    return await aiohappyeyeballs.start_connection(addresses, happy_eyeballs_delay=NEXT_ADDRESS_S)
 
 
 async def _open_tunnel(connection: HttpConnection, proxy: SplitResult, server: SplitResult) -> None:

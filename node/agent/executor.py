@@ -18,6 +18,7 @@ import structlog
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
+from holdfast.api.http.client import Connector
 from holdfast.api.objects.pods.bandwidth import requested_limits as requested_bandwidth
 from holdfast.api.side_work import log_failure
 from holdfast.node.agent import bandwidth, containers, resize, sandboxes
@@ -31,7 +32,7 @@ from holdfast.node.machine.events import Event
 from holdfast.node.machine.instructions import Instruction
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle
-from holdfast.node.prober import hooks, probes
+from holdfast.node.prober import hooks, pod_network, probes
 from holdfast.node.specs.environment import ContainerConfigError
 from holdfast.node.uplink.writer import StatusWriter
 from holdfast.node.volumedata import pause
@@ -311,7 +312,7 @@ class InstructionExecutor:
         ip = machine.ip or self._deps.node_context.host_ip
         runtime = self._deps.runtime
         ok, message = await probes.run_probe(
-            runtime, instruction.id, record.spec, instruction.probe, ip
+            runtime, instruction.id, record.spec, instruction.probe, ip, self._from_pod(machine)
         )
         is_fatal = ok is False and instruction.kind is not events.ProbeKind.READINESS
         if is_fatal and pause.is_paused(self._deps.cgroups, machine.uid):
@@ -326,11 +327,23 @@ class InstructionExecutor:
             return None
         ip, runtime = machine.ip or self._deps.node_context.host_ip, self._deps.runtime
         error_text = await hooks.run(
-            runtime, instruction.id, record.spec, instruction.handler, ip, instruction.limit_s
+            runtime,
+            instruction.id,
+            record.spec,
+            instruction.handler,
+            ip,
+            instruction.limit_s,
+            self._from_pod(machine),
         )
         return events.HookFinished(
             instruction.container, instruction.id, instruction.hook, error_text
         )
+
+    def _from_pod(self, machine: PodMachine) -> Connector | None:
+        """Return what connects from a pod's network, or None if that is the node's."""
+        if machine.pod.spec.hostNetwork:
+            return None
+        return partial(pod_network.connect, self._deps.runtime, machine.sandbox_id)
 
     async def _clean(self, machine: PodMachine, _: instructions.CleanPod) -> Event:
         try:

@@ -12,6 +12,7 @@ import ssl
 import h11
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.http.client import Connector
 from holdfast.node.prober import probes
 from holdfast.node.prober.httpget import ProbeRequest
 from holdfast.runtime.interface import ContainerRuntimeError, Runtime
@@ -26,17 +27,19 @@ async def run(
     handler: core.LifecycleHandler,
     ip: str,
     limit_s: int,
+    from_pod: Connector | None = None,
 ) -> str:
     """Run a hook against the pod at `ip`, and return its error message or "".
 
-    `limit_s` is the timeout, where 0 means none.
+    `limit_s` is the timeout, where 0 means none. `from_pod` connects to a hook's `host`.
     """
     try:
         async with asyncio.timeout(limit_s or None):
             if handler.HasField("exec"):
                 return await _command(runtime, container_id, tuple(handler.exec.command), limit_s)
             if handler.HasField("httpGet"):
-                return await _http(handler.httpGet, container, ip)
+                connector = from_pod if handler.httpGet.host else None
+                return await _http(handler.httpGet, container, ip, connector)
             if handler.HasField("sleep"):
                 await asyncio.sleep(handler.sleep.seconds)
                 return ""
@@ -60,24 +63,29 @@ async def _command(
     return f"{description} ended with {result.exit_code}{detail}"
 
 
-async def _http(action: core.HTTPGetAction, container: core.Container, ip: str) -> str:
+async def _http(
+    action: core.HTTPGetAction, container: core.Container, ip: str, connector: Connector | None
+) -> str:
     url = probes.build_url(action, container, ip)
     if not url:
         return f'port "{action.port.strVal}" is not a port of the container'
     headers = [(header.name, header.value) for header in action.httpHeaders]
-    failure = await _get(url, headers)
+    failure = await _get(url, headers, connector)
     if isinstance(failure, ssl.SSLError) and failure.reason == "WRONG_VERSION_NUMBER":
         # The server speaks plain HTTP. Retry without TLS and without the Authorization header.
         url = url.replace("https:", "http:", 1)
-        failure = await _get(url, [item for item in headers if item[0].lower() != "authorization"])
+        headers = [item for item in headers if item[0].lower() != "authorization"]
+        failure = await _get(url, headers, connector)
     return f'the hook\'s Get "{url}" failed: {str(failure).lower()}' if failure is not None else ""
 
 
-async def _get(url: str, headers: list[tuple[str, str]]) -> Exception | None:
+async def _get(
+    url: str, headers: list[tuple[str, str]], connector: Connector | None
+) -> Exception | None:
     """Send the request. Return None if response headers arrived, or else the error."""
-    exchange = ProbeRequest(url, headers, USER_AGENT)
+    exchange = ProbeRequest(url, headers, USER_AGENT, connector=connector)
     try:
         await exchange.run()
-    except (OSError, ValueError, h11.ProtocolError) as error:
+    except (OSError, ValueError, h11.ProtocolError, ContainerRuntimeError) as error:
         return None if exchange.code else error
     return None

@@ -38,7 +38,9 @@ class ProbeRequest:
         headers: Iterable[Header],
         agent: str = USER_AGENT,
         body_bytes_max: int = BODY_BYTES_MAX,
+        connector: client.Connector | None = None,
     ) -> None:
+        self._connector = connector
         self.url = url
         self.code = 0
         self.body = bytearray()
@@ -72,7 +74,9 @@ class ProbeRequest:
     async def _get(self) -> str:
         """Send one request, set `code` and `body`, and return the Location header or ""."""
         headers = request_headers(urlsplit(self.url).netloc, self._custom_headers, self._agent)
-        response = client.get(self.url, headers, _insecure_context(), race_addresses=False)
+        response = client.get(
+            self.url, headers, _insecure_context(), race_addresses=False, connector=self._connector
+        )
         async with response as (head, connection):
             self.code = head.status_code
             self.body.clear()

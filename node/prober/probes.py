@@ -12,6 +12,7 @@ import errno
 import h11
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.http.client import Connector
 from holdfast.api.ip_families import host_port
 from holdfast.node.prober import grpc_health
 from holdfast.node.prober.httpget import ProbeRequest, describe_error
@@ -27,18 +28,27 @@ ProbeResult = tuple[bool | None, str]
 
 
 async def run_probe(
-    runtime: Runtime, container_id: str, container: core.Container, probe: core.Probe, ip: str
+    runtime: Runtime,
+    container_id: str,
+    container: core.Container,
+    probe: core.Probe,
+    ip: str,
+    from_pod: Connector | None = None,
 ) -> ProbeResult:
-    """Run the probe once. `ip` is the pod's address."""
+    """Run the probe once. `ip` is the pod's address, and `from_pod` connects to a `host`."""
     handler, timeout_s = probe.handler, float(probe.timeoutSeconds or 1)
     if handler.HasField("exec"):
         variables = {variable.name: variable.value for variable in container.env}
         command = environment.expand_all(handler.exec.command, variables)
         return await _probe_exec(runtime, container_id, command, timeout_s)
-    if handler.HasField("httpGet"):
-        return await _probe_http(handler.httpGet, container, ip, timeout_s)
-    if handler.HasField("tcpSocket"):
-        return await _probe_tcp(handler.tcpSocket, container, ip, timeout_s)
+    connector = from_pod if handler.httpGet.host or handler.tcpSocket.host else None
+    try:
+        if handler.HasField("httpGet"):
+            return await _probe_http(handler.httpGet, container, ip, timeout_s, connector)
+        if handler.HasField("tcpSocket"):
+            return await _probe_tcp(handler.tcpSocket, container, ip, timeout_s, connector)
+    except ContainerRuntimeError as failure:
+        return None, failure.message
     if handler.HasField("grpc"):
         address = _host_port(ip, handler.grpc.port)
         failure = await grpc_health.check(address, handler.grpc.service, timeout_s)
@@ -87,31 +97,43 @@ def _no_port(port_field: object) -> ProbeResult:
 
 
 async def _probe_tcp(
-    action: core.TCPSocketAction, container: core.Container, ip: str, timeout_s: float
+    action: core.TCPSocketAction,
+    container: core.Container,
+    ip: str,
+    timeout_s: float,
+    connector: Connector | None,
 ) -> ProbeResult:
     host, port = action.host or ip, resolve_port(action.port, container)
     if not port:
         return _no_port(action.port)
     try:
         async with asyncio.timeout(timeout_s):
-            _, writer = await asyncio.open_connection(host, port)
+            if connector is None:
+                _, writer = await asyncio.open_connection(host, port)
+                writer.close()
+            else:
+                (await connector(host, port)).close()
     except TimeoutError:
         return False, f"dial tcp {host_port(host, port)}: no answer within {timeout_s:g} s"
     except OSError as error:
         return _result_for_error(
             error
         ), f"dial tcp {host_port(host, port)}: connect: {describe_error(error)}"
-    writer.close()
     return True, ""
 
 
 async def _probe_http(
-    action: core.HTTPGetAction, container: core.Container, ip: str, timeout_s: float
+    action: core.HTTPGetAction,
+    container: core.Container,
+    ip: str,
+    timeout_s: float,
+    connector: Connector | None,
 ) -> ProbeResult:
     url = build_url(action, container, ip)
     if not url:
         return _no_port(action.port)
-    exchange = ProbeRequest(url, [(header.name, header.value) for header in action.httpHeaders])
+    headers = [(header.name, header.value) for header in action.httpHeaders]
+    exchange = ProbeRequest(url, headers, connector=connector)
     outcome: bool | None = False
     try:
         async with asyncio.timeout(timeout_s):
