@@ -170,9 +170,14 @@ def _replication_controller_rules() -> KindRules:
 
 
 def _service_indexes() -> CacheIndexes:
-    from holdfast.api.objects import host_ports
+    from holdfast.api.objects import external_ips, host_ports
 
-    return CacheIndexes(multi={host_ports.INDEX: host_ports.index_values})
+    return CacheIndexes(
+        multi={
+            host_ports.INDEX: host_ports.index_values,
+            external_ips.INDEX: external_ips.index_values,
+        }
+    )
 
 
 def _service_rules() -> KindRules:

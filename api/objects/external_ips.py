@@ -20,6 +20,7 @@ from ipaddress import (
 )
 from typing import TYPE_CHECKING
 
+from holdfast.api import ip_families
 from holdfast.api.objects.load_balancer_pool import NAMESPACE
 
 if TYPE_CHECKING:
@@ -28,6 +29,8 @@ if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
 
 ANNOTATION = "holdfast.dev/external-ip-ranges"
+INDEX = "external-address"
+"""The cache index of Services by their external IPs and load balancer addresses."""
 
 
 def is_externally_accessible(service: core.Service) -> bool:
@@ -36,6 +39,12 @@ def is_externally_accessible(service: core.Service) -> bool:
     return spec.type in ("NodePort", "LoadBalancer") or (
         spec.type == "ClusterIP" and len(spec.externalIPs) > 0
     )
+
+
+def index_values(service: core.Service) -> list[str]:
+    """Return a Service's values in `INDEX`."""
+    balanced = (item.ip for item in service.status.loadBalancer.ingress if item.ip)
+    return sorted({ip_families.canonical(text) for text in (*service.spec.externalIPs, *balanced)})
 
 
 def parse(text: str) -> list[IPv4Network | IPv6Network]:

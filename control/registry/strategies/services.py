@@ -8,8 +8,10 @@ from __future__ import annotations
 from ipaddress import ip_address
 from typing import Any
 
+from holdfast.api import ip_families
+from holdfast.api.core.v1.core_pb2 import Service
 from holdfast.api.errors import Cause, invalid
-from holdfast.api.objects import external_ips, host_ports, load_balancer_pool
+from holdfast.api.objects import external_ips, host_ports, load_balancer_pool, placements
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.rules import services as rules
 from holdfast.api.objects.rules.addresses import CIDRS
@@ -62,6 +64,7 @@ class ServiceStrategy(Strategy):
         # This check is not in `admit`, which is skipped for a Service that is being deleted.
         # Such a Service's traffic is still forwarded.
         _check_external_ips(new, old, context)
+        _check_external_ports(new, old, context)
         _check_host_ports(new, old, context)
         return services.allocate(new, old, context)
 
@@ -96,6 +99,27 @@ def _check_external_ips(new: Any, old: Any, context: RequestContext) -> None:
             raise invalid("Service", new.metadata.name, errors)
 
 
+def _check_external_ports(new: Service, old: Service | None, context: RequestContext) -> None:
+    """Raise ApiError Invalid if the write takes a port of an external IP from another namespace."""
+    view, namespace = context.view, new.metadata.namespace
+    if not new.spec.externalIPs or placements.target_namespace(view, namespace):
+        return
+    for index, text in enumerate(new.spec.externalIPs):
+        added = _ports(new) - (_ports(old) if old and text in old.spec.externalIPs else set())
+        for other in view.by_index("services", external_ips.INDEX, ip_families.canonical(text)):
+            if other.key.namespace == namespace or placements.is_template(view, *other.key):
+                continue
+            if taken := added & _ports(other.message):
+                errors = FieldErrors()
+                detail = f"a Service of another namespace uses port {min(taken)[0]} of {text}"
+                errors.forbidden(f"spec.externalIPs[{index}]", detail)
+                raise invalid("Service", new.metadata.name, errors)
+
+
+def _ports(service: Service) -> set[tuple[int, str]]:
+    return {(port.port, port.protocol) for port in service.spec.ports}
+
+
 def _check_host_ports(new: Any, old: Any, context: RequestContext) -> None:
     """Raise ApiError Invalid if the write makes a Service take a host port that it may not have.
 
@@ -103,7 +127,7 @@ def _check_host_ports(new: Any, old: Any, context: RequestContext) -> None:
     """
     if old is None or not host_ports.uses_host_ports(old):
         return
-    existing = {(port.port, port.protocol) for port in old.spec.ports}
+    existing = _ports(old)
     added = [port for port in new.spec.ports if (port.port, port.protocol) not in existing]
     if not added:
         return

@@ -67,3 +67,20 @@ async def test_invalid_ranges_are_rejected(text: str) -> None:
         await _allow(world, text)
     with pytest.raises(ApiError, match="only be set on the namespace kube-system"):
         await _allow(world, "192.0.2.1", "default")
+
+
+async def test_a_port_of_an_address_belongs_to_one_namespace() -> None:
+    world = await World().boot()
+    await _allow(world, "192.0.2.0/24, 2001:db8::/64")
+    await world.create("namespaces", {"metadata": {"name": "other"}})
+    spec = {"ports": [{"port": 80}], "externalIPs": ["192.0.2.7", "2001:db8::7"]}
+    await world.create("services", {"metadata": {"name": "a", "namespace": "other"}, "spec": spec})
+    for address in ("192.0.2.7", "2001:DB8:0::7"):
+        with pytest.raises(ApiError, match=r"externalIPs\[0\].*another namespace uses port 80"):
+            await _create(world, address)
+    await _create(world, "192.0.2.8")
+    await world.change("services", "web", lambda web: setattr(web.spec.ports[0], "port", 81))
+    await world.change("services", "web", lambda web: web.spec.externalIPs.append("192.0.2.7"))
+    with pytest.raises(ApiError, match="another namespace uses port 80"):
+        await world.change("services", "web", lambda web: setattr(web.spec.ports[0], "port", 80))
+    await world.create("services", {"metadata": {"name": "b", "namespace": "other"}, "spec": spec})
