@@ -21,7 +21,7 @@ from tests.control.registry.world import ADMIN, pod, service, world
 async def resolver(tmp_path: Path) -> AsyncIterator[ProxyTargets]:
     """Yield a resolver of proxy targets for two pods and a two-port Service.
 
-    One of the Service's two endpoints is ready.
+    One of the Service's two pods is ready. Its third endpoint is a bare address.
     """
     async with world(tmp_path / "data") as cluster:
         named_pod = pod("named")
@@ -40,6 +40,8 @@ async def resolver(tmp_path: Path) -> AsyncIterator[ProxyTargets]:
             endpoint = endpoint_slice.endpoints.add(addresses=["10.0.0.1"])
             endpoint.conditions.ready = ready
             endpoint.targetRef.kind, endpoint.targetRef.name = "Pod", name
+            endpoint.targetRef.namespace = "other"
+        endpoint_slice.endpoints.add(addresses=["10.0.0.2"])
         await cluster.create("endpointslices.discovery.k8s.io", endpoint_slice)
         yield ProxyTargets(cluster.cache, random.Random(1))
 
@@ -81,3 +83,8 @@ def test_unresolvable_targets_raise_an_error(
 ) -> None:
     with pytest.raises(ApiError, match=why):
         resolver.find(ADMIN, "get", resource, "default", named)
+
+
+def test_a_slice_leads_only_to_pods_of_its_namespace(resolver: ProxyTargets) -> None:
+    targets = [resolver.find(ADMIN, "get", "services", "default", "web:http") for _ in range(20)]
+    assert {(target.namespace, target.pod) for target in targets} == {("default", "one")}

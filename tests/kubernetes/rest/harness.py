@@ -18,6 +18,7 @@ from multidict import CIMultiDict
 from holdfast.api.identity import Identity, with_authenticated_group
 from holdfast.control.access import RequestCredentials
 from holdfast.control.access.ca import open_ca
+from holdfast.control.access.long_running import AccessMonitor
 from holdfast.control.access.service_accounts import ServiceAccountTokens
 from holdfast.control.aggregation.backends import ExtensionServerClient
 from holdfast.control.aggregation.catalog import DiscoveryCatalog
@@ -88,9 +89,11 @@ def gateway_of(
 
 
 @contextlib.asynccontextmanager
-async def over_http(gateway: ApiServerHandler) -> AsyncIterator[aiohttp.ClientSession]:
+async def over_http(
+    gateway: ApiServerHandler, access: AccessMonitor | None = None
+) -> AsyncIterator[aiohttp.ClientSession]:
     """Serve the handler without TLS, and yield an HTTP client for it."""
-    server = RestServer(gateway)
+    server = RestServer(gateway, access=access)
     await server.listen([("127.0.0.1", 0)], None)
     try:
         url, unlimited = f"http://127.0.0.1:{server.ports[0]}", aiohttp.TCPConnector(limit=0)
