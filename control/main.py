@@ -42,6 +42,7 @@ from holdfast.control.aggregation.frontproxy import FrontProxy
 from holdfast.control.audit import auditor
 from holdfast.control.audit.auditor import Auditor
 from holdfast.control.audit.interceptor import with_auditing
+from holdfast.control.backups.relay.agents import RelayingAgents
 from holdfast.control.cache import Cache
 from holdfast.control.cache.hub import WatchHub
 from holdfast.control.cluster import admin_kubeconfig, backends, joiner
@@ -380,7 +381,9 @@ class ControlNode:
             member_list=core.member_list,
             drivers=SessionCsiCaller(core.streams),
             operation_agents=OperationAgents(core.streams, self._auditor),
-            volume_agents=VolumeTaskCaller(core.streams),
+            volume_agents=RelayingAgents(
+                VolumeTaskCaller(core.streams), self.cache, config.restic_dir, time.time
+            ),
             federation=core.federation,
             streams=core.streams,
             planner=core.planner,

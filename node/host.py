@@ -11,6 +11,7 @@ import subprocess
 from collections.abc import Iterable
 from pathlib import Path
 
+from holdfast.api.objects import backups
 from holdfast.api.objects.storage import fencing, moves
 from holdfast.node.admission import NodeFeatures
 from holdfast.node.nodestatus import NodeDescription, NodeTaint
@@ -82,7 +83,7 @@ def node_info(
         boot_id=boot_id(),
         runtime_version=f"{runtime.name}://{runtime.version}",
         agent_version=agent_version,
-        features=(fencing.FEATURE, moves.FEATURE),
+        features=(fencing.FEATURE, moves.FEATURE, backups.RELAY_FEATURE),
     )
 
 

@@ -18,6 +18,7 @@ def describe_backup(obj: Any, related: RelatedObjects, now: float) -> Fields:
     spec, status = obj.spec, obj.status
     verified = conditions.condition(status.conditions, backups.VERIFIED)
     skipped = [[f"{item.namespace}/{item.claim}", item.message] for item in status.skipped]
+    skipped += [[text, "only claims are saved"] for text in backups.omissions(obj)]
     hooks = [[hook.name, hook.state, str(len(hook.pods))] for hook in status.hooks]
     header = ("Claim", "Node", "Snapshot", "Size", "Added", "Point In Time", "Paused")
     return [
@@ -39,7 +40,7 @@ def describe_backup(obj: Any, related: RelatedObjects, now: float) -> Fields:
         ("Objects Snapshot", status.objectsSnapshot[:8]),
         ("Cluster Snapshot", status.clusterSnapshot[:8]),
         ("Volumes", DescribeTable(header, list(map(_volume_row, status.volumes)))),
-        ("Skipped", DescribeTable(("Claim", "Reason"), skipped)),
+        ("Skipped", DescribeTable(("Data", "Reason"), skipped)),
         ("Hooks", DescribeTable(("Name", "State", "Pods"), hooks)),
         ("Warnings", backups.warnings(obj)),
         ("Events", parts.events_table(related.events, now)),

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.api.objects import backups
+from holdfast.api.objects import backup_damage, backups
 from holdfast.api.objects.backups import BackupPhase
 from holdfast.api.objects.storage import claims, restores
 
@@ -31,10 +31,14 @@ def apply(retention: BackupRetention, history: Sequence[Backup], now: float) -> 
 
     Failed and damaged backups do not count, so they never displace a good one. Whatever the limits,
     the newest good backup stays, as does the newest with the data of a claim that it had to skip.
+    A backup that may share the data of a damaged one displaces no other.
     """
     good = [backup for backup in history if backups.is_good(backup)]
-    needed = _last_copies(good)
-    surplus = len(good) - retention.count if retention.HasField("count") else 0
+    trusted = {backup.metadata.name for backup in backup_damage.trusted(history)}
+    counted = [position for position, item in enumerate(good) if item.metadata.name in trusted]
+    # Any of the backups after the newest trusted one may be the newest that is readable.
+    needed = _last_copies(good) | {item.metadata.name for item in good[max(counted, default=0) :]}
+    surplus = counted[-retention.count] if 0 < retention.count <= len(counted) else 0
     expired, kept, times = [], [], []
     for position, backup in enumerate(good):
         is_needed = backup.metadata.name in needed
@@ -52,10 +56,11 @@ def apply(retention: BackupRetention, history: Sequence[Backup], now: float) -> 
     expired += [item for item in failed[-FAILED_KEPT_MAX:] if backups.taken_at(item) < oldest_kept]
     # Parts of a damaged backup may be readable, so it stays as long as a good one would.
     damaged = [backup for backup in present if backups.damage(backup)]
+    is_settled = all(backup.metadata.name in trusted for backup in kept)  # It records the doubt.
     for backup in damaged:
         is_displaced = 0 < retention.count <= len(kept)
         is_too_old = 0 < retention.maxAgeSeconds <= now - backups.taken_at(backup)
-        if backups.taken_at(backup) < oldest_kept and (is_displaced or is_too_old):
+        if backups.taken_at(backup) < oldest_kept and (is_displaced or is_too_old) and is_settled:
             expired.append(backup)
     return BackupExpiry(expired, min(times, default=None))
 

@@ -5,6 +5,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any
 
@@ -15,7 +16,9 @@ if TYPE_CHECKING:
     from holdfast.api.authentication.v1.authentication_pb2 import UserInfo
     from holdfast.api.backups.v1.backups_pb2 import (
         Backup,
+        BackupDirectAccess,
         BackupHook,
+        BackupRepository,
         BackupSchedule,
         BackupSkippedClaim,
         BackupSpec,
@@ -36,6 +39,8 @@ DELETE_DATA = "holdfast.dev/delete-data"
 """With the value "true", users may delete a completed Backup, and thereby its data."""
 CLAIM_ANNOTATION = "holdfast.dev/backup"
 """With the value "false", backups leave out the claim's data."""
+RELAY_FEATURE = "BackupRelay"
+"""The `status.declaredFeatures` entry of nodes that reach repositories through the leader."""
 
 READY, HEALTHY, VERIFIED = "Ready", "Healthy", "Verified"
 """The condition types of a repository, a schedule and a backup."""
@@ -138,6 +143,19 @@ def failed_condition(message: Any) -> Any:
     return next((item for item in watched if item.status == "False"), None)
 
 
+def direct_access(repository: BackupRepository) -> BackupDirectAccess:
+    """Return which nodes with an old agent may get a repository's credentials."""
+    spec = repository.spec
+    return spec.directAccess if spec.HasField("directAccess") else repository.status.directAccess
+
+
+def direct_access_warning(nodes: Sequence[str]) -> str:
+    """Return the warning about nodes that get a repository's credentials."""
+    more = f" and {len(nodes) - 3} more" if len(nodes) > 3 else ""
+    text = "nodes with an old agent get the credentials of the repository, so upgrade them"
+    return f"{text}: {', '.join(nodes[:3])}{more}"
+
+
 def cluster_uid(view: Any) -> str:
     """Return what `status.cluster` is in this cluster's backups. `view` is a view of the cache.
 
@@ -190,6 +208,17 @@ def saved_volume(backup: Backup, namespace: str, claim: str) -> BackupVolumeStat
 def unprotected(backup: Backup) -> list[BackupSkippedClaim]:
     """Return the skipped claims that may hold data which their owners expect in the backup."""
     return [skipped for skipped in backup.status.skipped if skipped.reason not in _HARMLESS]
+
+
+def omissions(backup: Backup) -> list[str]:
+    """Return the data that a backup leaves out because it is not in a claim."""
+    status = backup.status
+    texts = [
+        f"{item.data} of {item.kind} {'/'.join(filter(None, (item.namespace, item.name)))}"
+        for item in status.omitted
+    ]
+    unlisted = status.omittedCount - len(texts)
+    return [*texts, f"{unlisted} more volumes"] if unlisted > 0 else texts
 
 
 def warnings(backup: Backup) -> list[str]:

@@ -35,6 +35,7 @@ class ResticCause(StrEnum):
     DAMAGED = "RepositoryDamaged"
     READ_ONLY = "RepositoryReadOnly"
     OTHER = "ResticFailed"
+    CHANGED = "RepositoryChanged"
 
 
 class ResticError(Exception):
@@ -46,9 +47,9 @@ class ResticError(Exception):
         self.message = message
 
     def to_api_error(self) -> ApiError:
-        """Return the error for a caller. Its reason is CONFLICT if the repository is locked."""
-        is_locked = self.cause is ResticCause.LOCKED
-        return ApiError(Reason.CONFLICT if is_locked else Reason.INTERNAL, self.message)
+        """Return the error for a caller. Its reason is CONFLICT if another program interfered."""
+        is_conflict = self.cause in (ResticCause.LOCKED, ResticCause.CHANGED)
+        return ApiError(Reason.CONFLICT if is_conflict else Reason.INTERNAL, self.message)
 
 
 _CAUSES = tuple(
@@ -78,6 +79,7 @@ _CAUSES = tuple(
         (
             ResticCause.ACCESS_DENIED,
             r"access denied|permission denied|access key id|signature we calculated"
+            r"|token has expired|token is malformed|security token"
             r"|host key verification failed|read-only file system|invalid format|libcrypto",
             "access to the repository {url} is denied: {detail}",
         ),
@@ -109,7 +111,12 @@ _CAUSES = tuple(
         ),
     )
 )
+_SENTENCES = {cause: sentence for cause, _, sentence in _CAUSES} | {
+    ResticCause.CHANGED: "the repository {url} was pruned or unlocked while it was in use",
+    ResticCause.OTHER: "cannot use the repository {url}: {detail}",
+}
 _PERMANENT = (ResticCause.FULL, ResticCause.ACCESS_DENIED, ResticCause.NO_REPOSITORY)
+_MISSING_FILE = re.compile(r"Load\(<(data|index)/.*(no such file|not exist)")
 _RETRY = re.compile(
     r"returned error, retrying after ((?P<minutes>\d+)m(?!s))?((?P<seconds>[\d.]+)s)?"
 )
@@ -132,6 +139,20 @@ def explain(url: str, lines: Sequence[str], exit_code: int = 1) -> ResticError:
     return ResticError(ResticCause.OTHER, f"restic failed on the repository {url}: {detail}")
 
 
+def describe(cause: ResticCause, url: str, detail: str = "") -> ResticError:
+    """Return the error for a cause that is already known."""
+    return ResticError(cause, _SENTENCES[cause].format(url=url, detail=_shorten(detail)))
+
+
+def explain_os_error(url: str, error: OSError) -> ResticError:
+    """Return the error for a failure of the storage, whose messages restic would only pass on."""
+    detail = error.strerror or str(error)
+    cause = explain(url, [detail]).cause
+    if cause is ResticCause.OTHER and isinstance(error, ConnectionError):
+        cause = ResticCause.UNREACHABLE
+    return describe(cause, url, detail)
+
+
 def is_hopeless_retry(line: str) -> bool:
     """Return whether restic announces a retry that is not worth waiting for.
 
@@ -142,7 +163,8 @@ def is_hopeless_retry(line: str) -> bool:
     if retry is None:
         return False
     delay_s = 60 * int(retry["minutes"] or 0) + float(retry["seconds"] or 0)
-    delay_max_s = OPENING_DELAY_MAX_S if "(<config/" in line else RETRY_DELAY_MAX_S
+    is_brief = "(<config/" in line or _MISSING_FILE.search(line)
+    delay_max_s = OPENING_DELAY_MAX_S if is_brief else RETRY_DELAY_MAX_S
     return delay_s > delay_max_s or explain("", [line]).cause in _PERMANENT
 
 

@@ -1,8 +1,8 @@
 """The restic repositories that make up a BackupRepository, and the keys of its Secret.
 
 `URL/objects` holds the API objects and has the user's password. `URL/volumes/NAMESPACE` holds the
-data of one namespace's volumes, and has a password that is derived from the user's. A node gets
-only derived passwords, so it can read neither Secrets nor the data of unrelated namespaces.
+data of one namespace's volumes, and has a password that is derived from the user's. Only a node
+whose agent is too old for the leader's relay gets a derived password, and none gets the user's.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -16,16 +16,20 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
-from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess
+from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess, VolumeTask
 
 PASSWORD = "password"  # noqa: S105
 S3_KEY_ID = "AWS_ACCESS_KEY_ID"
 S3_SECRET_KEY = "AWS_SECRET_ACCESS_KEY"  # noqa: S105
 S3_REGION = "AWS_DEFAULT_REGION"
-S3_VARIABLES = (S3_KEY_ID, S3_SECRET_KEY, S3_REGION)
+S3_SESSION_TOKEN = "AWS_SESSION_TOKEN"  # noqa: S105
+S3_VARIABLES = (S3_KEY_ID, S3_SECRET_KEY, S3_REGION, S3_SESSION_TOKEN)
 CA_CERTIFICATE = "ca.crt"
 SSH_KEY = "ssh-privatekey"
 KNOWN_HOSTS = "known_hosts"
+OPTIONAL_KEYS = (S3_REGION, S3_SESSION_TOKEN, CA_CERTIFICATE)
+REST_URL = "rest-url"
+"""A credential that no Secret supplies: a URL for restic, which messages must not show."""
 
 URL_CHARACTERS_MAX = 1024
 URL_FORMS = "an absolute path, sftp:USER@HOST:/PATH or s3:https://HOST/BUCKET"
@@ -71,11 +75,13 @@ def secret_problem(url: str, secret_data: Mapping[str, bytes]) -> str:
     """Return what is wrong with the Secret of the repository at `url`, or ""."""
     for key in (PASSWORD, *_credential_keys(url)):
         value = secret_data.get(key, b"")
-        if not value.strip() and key not in (S3_REGION, CA_CERTIFICATE):
+        if not value.strip() and key not in OPTIONAL_KEYS:
             return f'the key "{key}" is missing or empty'
         try:
             if "\0" in text_of(value):
                 return f'the key "{key}" contains a null character'
+            if key in S3_VARIABLES and not text_of(value).isprintable():
+                return f'the key "{key}" contains a control character'
         except UnicodeDecodeError:
             return f'the key "{key}" is not text in UTF-8 or UTF-16'
     return "" if text_of(secret_data[PASSWORD]) else f'the key "{PASSWORD}" is missing or empty'
@@ -103,6 +109,11 @@ def volumes_access(url: str, secret_data: Mapping[str, bytes], namespace: str) -
     access.url = f"{url.rstrip('/')}/{path}"
     access.password = hmac.new(_stretch(access.password), path.encode(), "sha256").hexdigest()
     return access
+
+
+def task_access(task: VolumeTask) -> RepositoryAccess:
+    """Return the access in a backup or restore task. It is empty for any other task."""
+    return task.backup.repository if task.HasField("backup") else task.restore.repository
 
 
 @lru_cache(maxsize=64)

@@ -13,7 +13,7 @@ import shutil
 import signal
 import tempfile
 from collections import deque
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from pathlib import Path
 
 from holdfast.api.restic import failures, layout
@@ -101,12 +101,11 @@ async def start(
             raise ResticError(ResticCause.NOT_INSTALLED, message)
     with contextlib.ExitStack() as cleanup:
         try:
-            run_dir = _create_run_dir(work_dir)
-            cleanup.callback(shutil.rmtree, run_dir, ignore_errors=True)
+            run_dir = cleanup.enter_context(private_directory(work_dir))
             child = await asyncio.create_subprocess_exec(
                 *launcher,
                 *("setpriv", "--pdeathsig", "INT", "nice", "restic"),
-                *_write_credentials(access, run_dir),
+                *write_credentials(access, run_dir),
                 *arguments,
                 cwd=run_dir,
                 env=_environment(access, run_dir),
@@ -132,12 +131,28 @@ def remove_leftovers(work_dir: Path) -> None:
         shutil.rmtree(run_dir, ignore_errors=True)
 
 
-def _create_run_dir(work_dir: Path) -> Path:
+@contextlib.contextmanager
+def private_directory(work_dir: Path) -> Iterator[Path]:
+    """Provide a new directory below `work_dir`, and remove it afterwards. Raises OSError."""
     work_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
-    return Path(tempfile.mkdtemp(prefix=_RUN_PREFIX, dir=work_dir.absolute()))
+    run_dir = Path(tempfile.mkdtemp(prefix=_RUN_PREFIX, dir=work_dir.absolute()))
+    try:
+        yield run_dir
+    finally:
+        shutil.rmtree(run_dir, ignore_errors=True)
 
 
-def _write_credentials(access: RepositoryAccess, run_dir: Path) -> list[str]:
+def ssh_command(server: layout.SftpServer) -> str:
+    """Return the command that starts an SFTP session, in the directory with the credentials."""
+    return f"ssh {_SSH_OPTIONS} -p {server.port} -l {server.user} -s {server.host} sftp"
+
+
+def inherited_environment(*further: str) -> dict[str, str]:
+    """Return the variables that a child process needs to reach a repository, and `further` ones."""
+    return {name: os.environ[name] for name in (*_INHERITED, *further) if name in os.environ}
+
+
+def write_credentials(access: RepositoryAccess, run_dir: Path) -> list[str]:
     """Write the credentials that must be files, and return the options that name them."""
     for key in (layout.SSH_KEY, layout.KNOWN_HOSTS, layout.CA_CERTIFICATE):
         if value := access.credentials.get(key):
@@ -145,14 +160,13 @@ def _write_credentials(access: RepositoryAccess, run_dir: Path) -> list[str]:
             # ssh rejects a key with carriage returns, or without a final newline.
             (run_dir / key).write_text(layout.text_of(value).replace("\r\n", "\n") + "\n")
     if server := layout.sftp_server(access.url):
-        command = f"ssh {_SSH_OPTIONS} -p {server.port} -l {server.user} -s {server.host} sftp"
-        return ["--option", f"sftp.command={command}"]
+        return ["--option", f"sftp.command={ssh_command(server)}"]
     has_ca = access.credentials.get(layout.CA_CERTIFICATE)
     return ["--cacert", layout.CA_CERTIFICATE] if has_ca else []
 
 
 def _environment(access: RepositoryAccess, run_dir: Path) -> dict[str, str]:
-    environment = {name: os.environ[name] for name in _INHERITED if name in os.environ}
+    environment = inherited_environment()
     for name in layout.S3_VARIABLES:
         if value := access.credentials.get(name):
             environment[name] = layout.text_of(value)
@@ -160,7 +174,7 @@ def _environment(access: RepositoryAccess, run_dir: Path) -> dict[str, str]:
         "HOME": str(run_dir),
         "TMPDIR": str(run_dir),
         "RESTIC_CACHE_DIR": str(run_dir.parent / "cache"),
-        "RESTIC_REPOSITORY": access.url,
+        "RESTIC_REPOSITORY": access.credentials.get(layout.REST_URL, b"").decode() or access.url,
         "RESTIC_PASSWORD": access.password,
         "RESTIC_PROGRESS_FPS": "1",
     }

@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import json
 import re
+import time
 from collections.abc import AsyncGenerator, AsyncIterable, Awaitable, Callable, Sequence
 from datetime import datetime
 from pathlib import Path
@@ -26,6 +27,9 @@ OPEN_S = 60.0
 CHUNK_BYTES = 64 << 10
 OUTPUT_BYTES_MAX = 64 << 20
 FORGET_AT_ONCE_MAX = 1000
+READS_MAX = 4
+STALE_LOCK_S = 600.0
+"""restic renews a lock every five minutes. The rest allows for clocks that differ."""
 _INCOMPLETE = 3
 """The exit code of a backup that was saved without some unreadable files."""
 
@@ -44,6 +48,15 @@ class ResticSnapshot(NamedTuple):
     tags: tuple[str, ...]
     tree: str
     """The ID of its root directory, which is equal for snapshots with equal contents."""
+
+
+class ResticLock(NamedTuple):
+    """A lock in a repository."""
+
+    time: float
+    """When it was last renewed, in Unix seconds."""
+    host: str
+    is_exclusive: bool
 
 
 class SavedSnapshot(NamedTuple):
@@ -156,15 +169,33 @@ class Restic:
 
         Use `contextlib.aclosing`, so that restic stops when the iteration does.
         """
-        async with self._start(("dump", "--no-lock", "--", snapshot, path)) as restic:
-            while chunk := await restic.stdout.read(CHUNK_BYTES):
-                yield chunk
-            await self._require_success(restic)
+        sent_bytes, retries = 0, _PruneRetries(self._list, self._access.url)
+        while True:
+            try:
+                async with self._start(("dump", "--no-lock", "--", snapshot, path)) as restic:
+                    read_bytes = 0
+                    while chunk := await restic.stdout.read(CHUNK_BYTES):
+                        read_bytes += len(chunk)
+                        if read_bytes > sent_bytes:
+                            yield chunk[sent_bytes - read_bytes :]
+                            sent_bytes = read_bytes
+                    await self._require_success(restic)
+                    return
+            except ResticError as error:
+                await retries.allow(error)
 
     async def read_all(self, snapshot: str) -> None:
         """Read all data of a snapshot from the repository, and check it against its hashes."""
         discarding = ("sh", "-c", 'exec "$@" >/dev/null', "sh")
-        await self._run("dump", "--no-lock", "--no-cache", "--", snapshot, "/", launcher=discarding)
+        arguments = ("dump", "--no-lock", "--no-cache", "--", snapshot, "/")
+        retries = _PruneRetries(self._list, self._access.url)
+        while True:
+            try:
+                await self._run(*arguments, launcher=discarding)
+            except ResticError as error:
+                await retries.allow(error)
+            else:
+                return
 
     async def restore(
         self,
@@ -204,10 +235,37 @@ class Restic:
         """Check the structure of the whole repository, without reading the files' data."""
         await self._run("check", "--no-lock", "--quiet")
 
-    async def unlock(self) -> None:
-        """Remove the locks of dead processes on this machine, and those over 30 minutes old."""
+    async def unlock(self, is_abandoned: Callable[[ResticLock], bool] | None = None) -> None:
+        """Remove the locks of dead processes on this machine, and those over 30 minutes old.
+
+        An exclusive lock blocks backups, so it goes after `STALE_LOCK_S`, or if it `is_abandoned`.
+        """
+
+        def is_stale(lock: ResticLock) -> bool:
+            is_old = time.time() - lock.time > STALE_LOCK_S
+            return is_old or (is_abandoned is not None and is_abandoned(lock))
+
         self._require_writable()
         await self._run("unlock")
+        names, has_exclusive = await self._list("locks"), False
+        for name in names:
+            if (lock := await self._read_lock(name)) is None or not is_stale(lock):
+                return
+            has_exclusive |= lock.is_exclusive
+        # restic cannot remove a single lock, but nobody gets another beside an exclusive one.
+        if has_exclusive and names == await self._list("locks"):
+            await self._run("unlock", "--remove-all")
+
+    async def _read_lock(self, name: str) -> ResticLock | None:
+        try:
+            lock = self._parse(await self._run("cat", "lock", "--no-lock", name))
+        except ResticError:  # Its holder has renewed or released it.
+            return None
+        renewed_at = datetime.fromisoformat(lock["time"]).timestamp()
+        return ResticLock(renewed_at, lock["hostname"], lock["exclusive"])
+
+    async def _list(self, directory: str) -> set[str]:
+        return set((await self._run("list", directory, "--no-lock")).decode().split())
 
     def _start(
         self, arguments: Sequence[str], launcher: Sequence[str] = ()
@@ -293,7 +351,7 @@ class Restic:
         pattern = f"cache/*/snapshots/{prefix[:2]}/{prefix}*"
         ids = [prefix] if len(prefix) == 64 else [p.name for p in self._work_dir.glob(pattern)]
         if len(ids) != 1:
-            listed = (await self._run("list", "snapshots", "--no-lock")).decode().split()
+            listed = await self._list("snapshots")
             ids = [name for name in listed if name.startswith(prefix)]
         if len(ids) != 1:
             message = f"cannot identify the new snapshot {prefix} in {self._access.url}"
@@ -301,14 +359,39 @@ class Restic:
         return ids[0]
 
 
+class _PruneRetries:
+    """Tells damage from the effects of a prune, for a read that holds no lock.
+
+    A prune removes index files before it removes the packs that they list. Damage is therefore real
+    only if all index files have lasted throughout an attempt.
+    """
+
+    def __init__(self, list_files: Callable[[str], Awaitable[set[str]]], url: str) -> None:
+        self._list_files = list_files
+        self._url = url
+        self._index: set[str] = set()
+        self._reads = 0
+
+    async def allow(self, error: ResticError) -> None:
+        """Return if a read that has failed with `error` is to be repeated. Raises ResticError."""
+        if error.cause is not ResticCause.DAMAGED:
+            raise error
+        self._reads += 1
+        before, self._index = self._index, await self._list_files("index")
+        if self._reads > 1 and before <= self._index:
+            raise error
+        if self._reads >= READS_MAX:
+            raise failures.describe(ResticCause.CHANGED, self._url)
+
+
 def _backup_options(host: str, tags: Sequence[str]) -> tuple[str, ...]:
     return ("backup", "--json", f"--host={host}", *(f"--tag={tag}" for tag in tags))
 
 
 def _to_snapshot(entry: dict[str, Any]) -> ResticSnapshot:
-    time = datetime.fromisoformat(entry["time"]).timestamp()
+    started_at = datetime.fromisoformat(entry["time"]).timestamp()
     tags = tuple(entry.get("tags") or ())
-    return ResticSnapshot(entry["id"], time, entry.get("hostname", ""), tags, entry["tree"])
+    return ResticSnapshot(entry["id"], started_at, entry.get("hostname", ""), tags, entry["tree"])
 
 
 async def _write(restic: ResticProcess, data: bytes) -> bool:

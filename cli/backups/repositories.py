@@ -84,7 +84,7 @@ def secret_data(url: str, files: CredentialFiles) -> dict[str, bytes]:
     for name in layout.S3_VARIABLES if is_s3 else ():
         if value := os.environ.get(name):
             data[name] = os.fsencode(value)
-        elif name != layout.S3_REGION:
+        elif name not in layout.OPTIONAL_KEYS:
             raise click.UsageError(f"an S3 repository needs the environment variable {name}")
     if problem := layout.secret_problem(url, data):
         for key, source in sources.items():

@@ -133,8 +133,9 @@ def add_repository(
 ) -> None:
     """Open or create the repository at URL, and list the backups that it holds.
 
-    URL is an absolute path that all machines share, sftp:USER@HOST:/PATH or s3:https://HOST/BUCKET.
-    S3 needs the environment variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Keep the
+    URL is an absolute path that all control nodes share, sftp:USER@HOST:/PATH or
+    s3:https://HOST/BUCKET. S3 needs the environment variables AWS_ACCESS_KEY_ID and
+    AWS_SECRET_ACCESS_KEY, and AWS_SESSION_TOKEN for temporary credentials. Keep the
     password outside the cluster too: nothing can be restored without it.
     """
     data = repositories.secret_data(url, credentials)
@@ -144,6 +145,8 @@ def add_repository(
         existing = (await client.list(backups.BACKUPS)).objects
         count = sum(backup.spec.repository == name for backup in existing)
         click.echo(f"backuprepository.holdfast.dev/{name} added, with {_count(count, 'backup')}")
+        if nodes := backups.direct_access(await client.get(backups.REPOSITORIES, name)).nodes:
+            session.warn(backups.direct_access_warning(nodes))
 
     session.run(target, work)
 
@@ -228,7 +231,9 @@ def _print_result(backup: Backup) -> None:
         f"with {backups.size_text(backups.size_bytes(backup))} of files, "
         f"which added {added} to the repository"
     )
-    for text in backups.warnings(backup):
+    for text in backups.omissions(backup):
+        click.echo(f"not saved: {text}")
+    for text in filter(None, (backups.damage(backup), *backups.warnings(backup))):
         session.warn(text)
 
 

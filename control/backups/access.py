@@ -50,6 +50,6 @@ def settings(view: ClusterView, name: str) -> RepositorySettings:
 
 
 def volumes_access(view: ClusterView, backup: Backup, namespace: str) -> RepositoryAccess:
-    """Return a node's access to a backup's volumes of one namespace. Raises as `settings` does."""
+    """Return the access to a backup's volumes of one namespace. Raises as `settings` does."""
     repository = settings(view, backup.spec.repository)
     return layout.volumes_access(repository.url, repository.secret_data, namespace)

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.backups.v1.backups_pb2 import Backup, BackupSkippedClaim
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.kinds.indexes import CLAIM
-from holdfast.api.objects import backups, readiness
+from holdfast.api.objects import backup_damage, backups, readiness
 from holdfast.api.objects.backups import BackupSkipReason
 from holdfast.api.objects.storage import claims, directories, restores
 from holdfast.api.objects.storage.directories import DirectoryState
@@ -149,13 +149,15 @@ def _best_mount(
 
 
 def parents(view: ClusterView, backup: Backup, namespace: str) -> dict[str, str]:
-    """Return the newest earlier snapshot of each claim of a namespace, by the claim's name."""
+    """Return the newest earlier snapshot of each claim of a namespace, by the claim's name.
+
+    A snapshot shares its parent's data without reading it, so none is used that may be damaged.
+    """
+    entries = view.by_index(backups.BACKUPS, backups.BY_REPOSITORY, backup.spec.repository)
     earlier = [
-        entry.message
-        for entry in view.by_index(backups.BACKUPS, backups.BY_REPOSITORY, backup.spec.repository)
-        if backups.is_good(entry.message)
-        and entry.message.status.cluster == backup.status.cluster
-        and namespace in entry.message.status.namespaces
+        other
+        for other in backup_damage.trusted([entry.message for entry in entries])
+        if other.status.cluster == backup.status.cluster and namespace in other.status.namespaces
     ]
     return {
         volume.claim: volume.snapshot

@@ -13,16 +13,16 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from holdfast.api import identity, times
+from holdfast.api import identity
 from holdfast.api.backups.v1.backups_pb2 import Backup
 from holdfast.api.errors import ApiError, Reason, not_found
-from holdfast.api.objects import backups, conditions
+from holdfast.api.objects import backups
 from holdfast.api.objects.storage.claims import CLAIMS
-from holdfast.api.restic import Restic, ResticCause, ResticError
+from holdfast.api.restic import ResticError
 from holdfast.api.rpc.v1 import backups_pb2 as wire
 from holdfast.control.access import authorize, decide
 from holdfast.control.audit import recording
-from holdfast.control.backups import access, visibility
+from holdfast.control.backups import access, verification, visibility
 from holdfast.control.backups.archive import ArchivedObject, ArchiveSelection
 from holdfast.control.backups.repository import OpenedRepository
 from holdfast.control.registry.intents import Intent, IntentVerb
@@ -38,7 +38,6 @@ READS_MAX = 4
 USER_READS_MAX = 2
 REPLY_BYTES = 256 << 10
 """The size at which a reply with objects is sent."""
-_DAMAGE = (ResticCause.DAMAGED, ResticCause.NO_SNAPSHOT, ResticCause.NO_REPOSITORY)
 _WRITE_ATTEMPTS = 5
 
 
@@ -112,17 +111,14 @@ class RepositoryReader:
         backup, _ = self._readable(request.name, caller)
         with self._reading(backup, caller) as repository:
             await repository.open()  # If this fails, nothing is known about the backup.
-            for part, restic, snapshot in _parts(repository, backup):
-                try:
-                    await restic.read_all(snapshot)
-                except ResticError as error:
-                    error.message = f"cannot read {part}: {error.message}"
-                    if error.cause in _DAMAGE:
-                        await self._record(backup, "False", error.cause, error.message)
-                    raise
-                yield wire.BackupVerifyReply(part=part)
-            message = f"all data was read at {times.time_text(int(self._clock()))}"
-            await self._record(backup, "True", "Readable", message)
+            try:
+                async for part in verification.read_parts(repository, backup):
+                    yield wire.BackupVerifyReply(part=part)
+            except ResticError as error:
+                if error.cause in verification.DAMAGE:
+                    await self._record(backup, error)
+                raise
+            await self._record(backup, None)
 
     def _readable(self, name: str, caller: Identity) -> tuple[Backup, Backup]:
         """Return a completed backup, and what the caller may see of it."""
@@ -175,7 +171,7 @@ class RepositoryReader:
         finally:
             users.remove(caller.name)
 
-    async def _record(self, backup: Backup, status: str, reason: str, message: str) -> None:
+    async def _record(self, backup: Backup, damage: ResticError | None) -> None:
         """Set the condition Verified, unless the backup has been deleted meanwhile."""
         name = backup.metadata.name
         for _ in range(_WRITE_ATTEMPTS):
@@ -183,9 +179,7 @@ class RepositoryReader:
             if entry is None or entry.message.metadata.uid != backup.metadata.uid:
                 return
             new = Backup(metadata=entry.message.metadata, status=entry.message.status)
-            conditions.set_condition(
-                new.status.conditions, backups.VERIFIED, status, self._clock(), reason, message
-            )
+            message = verification.record(new.status, damage, self._clock())
             intent = Intent(
                 IntentVerb.UPDATE, *entry.key, new, "status", expect_revision=entry.revision
             )
@@ -194,14 +188,3 @@ class RepositoryReader:
                 return
             error = result
         raise ApiError(error.reason, f"{message}, but that was not recorded: {error.message}")
-
-
-def _parts(repository: OpenedRepository, backup: Backup) -> Iterator[tuple[str, Restic, str]]:
-    """Yield the description, repository and snapshot ID of each part of a backup."""
-    status = backup.status
-    yield "the objects", repository.objects, status.objectsSnapshot
-    if status.clusterSnapshot:
-        yield "the cluster's identity", repository.objects, status.clusterSnapshot
-    for volume in status.volumes:
-        restic = repository.volumes(volume.namespace)
-        yield f"claim {volume.namespace}/{volume.claim}", restic, volume.snapshot

@@ -137,6 +137,18 @@ class OpenedRepository:
             message = f'the file {archive.FILE_NAME} of backup "{backup.metadata.name}" is damaged'
             raise ResticError(ResticCause.DAMAGED, f"{message}: {error}") from None
 
+    async def unlock(self, backups: Sequence[Backup], host: str, before: float) -> None:
+        """Remove the exclusive locks that `host` left when it was deleting these backups."""
+        namespaces = {volume.namespace for backup in backups for volume in backup.status.volumes}
+        for restic in (self.objects, *map(self.volumes, sorted(namespaces))):
+            try:
+                await restic.unlock(
+                    lambda lock: lock.is_exclusive and lock.host == host and lock.time < before
+                )
+            except ResticError as error:
+                if error.cause not in (ResticCause.NO_REPOSITORY, ResticCause.WRONG_PASSWORD):
+                    raise
+
     async def delete(self, backups: Sequence[Backup]) -> None:
         """Delete all snapshots of these backups, and free their space. It is safe to repeat."""
         tags = {manifest.id_tag(backup.status.id) for backup in backups}

@@ -24,22 +24,32 @@ from typing import TYPE_CHECKING
 import structlog
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import backups, conditions, operations
+from holdfast.api.objects import backup_damage, backups, conditions, operations
 from holdfast.api.objects.backups import BackupPhase, BackupSkipReason
 from holdfast.api.objects.storage import claims
 from holdfast.api.restic import ResticError
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeBackupResult, VolumeTask, VolumeTaskUpdate
 from holdfast.control.access import decide
-from holdfast.control.backups import access, archive, claim_plan, cluster_file, manifest
+from holdfast.control.backups import (
+    access,
+    archive,
+    catalog,
+    claim_plan,
+    cluster_file,
+    manifest,
+    omissions,
+    verification,
+)
 from holdfast.control.backups.controllers import event
 from holdfast.control.backups.hook_runner import BackupHookRunner
 from holdfast.control.backups.progress import BackupFailedError, BackupProgress
+from holdfast.control.backups.relay import direct_access
 from holdfast.control.backups.repository import prepared_commit
 from holdfast.control.store.engine import StoreError
 from holdfast.control.timeslice import Slices
 
 if TYPE_CHECKING:
-    from holdfast.api.backups.v1.backups_pb2 import Backup, BackupVolumeStatus
+    from holdfast.api.backups.v1.backups_pb2 import Backup, BackupStatus, BackupVolumeStatus
     from holdfast.api.kinds import Kind
     from holdfast.control.backups.claim_plan import ClaimGroup
     from holdfast.control.backups.repository import OpenedRepository
@@ -161,10 +171,36 @@ class BackupRun:
                 await saving_objects  # If the repository is at fault, its error is more precise.
                 raise
             await saving_objects
+            await progress.retrying(self._verify_after_damage)
+            self._warn_of_old_agents()
             progress.describe("committing the backup")
             final = progress.finished()
             await progress.retrying(lambda: commit(final))
         return final
+
+    async def _verify_after_damage(self) -> None:
+        """Read the backup if it may share damaged data, lest it displace one that is readable."""
+        backup, damage = self._backup, None
+        history = catalog.listed(self._term.cache, backup.spec.repository)
+        if not backup_damage.needs_verification(backup, history):
+            return
+        self._progress.describe("verifying the backup, because an earlier one is damaged")
+        await self._progress.store()
+        try:
+            async for _ in verification.read_parts(self._repository(), backup):
+                self._progress.advanced_at = self._term.clock()
+        except ResticError as error:
+            if error.cause not in verification.DAMAGE:
+                raise
+            damage = error
+        verification.record(backup.status, damage, self._term.clock())
+
+    def _warn_of_old_agents(self) -> None:
+        status = self._backup.status
+        nodes = sorted({volume.node for volume in status.volumes})
+        old = [node for node in nodes if direct_access.is_old(self._term.cache, node)]
+        if old and (warning := backups.direct_access_warning(old)) not in status.warnings:
+            status.warnings.append(warning)
 
     def _repository(self) -> OpenedRepository:
         return self._term.repository(self._backup.spec.repository)
@@ -222,6 +258,7 @@ class BackupRun:
                 )
             else:
                 status.volumes.add(namespace=namespace, claim=name)
+        await _list_omissions(selected, status)
         self._progress.describe("saving the objects")
         await self._progress.store()  # With the ID, deleting the Backup finds its snapshots.
         return selected
@@ -389,6 +426,15 @@ def _record_result(volume: BackupVolumeStatus, node: str, result: VolumeBackupRe
         volume.pausedMilliseconds = result.paused_ms
     if result.warning:
         volume.warning = operations.printable(result.warning)[:WARNING_CHARACTERS_MAX]
+
+
+async def _list_omissions(selected: _Selection, status: BackupStatus) -> None:
+    slices, omitted = Slices(), omissions.OmissionList(status)
+    by_resource = {kind.resource: (kind, entries) for kind, entries in selected}
+    for kind, entries in filter(None, map(by_resource.get, omissions.RESOURCES)):
+        for entry in entries:
+            await slices.pause()
+            omitted.add(kind, entry.message)
 
 
 async def _encode(selected: _Selection) -> AsyncGenerator[bytes, None]:

@@ -37,6 +37,7 @@ def reduce(backup: Backup, may_read: Callable[[str], bool]) -> Backup | None:
     visible.namespaces.extend(namespaces)
     visible.volumes.extend(item for item in status.volumes if may_read(item.namespace))
     visible.skipped.extend(item for item in status.skipped if may_read(item.namespace))
+    visible.omitted.extend(item for item in status.omitted if item.namespace in namespaces)
     # The messages can name the objects of other namespaces.
     if status.phase == backups.BackupPhase.FAILED:
         visible.message = HIDDEN

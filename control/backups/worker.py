@@ -7,6 +7,7 @@ A Backup object is removed for being absent only after the same repository was l
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
@@ -17,6 +18,7 @@ from holdfast.api.objects import backup_retention, backups, conditions
 from holdfast.api.restic import ResticCause, ResticError
 from holdfast.control.backups import catalog
 from holdfast.control.backups.controllers import IN_USE_RECHECK_S, deletion, event
+from holdfast.control.backups.relay import direct_access
 from holdfast.control.backups.term import wait
 from holdfast.control.registry.intents import Intent, IntentVerb
 
@@ -30,6 +32,8 @@ RETRY_S_MIN, RETRY_S_MAX = 5.0, 300.0
 LIST_S = 600.0
 """The time limit for listing a repository's snapshots, or for reading a manifest."""
 MANIFESTS_AT_ONCE_MAX = 4
+TAKEOVER_S = 90.0
+"""How long a former leader's restic may still run: a pause of a minute (I11), and time to stop."""
 
 log = structlog.get_logger()
 
@@ -44,6 +48,7 @@ class RepositoryWorker:
         self._sync_at = self._delete_at = 0.0
         self._sync_retry_s = self._delete_retry_s = RETRY_S_MIN
         self._is_open = False
+        self._takeover_at = term.clock() + TAKEOVER_S
         self._has_new_secret = not repository.status.id
         """Whether the volumes' passwords, which derive from the Secret's, may have changed."""
         self._invalid_manifests: set[str] = set()
@@ -99,6 +104,7 @@ class RepositoryWorker:
             self._term.recorder.record(event(self._repository, *ready[1:], warning=True))
 
         def set_status(copy: BackupRepository) -> None:
+            direct_access.record(self._term.cache, copy, now)
             copy.status.observedGeneration = self._repository.metadata.generation
             conditions.set_condition(
                 copy.status.conditions, backups.READY, ready[0], now, *ready[1:]
@@ -190,6 +196,9 @@ class RepositoryWorker:
             and backups.FINALIZER in entry.message.metadata.finalizers
             and not self._repository.spec.readOnly
         ]
+        if self._repository.status.pruningHost not in ("", socket.gethostname()):
+            await self._take_over(deleted)
+            return max(self._takeover_at, term.clock() + RETRY_S_MIN)
         if not deleted or term.clock() < self._delete_at:
             self._announce_deletion(is_due=False)
             return self._delete_at if deleted else None
@@ -204,8 +213,27 @@ class RepositoryWorker:
             self._announce_deletion(is_due=False)
         return max(self._delete_at, term.clock() + (IN_USE_RECHECK_S if in_use else RETRY_S_MIN))
 
+    async def _take_over(self, deleted: Sequence[Backup]) -> None:
+        """Remove the locks of a leader that was lost while it deleted data, once it has stopped."""
+        if self._term.clock() >= self._takeover_at:
+            host = self._repository.status.pruningHost
+            try:
+                await self._term.repository(self._name).unlock(deleted, host, self._takeover_at)
+            except (ResticError, ApiError) as error:  # They become stale later.
+                log.warning("locks were not removed", repository=self._name, why=error.message)
+            await self._set_pruning_host("")
+
+    async def _set_pruning_host(self, host: str) -> None:
+        def change(copy: BackupRepository) -> None:
+            copy.status.ClearField("pruningHost")
+            if host:
+                copy.status.pruningHost = host
+
+        await self._term.update_status(backups.REPOSITORIES, self._repository, change)
+
     async def _delete_data(self, deleted: Sequence[Backup]) -> None:
         term = self._term
+        await self._set_pruning_host(socket.gethostname())
         try:
             await term.repository(self._name).delete(deleted)
             for backup in deleted:
@@ -217,6 +245,7 @@ class RepositoryWorker:
             await self._describe(deleted, f"cannot delete its data: {error.message}")
         else:
             self._delete_retry_s = RETRY_S_MIN
+        await self._set_pruning_host("")
 
     async def _describe(self, deleted: Sequence[Backup], message: str) -> None:
         for backup in deleted:

@@ -12,6 +12,8 @@ def performers(tasks: VolumeTaskExecutor, objects: NodeObjectCache) -> dict[str,
     """Return the function for each request, by its field in the ticket."""
     mover = VolumeMover(tasks, objects)
     return {
-        "volume_task": lambda ticket, stream: tasks.serve(ticket.volume_task, stream.write),
+        "volume_task": lambda ticket, stream: tasks.serve(
+            ticket.volume_task, stream.write, stream.read
+        ),
         "volume_move": lambda ticket, stream: mover.serve(ticket.volume_move, stream),
     }

@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.restic import Restic, ResticError, SavedSnapshot
+from holdfast.api.restic import ResticError, SavedSnapshot
 from holdfast.api.restic.repository import DATA
 from holdfast.api.rpc.v1.volume_tasks_pb2 import (
     VolumeBackup,
@@ -22,11 +22,10 @@ from holdfast.api.rpc.v1.volume_tasks_pb2 import (
     VolumeTask,
     VolumeTaskUpdate,
 )
-from holdfast.node.volumedata import changes, directories, pause, supplement
+from holdfast.node.volumedata import changes, directories, pause, repositories, supplement
 from holdfast.node.volumedata.context import ReportBytes, VolumeContext
 from holdfast.node.volumedata.threads import run_to_end
 
-KEY_HINTS_MAX = 1000
 _CHANGED = "files changed while they were read"
 _UNLISTED = "the volume has too many sparse and special files to restore all of them exactly"
 
@@ -43,32 +42,27 @@ async def back_up(
     async with context.restic_slots:
         paths = await asyncio.to_thread(find_paths)
         try:
-            saver = _VolumeSaver(context, await _open(context, request), request, paths)
-            results = await saver.save(report)
+            async with repositories.opened(context, request.repository) as repository:
+                results = await _VolumeSaver(context, repository, request, paths).save(report)
         except ResticError as error:
             raise error.to_api_error() from None
     await asyncio.to_thread(find_paths)  # If a pod has ended, restic may have read a mount point.
     return VolumeTaskUpdate(backups=results)
 
 
-async def _open(context: VolumeContext, request: VolumeBackup) -> Restic:
-    restic, url = Restic(request.repository, context.work_dir), request.repository.url
-    restic.key_hint = context.key_hints.get(url, "")
-    if not restic.key_hint:
-        await restic.learn_key_hint()
-        if len(context.key_hints) < KEY_HINTS_MAX:
-            context.key_hints[url] = restic.key_hint
-    return restic
-
-
 class _VolumeSaver:
     """Saves the volumes of one request, whose directories are `paths`."""
 
     def __init__(
-        self, context: VolumeContext, restic: Restic, request: VolumeBackup, paths: Sequence[Path]
+        self,
+        context: VolumeContext,
+        repository: repositories.NodeRepository,
+        request: VolumeBackup,
+        paths: Sequence[Path],
     ) -> None:
         self._context = context
-        self._restic = restic
+        self._restic = repository.restic
+        self._parents = [repository.snapshot_id(volume.parent) for volume in request.volumes]
         self._request = request
         self._paths = paths
         self._is_listed: dict[Path, bool] = {}
@@ -83,7 +77,7 @@ class _VolumeSaver:
 
     async def _save_at_one_moment(self, report: ReportBytes) -> list[VolumeBackupResult]:
         since_ns = await asyncio.to_thread(changes.begin_watching, self._paths)
-        live = await self._save_each([volume.parent for volume in self._request.volumes], report)
+        live = await self._save_each(self._parents, report)
         if not await asyncio.to_thread(changes.has_changed, self._paths, since_ns):
             self._require_complete(live)
             return [_result(snapshot) for snapshot in live]

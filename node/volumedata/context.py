@@ -19,6 +19,7 @@ from holdfast.node.volumemanager import pvc
 if TYPE_CHECKING:
     from holdfast.node.cgroups import CgroupManager
     from holdfast.node.machine.pod import PodMachine
+    from holdfast.node.volumedata.repository_link import RepositoryLink
 
 RESTIC_AT_ONCE_MAX = 2
 """The most backups and restores that run at once on a node. Others wait."""
@@ -52,6 +53,8 @@ class VolumeContext:
     )
     key_hints: dict[str, str] = field(default_factory=dict)
     """The IDs of this node's keys in restic repositories, by URL."""
+    repository_links: dict[str, RepositoryLink] = field(default_factory=dict)
+    """The way to the leader for each running task that is relayed, by the task's password."""
 
     @property
     def work_dir(self) -> Path:

@@ -38,6 +38,8 @@ class _TaskState:
     progress: VolumeTaskUpdate
     directories: frozenset[str]
     """The built-in volumes and the copies that it reads or fills."""
+    relay_password: str = field(default="", repr=False)
+    """The password of its repository, if it reaches that through the leader."""
     work: asyncio.Task[VolumeTaskUpdate | ApiError] = field(init=False)
     ended: asyncio.Event = field(default_factory=asyncio.Event)
     followers: int = 0
@@ -85,14 +87,26 @@ class VolumeTaskExecutor:
             await asyncio.gather(*(self._cancel(task_id) for task_id in list(self._tasks)))
 
     async def serve(
-        self, request: VolumeTask, write: Callable[[wire.Frame], Awaitable[None]]
+        self,
+        request: VolumeTask,
+        write: Callable[[wire.Frame], Awaitable[None]],
+        read: Callable[[], Awaitable[wire.Frame]] | None = None,
     ) -> None:
-        """Start or cancel a task, and `write` its updates until it ends. Raises ApiError."""
+        """Start or cancel a task, and `write` its updates until it ends. Raises ApiError.
+
+        `read` returns the leader's frames, which a task with a relayed repository needs.
+        """
         last = VolumeTaskUpdate()
         if request.cancel:
             await self._cancel(request.id)
         else:
-            last = await self._follow(request.id, self._find_or_start(request), write)
+            earlier = self._tasks.get(request.id)
+            if earlier is not None and earlier.relay_password != _relay_password(request):
+                await self._cancel(request.id)
+            state = self._find_or_start(request)
+            link = self.context.repository_links.get(state.relay_password)
+            async with link.attached(read, write) if link and read else contextlib.nullcontext():
+                last = await self._follow(request.id, state, write)
         last.done = True
         await write(wire.Frame(data=last.SerializeToString()))
 
@@ -119,9 +133,17 @@ class VolumeTaskExecutor:
         if removed := used.intersection(self._removing):
             message = f'volume {min(removed)} is being removed from node "{self.context.node}"'
             raise ApiError(Reason.UNAVAILABLE, message)
-        state = self._tasks[request.id] = _TaskState(VolumeTaskUpdate(), used)
+        state = self._tasks[request.id] = _TaskState(
+            VolumeTaskUpdate(), used, _relay_password(request)
+        )
         state.work = asyncio.create_task(self._perform(request, state.progress))
         state.work.add_done_callback(lambda _: state.ended.set())
+        if state.relay_password:
+            from holdfast.node.volumedata.repository_link import RepositoryLink
+
+            links = self.context.repository_links
+            links[state.relay_password] = RepositoryLink()
+            state.work.add_done_callback(lambda _: links.pop(state.relay_password))
         return state
 
     async def _perform(
@@ -188,6 +210,11 @@ class VolumeTaskExecutor:
             state.expiry.cancel()
         if self._tasks.get(task_id) is state:
             del self._tasks[task_id]
+
+
+def _relay_password(task: VolumeTask) -> str:
+    accesses = (task.backup.repository, task.restore.repository)
+    return next((access.password for access in accesses if access.relayed), "")
 
 
 def _directories_of(task: VolumeTask) -> frozenset[str]:

@@ -17,9 +17,9 @@ from functools import partial
 from pathlib import Path
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.restic import Restic, ResticCause, ResticError
+from holdfast.api.restic import ResticCause, ResticError
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeRestore, VolumeTask, VolumeTaskUpdate
-from holdfast.node.volumedata import directories, extraction, inodes
+from holdfast.node.volumedata import directories, extraction, inodes, repositories
 from holdfast.node.volumedata.context import ReportBytes, VolumeContext
 from holdfast.node.volumedata.threads import run_to_end
 
@@ -118,11 +118,10 @@ def _finish(path: Path, record: Path) -> None:
 async def _run_restic(
     context: VolumeContext, request: VolumeRestore, path: Path, report: ReportBytes
 ) -> None:
-    restic = Restic(request.repository, context.work_dir, read_only=True)
-    restic.key_hint = context.key_hints.get(request.repository.url, "")
+    opening = repositories.opened(context, request.repository, read_only=True)
     try:
-        async with context.restic_slots:
-            await extraction.extract(context, restic, request.snapshot, path, report)
+        async with context.restic_slots, opening as (restic, snapshot_id):
+            await extraction.extract(context, restic, snapshot_id(request.snapshot), path, report)
     except ResticError as error:
         if error.cause is ResticCause.FULL:
             raise _no_room(context, request) from None

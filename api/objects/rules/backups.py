@@ -36,7 +36,7 @@ def default_repository(repository: BackupRepository) -> None:
 
 
 def validate_repository(repository: BackupRepository, errors: FieldErrors) -> None:
-    """Validate the URL, the reference to the Secret and the sync period."""
+    """Validate the URL, the reference to the Secret, the sync period and direct access."""
     spec, secret = repository.spec, repository.spec.secretRef
     if not spec.url:
         errors.required("spec.url")
@@ -45,6 +45,10 @@ def validate_repository(repository: BackupRepository, errors: FieldErrors) -> No
     errors.name("spec.secretRef.name", secret.name, names.subdomain(secret.name))
     errors.name("spec.secretRef.namespace", secret.namespace, names.label(secret.namespace))
     _check_range("spec.syncPeriodSeconds", spec.syncPeriodSeconds, 1, _DAY_S, errors)
+    for index, node in enumerate(spec.directAccess.nodes):
+        errors.name(f"spec.directAccess.nodes[{index}]", node, names.subdomain(node))
+    if spec.directAccess.nodes and not spec.directAccess.HasField("until"):
+        errors.required("spec.directAccess.until")
 
 
 def validate_repository_update(

@@ -57,6 +57,27 @@ def test_retention(history: str, retention: dict[str, int], expired: str) -> Non
     assert "".join(sorted(item.metadata.name for item in result.expired)) == expired
 
 
+@pytest.mark.parametrize(
+    ("later", "retention", "expired"),
+    [
+        (0, {"count": 2}, ""),
+        (0, {"maxAgeSeconds": 1}, ""),
+        (1, {"count": 2}, ""),
+        (2, {"count": 2}, "0123"),
+    ],
+)
+def test_backups_that_may_share_damage_displace_none(
+    later: int, retention: dict[str, int], expired: str
+) -> None:
+    """The second of four backups is found damaged, and then `later` more are taken."""
+    history = [backup(str(n), 100 + 10 * n, namespaces=["shop"]) for n in range(4 + later)]
+    conditions.set_condition(
+        history[1].status.conditions, backups.VERIFIED, "False", 135, "", "bad"
+    )
+    result = backup_retention.apply(BackupRetention(**retention), history, 200)
+    assert "".join(sorted(item.metadata.name for item in result.expired)) == expired
+
+
 async def hourly(world: World, caller: Any = ADMIN, **spec: Any) -> World:
     """Add a repository and an hourly schedule that keeps two backups."""
     template = {"repository": "main", "namespaces": ["default"]}

@@ -10,6 +10,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from minio.credentials import AssumeRoleProvider
+
 from tests.integration.store.etcd_servers import free_ports
 from tests.machines.light.waiting import until
 
@@ -17,6 +19,26 @@ SEAWEEDFS = Path("/opt/seaweedfs")
 """The conda-forge environment with SeaweedFS, which Debian does not package."""
 S3_CREDENTIALS = {"AWS_ACCESS_KEY_ID": b"tester", "AWS_SECRET_ACCESS_KEY": b"s3-secret-of-the-test"}
 START_S = 120
+_ROLE = "arn:aws:iam::role/backup"
+_TRUST = {"Effect": "Allow", "Principal": "*", "Action": ["sts:AssumeRole"]}
+_RIGHTS = {"Effect": "Allow", "Action": ["s3:*"], "Resource": ["*"]}
+_IAM = {
+    "sts": {
+        "tokenDuration": "1h",
+        "maxSessionLength": "12h",
+        "issuer": "t",
+        "signingKey": "a" * 44,
+    },
+    "policies": [{"name": "all", "document": {"Version": "2012-10-17", "Statement": [_RIGHTS]}}],
+    "roles": [
+        {
+            "roleName": "backup",
+            "roleArn": _ROLE,
+            "attachedPolicies": ["all"],
+            "trustPolicy": {"Version": "2012-10-17", "Statement": [_TRUST]},
+        }
+    ],
+}
 
 
 class Storage(NamedTuple):
@@ -28,9 +50,16 @@ class Storage(NamedTuple):
 
 @contextlib.contextmanager
 def s3_server(
-    directory: Path, address: str = "127.0.0.1", launcher: Sequence[str] = ()
+    directory: Path,
+    address: str = "127.0.0.1",
+    launcher: Sequence[str] = (),
+    *,
+    temporary: bool = False,
 ) -> Iterator[Storage]:
-    """Run SeaweedFS on `address`. `launcher` can enter a network namespace."""
+    """Run SeaweedFS on `address`. `launcher` can enter a network namespace.
+
+    With `temporary`, the credentials come from its STS, and work only with their session token.
+    """
     directory.mkdir()
     key_id, secret_key = (value.decode() for value in S3_CREDENTIALS.values())
     identity = {
@@ -49,6 +78,9 @@ def s3_server(
         *("-volume.max=64", "-master.volumeSizeLimitMB=256"),
         *("-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock"),
     ]
+    if temporary:
+        (directory / "iam.json").write_text(json.dumps(_IAM))
+        argv.append("-s3.iam.config=iam.json")
     server = f"http://{address}:{ports['-s3.port']}"
     upload = ("--form", "file=@s3.json", f"http://{address}:{ports['-filer.port']}/probe/")
 
@@ -58,7 +90,26 @@ def s3_server(
 
     with _running(argv, directory):
         until(lambda: succeeds(f"{server}/healthz") and succeeds(*upload), "SeaweedFS", START_S)
-        yield Storage(f"s3:{server}/backups/cluster", S3_CREDENTIALS)
+        yield Storage(
+            f"s3:{server}/backups/cluster", _assume_role(server) if temporary else S3_CREDENTIALS
+        )
+
+
+def _assume_role(server: str) -> dict[str, bytes]:
+    key_id, secret_key = (value.decode() for value in S3_CREDENTIALS.values())
+    session = AssumeRoleProvider(
+        sts_endpoint=server,
+        access_key=key_id,
+        secret_key=secret_key,
+        region="us-east-1",
+        role_arn=_ROLE,
+        role_session_name="test",
+    ).retrieve()
+    return {
+        "AWS_ACCESS_KEY_ID": session.access_key.encode(),
+        "AWS_SECRET_ACCESS_KEY": session.secret_key.encode(),
+        "AWS_SESSION_TOKEN": (session.session_token or "").encode(),
+    }
 
 
 @contextlib.contextmanager

@@ -94,7 +94,7 @@ holdfast_change_history_mib: 16
 # Where the state is stored: on the control nodes (raft) or in your etcd (etcd://HOST:PORT,…).
 holdfast_store: raft
 # The directories that are or contain backup repositories, such as [/mnt/backups]. Each must be the
-# same shared file system on all machines. The control nodes can write to no other directory.
+# same shared file system on all control nodes, which can write to no other directory.
 holdfast_backup_directories: []
 
 # Whether to drain a node before changing it, and with which flags. A node is drained only if

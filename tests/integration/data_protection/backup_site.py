@@ -1,0 +1,164 @@
+"""A leader's backup component and a node's executor in one process, with a real restic."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import random
+import time
+from collections.abc import AsyncIterator, Callable
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+from holdfast.api.errors import ApiError
+from holdfast.api.objects import backups
+from holdfast.api.objects.storage import moves
+from holdfast.api.objects.storage.directories import DirectoryState
+from holdfast.api.restic import Restic, layout
+from holdfast.api.rpc.v1 import volume_tasks_pb2 as tasks
+from holdfast.api.rpc.v1.backups_pb2 import BackupVerifyRequest
+from holdfast.control.backups.component import BackupComponent
+from holdfast.control.backups.reader import RepositoryReader
+from holdfast.control.backups.relay.agents import RelayingAgents
+from holdfast.control.sessions.volume_tasks import VolumeTaskCaller
+from holdfast.node.cgroups import CgroupManager
+from holdfast.node.volumedata.context import VolumeContext
+from holdfast.node.volumedata.executor import VolumeTaskExecutor
+from tests.control.backups.backup_objects import REPOSITORY, write
+from tests.control.backups.test_backup_contents import add_claim
+from tests.control.controllers.world import ADMIN, World
+from tests.integration.data_protection.storage_servers import Storage
+
+PASSWORD = "correct horse"
+WAIT_S = 300
+
+
+class MemoryStream:
+    """The leader's end of a ticket's stream, which breaks after `frames_max` frames."""
+
+    def __init__(self, executor: VolumeTaskExecutor, task: Any, frames_max: int) -> None:
+        self._up: asyncio.Queue[Any] = asyncio.Queue()
+        self._down: asyncio.Queue[Any] = asyncio.Queue()
+        self._frames_left = frames_max
+        self._serving = asyncio.create_task(self._serve(executor, task))
+
+    async def _serve(self, executor: VolumeTaskExecutor, task: Any) -> None:
+        try:
+            await executor.serve(task, self._up.put, self._down.get)
+        except ApiError as error:
+            await self._up.put(error)
+
+    async def read(self) -> Any:
+        if isinstance(frame := await self._up.get(), ApiError):
+            raise frame
+        self._frames_left -= bool(frame.channel)
+        return frame if self._frames_left > 0 else None
+
+    async def write(self, frame: Any) -> None:
+        self._frames_left -= 1
+        if self._frames_left > 0:
+            await self._down.put(frame)
+
+    def finish(self) -> None:
+        self._serving.cancel()
+
+
+class BackupSite:
+    """Has the repository "main", and the claim "data" on the node n1."""
+
+    def __init__(self, world: World, directory: Path, storage: Storage) -> None:
+        self.world, self.work_dir, self.url = world, directory / "restic", storage.url
+        self.secret = {"password": PASSWORD.encode(), **storage.credentials}
+        self.access = layout.volumes_access(storage.url, self.secret, "default")
+        self.restic = Restic(self.access, self.work_dir)
+        self.context = VolumeContext("n1", directory / "node", CgroupManager("/unused"), {})
+        self.executor = VolumeTaskExecutor(self.context)
+        self.volume = self.context.builtin_path("data")
+        self.volume.mkdir(parents=True)
+        self.tickets: list[Any] = []
+        self.breaks: list[int] = []
+        """After how many frames the next streams break."""
+        self.ahead_s = 0.0
+        self.agents = RelayingAgents(VolumeTaskCaller(self), world.cache, self.work_dir, self.now)
+
+    def now(self) -> float:
+        return time.time() + self.ahead_s
+
+    async def open(self, _node: str, ticket: Any) -> MemoryStream:
+        self.tickets.append(ticket)
+        frames_max = self.breaks.pop() if self.breaks else 1 << 30
+        return MemoryStream(self.executor, ticket.volume_task, frames_max)
+
+    def write_file(self, name: str, size_bytes: int) -> bytes:
+        data = random.Random(name).randbytes(size_bytes)
+        (self.volume / name).write_bytes(data)
+        return data
+
+    def get(self, resource: str, name: str) -> Any:
+        entry = self.world.cache.get(resource, "", name)
+        return entry and entry.message
+
+    async def back_up(self, name: str, **spec: Any) -> Any:
+        self.ahead_s += 2
+        self.world.now = self.now()
+        spec |= {"repository": "main", "namespaces": ["default"]}
+        await write(self.world, backups.BACKUPS, spec, name=name)
+        await eventually(lambda: backups.is_finished(self.get(backups.BACKUPS, name)))
+        return self.get(backups.BACKUPS, name)
+
+    async def restore(self, backup: Any) -> dict[str, bytes]:
+        """Restore the claim, and return its files."""
+        assert backup.status.phase == "Completed", backup.status.message
+        name, snapshot = backup.metadata.name, backup.status.volumes[0].snapshot
+        location = tasks.VolumeLocation(namespace="default", claim=name, directory=name)
+        request = tasks.VolumeRestore(repository=self.access, snapshot=snapshot, location=location)
+        await self.agents.run("n1", tasks.VolumeTask(id=name, restore=request))
+        return {path.name: path.read_bytes() for path in self.context.builtin_path(name).iterdir()}
+
+    async def verify(self, name: str) -> None:
+        reader = RepositoryReader(self.world.cache, self.world.registry, self.work_dir, self.now)
+        async for _ in reader.verify(BackupVerifyRequest(name=name), ADMIN):
+            pass
+
+    async def check(self) -> None:
+        """Have restic check every file of the volumes' repository."""
+        await self.restic._run("check", "--read-data")
+
+    def packs(self) -> list[Path]:
+        """Return the packs of a repository in a directory, the largest last."""
+        return sorted(Path(self.access.url).glob("data/*/*"), key=lambda path: path.stat().st_size)
+
+
+async def eventually(condition: Callable[[], object]) -> None:
+    async with asyncio.timeout(WAIT_S):
+        while not condition():  # noqa: ASYNC110
+            await asyncio.sleep(0.02)
+
+
+@contextlib.asynccontextmanager
+async def backup_site(
+    directory: Path, storage: Storage, *, old_agent: bool = False
+) -> AsyncIterator[BackupSite]:
+    world = await World().boot()
+    site = BackupSite(world, directory, storage)
+    features = [moves.FEATURE] if old_agent else [moves.FEATURE, backups.RELAY_FEATURE]
+    await world.node()
+    await world.change(
+        "nodes", "n1", lambda n: n.status.declaredFeatures.extend(features), "status"
+    )
+    await add_claim(world, "data", DirectoryState.CREATED.value)
+    metadata = {"name": "restic", "namespace": "default"}
+    data = {key: value.decode() for key, value in site.secret.items()}
+    await world.create("secrets", {"metadata": metadata, "stringData": data})
+    await write(world, backups.REPOSITORIES, REPOSITORY | {"url": storage.url})
+    parts = (world.cache, world.registry, site.agents, None, site.work_dir, site.now, None)
+    leading = BackupComponent(*parts).run(0, SimpleNamespace(record=lambda *_: None))
+    running = [asyncio.create_task(leading), asyncio.create_task(site.executor.run())]
+    try:
+        await eventually(lambda: site.get(backups.REPOSITORIES, "main").status.conditions)
+        yield site
+    finally:
+        for task in running:
+            task.cancel()
+        await asyncio.gather(*running, return_exceptions=True)
