@@ -17,8 +17,7 @@ def describe_backup(obj: Any, related: RelatedObjects, now: float) -> Fields:
     """Describe a Backup with each claim's result."""
     spec, status = obj.spec, obj.status
     verified = conditions.condition(status.conditions, backups.VERIFIED)
-    skipped = [[f"{item.namespace}/{item.claim}", item.message] for item in status.skipped]
-    skipped += [[text, "only claims are saved"] for text in backups.omissions(obj)]
+    skipped = [list(row) for row in backups.left_out(obj)]
     hooks = [[hook.name, hook.state, str(len(hook.pods))] for hook in status.hooks]
     header = ("Claim", "Node", "Snapshot", "Size", "Added", "Point In Time", "Paused")
     return [

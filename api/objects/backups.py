@@ -221,6 +221,12 @@ def omissions(backup: Backup) -> list[str]:
     return [*texts, f"{unlisted} more volumes"] if unlisted > 0 else texts
 
 
+def left_out(backup: Backup) -> list[tuple[str, str]]:
+    """Return the skipped claims and the omissions, each with its reason."""
+    claims = [(f"{item.namespace}/{item.claim}", item.message) for item in backup.status.skipped]
+    return claims + [(text, "only claims are saved") for text in omissions(backup)]
+
+
 def warnings(backup: Backup) -> list[str]:
     """Return what a user should know about a backup although it did not fail."""
     status = backup.status

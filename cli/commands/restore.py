@@ -235,11 +235,15 @@ async def _find_backup(
 def _backup_warnings(backup: Backup, scope: RestoreScope) -> list[str]:
     """Return the backup's warnings, except those about the claims of other namespaces."""
     selected = copy.deepcopy(backup)
-    for entries in (selected.status.volumes, selected.status.skipped) if scope.namespaces else ():
+    status = selected.status
+    if scope.namespaces:
+        status.ClearField("omittedCount")
+    for entries in (status.volumes, status.skipped, status.omitted) if scope.namespaces else ():
         for index in reversed(range(len(entries))):
             if entries[index].namespace not in scope.namespaces:
                 del entries[index]
-    return list(filter(None, (backups.damage(backup), *backups.warnings(selected))))
+    omitted = (f"the backup does not hold {text}" for text in backups.omissions(selected))
+    return list(filter(None, (backups.damage(backup), *backups.warnings(selected), *omitted)))
 
 
 async def _class_warnings(client: Client, plan: RestorePlan) -> list[str]:

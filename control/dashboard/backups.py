@@ -56,6 +56,7 @@ def _matches(backup: Backup, namespace: str, search: str) -> bool:
 
 def _row(backup: Backup) -> dict[str, Any]:
     spec, status, warnings = backup.spec, backup.status, backups.warnings(backup)
+    skipped = backups.left_out(backup)
     return {
         "name": backup.metadata.name,
         "phase": backups.shown_phase(backup),
@@ -68,9 +69,6 @@ def _row(backup: Backup) -> dict[str, Any]:
         "savedClaims": sum(bool(volume.snapshot) for volume in status.volumes),
         "warningCount": len(warnings),
         "warnings": warnings[:DETAILS_MAX],
-        "skippedCount": len(status.skipped),
-        "skipped": [
-            {"claim": f"{item.namespace}/{item.claim}", "message": item.message}
-            for item in status.skipped[:DETAILS_MAX]
-        ],
+        "skippedCount": len(skipped),
+        "skipped": [{"claim": data, "message": reason} for data, reason in skipped[:DETAILS_MAX]],
     }

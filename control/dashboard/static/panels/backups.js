@@ -105,8 +105,8 @@ function BackupDetails({ backup, onClose }) {
       `
       }
       <${Warnings} warnings=${warnings} />
-      ${skipped.length > 0 && html`<${PlainTable} label="Skipped claims" titles=${["Skipped claim", "Reason"]} rows=${skipped.map((item) => [item.claim, sentence(item.message)])} />`}
-      ${omitted > 0 && html`<p class="muted">${count(omitted)} more warnings and skipped claims are not shown.</p>`}
+      ${skipped.length > 0 && html`<${PlainTable} label="Skipped data" titles=${["Skipped data", "Reason"]} rows=${skipped.map((item) => [item.claim, sentence(item.message)])} />`}
+      ${omitted > 0 && html`<p class="muted">${count(omitted)} more warnings and skipped volumes are not shown.</p>`}
     <//>
   `;
 }
