@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import re
 import sys
 import time
 import zlib
@@ -16,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 import click
 import grpc
 
+from holdfast.api import escapes
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import log_search_pb2 as wire
 from holdfast.api.rpc.v1 import log_search_pb2_grpc
@@ -34,8 +34,6 @@ FOLLOW_RETRY_S = 300.0
 RETRY_PAUSE_S = 0.5
 _INTERRUPTIONS = (Reason.NOT_LEADER, Reason.UNAVAILABLE, Reason.TIMEOUT)
 _UINT32_MAX = (1 << 32) - 1
-_CONTROL = re.compile(r"(\x1b\[[0-9;]*m)|[\x00-\x08\x0a-\x1f\x7f-\x9f]")
-"""A sequence that sets colors, or else a control character other than a tab."""
 
 
 def build_request(word: str, namespace: str, opts: dict[str, Any]) -> wire.LogSearchRequest:
@@ -141,17 +139,10 @@ def format_lines(
         % (
             _prefix(line.pod, line.container, color=color),
             _timestamp(line.time_ns) if timestamps else b"",
-            _escape(line.text) if is_terminal else line.text,
+            escapes.escape_log_line(line.text) if is_terminal else line.text,
         )
         for line in lines
     )
-
-
-def _escape(data: bytes) -> bytes:
-    """Return a line that cannot overwrite its prefix or other lines. Its colors end with it."""
-    text = data.removesuffix(b"\r").decode(errors="backslashreplace")
-    text = _CONTROL.sub(lambda match: match[1] or f"\\x{ord(match[0]):02x}", text)
-    return (f"{text}\x1b[0m" if "\x1b" in text else text).encode()
 
 
 @lru_cache(maxsize=4096)
