@@ -77,6 +77,8 @@ def _parse(document: str) -> list[codec.Document]:
     except ApiError:  # Many charts repeat a key, and Helm takes its last value.
         codec.check_yaml_limits(document.encode())
         root = yaml.compose(document, yaml.CSafeLoader)
+        if root is None:
+            raise
         _drop_repeated_keys(root)
         return codec.load_yaml(yaml.serialize(root))
 
