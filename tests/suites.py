@@ -68,6 +68,13 @@ SUITES = (
         packages=MACHINE_PACKAGES,
     ),
     LongSuite(
+        "upgrades",
+        10,
+        "an upgrade from each released commit, with PostgreSQL and an Ingress under load",
+        tests=("tests/integration/upgrades",),
+        packages=("/usr/sbin/haproxy:haproxy", "curl:curl"),
+    ),
+    LongSuite(
         "tutorial",
         10,
         "the commands of docs/tutorial.md, on three booted machines",
