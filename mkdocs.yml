@@ -88,6 +88,7 @@ nav:
       - reference/programs.md
       - reference/grpc.md
       - reference/python.md
+      - reference/annotations.md
       - reference/limits.md
       - reference/pod-support.md
       - reference/conformance.md

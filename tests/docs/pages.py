@@ -10,13 +10,14 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tests.api.support import page as pod_support
-from tests.docs import command_reference, grpc_reference
+from tests.docs import annotation_reference, command_reference, grpc_reference
 
 REFERENCE = Path(__file__).parents[2] / "docs/reference"
 PAGES: dict[str, Callable[[], str]] = {
     "commands.md": command_reference.commands_text,
     "programs.md": command_reference.programs_text,
     "grpc.md": grpc_reference.text,
+    "annotations.md": annotation_reference.text,
     "pod-support.md": pod_support.text,
 }
 

@@ -120,6 +120,7 @@ class _Reader:
 
     def __init__(self, unread: dict[str, str], problems: list[IngressProblem]) -> None:
         self.unread = unread
+        self.asked: list[str] = []
         self._problems = problems
 
     def has(self, name: str) -> bool:
@@ -127,6 +128,7 @@ class _Reader:
 
     def read(self, name: str, parse: Callable[[str], T], *, protects: bool = False) -> T | None:
         """Return the parsed value, or None if the annotation is missing or invalid."""
+        self.asked.append(name)
         value = self.unread.pop(_full_name(name), None)
         if value is None:
             return None
@@ -170,8 +172,29 @@ def parse_options(ingress: Ingress) -> IngressOptions:
     if not unread:
         return options
     reader = _Reader(unread, options.problems)
+    _read_all(reader, options, ingress.metadata.namespace)
+    for name in sorted(unread):
+        if name.startswith(f"{NGINX_PREFIX}auth-tls-"):
+            reader.reject(name, "is not supported", protects=True)
+        else:
+            reader.skip(name, unread[name], "is not supported")
+    if options.passthrough and options.is_protected:
+        complaint = "cannot be combined with authentication, source ranges or denied paths"
+        reader.reject("ssl-passthrough", complaint, protects=True)
+    return options
+
+
+def known_annotations() -> list[str]:
+    """Return the annotations that `parse_options` interprets, for the reference."""
+    reader = _Reader({}, [])
+    _read_all(reader, IngressOptions(), "")
+    return sorted(map(_full_name, {*reader.asked, *snippets.ANNOTATIONS}))
+
+
+def _read_all(reader: _Reader, options: IngressOptions, namespace: str) -> None:
+    """Ask the reader for every supported annotation, whichever others are set."""
     _read_sources(reader, options.rule)
-    _read_basic_authentication(reader, options, ingress.metadata.namespace)
+    _read_basic_authentication(reader, options, namespace)
     _read_external_authentication(reader, options)
     _read_redirects(reader, options)
     _read_proxying(reader, options)
@@ -184,15 +207,6 @@ def parse_options(ingress: Ingress) -> IngressOptions:
     options.shared_with = frozenset(
         reader.read(SHARE_ANNOTATION, values.list_of(values.namespace)) or ()
     )
-    for name in sorted(unread):
-        if name.startswith(f"{NGINX_PREFIX}auth-tls-"):
-            reader.reject(name, "is not supported", protects=True)
-        else:
-            reader.skip(name, unread[name], "is not supported")
-    if options.passthrough and options.is_protected:
-        complaint = "cannot be combined with authentication, source ranges or denied paths"
-        reader.reject("ssl-passthrough", complaint, protects=True)
-    return options
 
 
 def _snippet_restriction(name: str, value: str) -> str:

@@ -73,4 +73,4 @@ def test_apply_warns_about_an_unsupported_annotation(web: Cluster) -> None:
     result = web.attempt("apply", "--dry-run=server", "-f", "-", stdin=manifest("Ingress", tree))
     web.run("delete", "ingressclass/migrated")
     assert result.code == 0, result.err
-    assert "nginx.ingress.kubernetes.io/server-snippet is not supported" in result.err
+    assert "nginx.ingress.kubernetes.io/server-snippet has an unsupported" in result.err

@@ -110,7 +110,8 @@ async def test_warnings_on_apply(world: IngressWorld) -> None:
     snippet = {"server-snippet": "return 200;"}
     assert await warnings(world, IntentVerb.CREATE, ingress("a")) == ()
     assert await warnings(world, IntentVerb.UPDATE, ingress("a", nginx=snippet)) == (
-        "The annotation nginx.ingress.kubernetes.io/server-snippet is not supported, "
+        "The annotation nginx.ingress.kubernetes.io/server-snippet has an unsupported "
+        "'return' directive, "
         "so it is ignored",
     )
     foreign = ingress("other/b", nginx=snippet, ingressClassName="traefik")

@@ -1,0 +1,190 @@
+# The descriptions for annotation_reference.py. A row has its keys, and then its cells separated by
+# " | ". A key that ends in "*" is a prefix in the code.
+sections:
+  - title: Holdfast's annotations
+    text: These have the prefix `holdfast.dev/`.
+    prefix: holdfast.dev/
+    rows:
+      accept-data-loss: Claim | `true` lets the node recreate a [lost volume](../guides/storage.md) empty, once.
+      auto-rollback: Workload | `true` undoes a [rollout](../guides/rollouts.md) that fails.
+      backup: Claim | `false` leaves its data out of [backups](../guides/backup.md).
+      canary-steps: Workload | A [canary's](../guides/rollouts.md) shares of the requests and their durations, such as `5%:30s, 25%:manual`.
+      certificate-issuer: Ingress, Gateway | The issuer of its [certificates](../guides/certificates.md).
+      cost: Node | Its [price](../guides/cost.md), such as `0.12$/h`.
+      delete-data: Backup | `true` allows deleting a completed [backup](../guides/backup.md) with its data.
+      depends-on: Workload | The [objects that its pods wait for](../guides/dependencies.md), such as `service/db, job/migrate`.
+      dns-aliases: Service | More [DNS names](../guides/dns.md) in its namespace.
+      dns-forward: Service `kube-system/kube-dns` | The [DNS servers](../guides/dns.md) for some domains.
+      egress-domains: NetworkPolicy | The [DNS names](../guides/network-policy.md#egress-by-dns-name) that its pods may reach.
+      external-ip-ranges: Namespace `kube-system` | The addresses that [Services](../guides/services.md) may use as external IPs.
+      extra-create-metadata: CSIDriver | `false` keeps the claim's name out of the [driver's](../guides/storage.md) parameters.
+      gateway: Namespace `kube-system` | `off` [switches the gateway off](../guides/gateway.md#using-another-controller).
+      gateway-host-ports: Namespace `kube-system` | The nodes' ports that the [gateway](../guides/gateway.md#addresses) may take, such as `80,443`.
+      holds-data: CustomResourceDefinition | `true` declares that its objects hold data, which protects them from [undo and prune](../guides/apply.md).
+      load-balancer-pool: Namespace `kube-system` | The addresses of [load balancers](../guides/services.md#load-balancers).
+      progress-deadline: Workload | How long a new pod of a [rollout](../guides/rollouts.md) may stay unready.
+      restore-waits-for-pod: Claim | `true` delays its [restore](../guides/restore.md) until a pod determines the node.
+      roll-on-change: Workload, ConfigMap, Secret | Which [changes of configuration](../guides/configuration.md) start a rollout.
+      rollback-window: Workload | How long a [rollout's](../guides/rollouts.md) checks continue after the last pod is replaced.
+      rollout-action: Workload | An action on its [rollout](../guides/rollouts.md), such as `abort`, which is performed once.
+      self-fencing: Pod | `true` opts in to [self-fencing](../guides/node-failure.md#self-fencing).
+      share-hosts-with: Ingress | The namespaces that may also use [its hosts](../guides/ingress.md#who-owns-a-host).
+      sidecars: CSIDriver | The [sidecars](../guides/storage.md) that the driver brings, or `none`.
+      source-claim: Claim | The claim in a backup to [restore](../guides/restore.md), as `NAMESPACE/NAME`.
+
+  - title: ingress-nginx's annotations
+    text: |
+      These go on an Ingress, with the prefix `nginx.ingress.kubernetes.io/`. The
+      [guide](../guides/ingress.md#migrating-from-ingress-nginx) says what happens to other annotations
+      and to invalid values.
+    prefix: nginx.ingress.kubernetes.io/
+    columns: [Meaning, Differences from ingress-nginx]
+    rows:
+      ssl-redirect force-ssl-redirect: Redirect HTTP to HTTPS on hosts with TLS, or on all hosts. | None.
+      app-root: Redirects `/` to a path. | None.
+      from-to-www-redirect: Redirects the host's other form, with or without `www.`, to it. | None.
+      permanent-redirect permanent-redirect-code temporal-redirect temporal-redirect-code: Redirect all requests, by default with 301 or 302. | Variables work only as in `https://HOST$request_uri`.
+      use-regex: Makes the paths regular expressions. | RE2 syntax, without lookaround. `Exact` paths must match completely. Paths of the host's other Ingresses stay literal, but their prefixes ignore case.
+      rewrite-target: The path that the backend gets, or a URL to redirect to with 302. It implies `use-regex`. | A path has no query, and no variables but `$1` to `$9`.
+      upstream-vhost x-forwarded-prefix: Set the headers `Host` and `X-Forwarded-Prefix`. | No variables.
+      proxy-body-size: The largest request body. | There is no limit by default.
+      proxy-buffer-size: The largest headers. | At least `16k` and at most `128k`. The largest value of any Ingress, rounded up to a power of two, applies to all requests and responses.
+      proxy-buffering proxy-request-buffering proxy-buffers-number proxy-busy-buffers-size proxy-max-temp-file-size client-body-buffer-size: Tune how nginx buffers bodies. | They are only validated, because the gateway streams every body and never writes one to a file.
+      proxy-read-timeout proxy-send-timeout: For how many seconds a backend may be silent. | The longer one applies to both directions.
+      backend-protocol: How to speak to the backend. | `HTTP`, `HTTPS`, `GRPC` or `GRPCS`.
+      ssl-passthrough: Forwards TLS connections as they are. | Exact hosts only. With authentication, source ranges or denied paths, it fails closed.
+      auth-type auth-secret auth-secret-type auth-realm: Ask for a password, which the backend does not get. | Only `basic`, with a Secret in the Ingress's namespace.
+      auth-url auth-signin auth-response-headers: Ask another server about each request. | The URL is `http://SERVICE.NAMESPACE.svc[.DOMAIN][:PORT]/PATH`, the same with `https`, or `https://$host/PATH`. For the last, an Ingress without authentication must serve that path with a rule other than `/`.
+      auth-tls-*: Ask for a client certificate. | Not supported, so the Ingress fails closed.
+      allowlist-source-range whitelist-source-range denylist-source-range: The clients that are admitted, or that get 403. | None.
+      enable-cors cors-allow-origin cors-allow-methods cors-allow-headers cors-allow-credentials cors-expose-headers cors-max-age: Allow cross-origin requests. | The origin `*` never allows credentials.
+      affinity affinity-mode session-cookie-name session-cookie-path session-cookie-max-age session-cookie-expires: Keep a client on one pod with a cookie. | The mode is always `persistent`.
+      canary canary-weight canary-weight-total canary-by-header canary-by-header-value canary-by-header-pattern canary-by-cookie: Take some requests of another Ingress's path. | A path has one canary, the oldest.
+      limit-rps limit-rpm limit-burst-multiplier limit-allowlist limit-whitelist: Limit each client's request rate. | Each host is limited separately. With both rates, the lower one applies.
+      configuration-snippet server-snippet: Directives for the Ingress's paths, or for its hosts. | Only [headers, redirects and denials](../guides/ingress.md#snippets).
+      auth-snippet: Directives for the request to `auth-url`. | It is ignored, or fails closed if it restricts access.
+
+  - title: Other annotations that you can set
+    text: Most of these come from Kubernetes and its add-ons. A `*` stands for the rest of a name.
+    rows:
+      api-approved.kubernetes.io: CustomResourceDefinition | Required in Kubernetes' own API groups.
+      cert-manager.io/* acme.cert-manager.io/*: Ingress, Gateway | Leave its [certificates](../guides/certificates.md) to cert-manager.
+      cluster-autoscaler.kubernetes.io/safe-to-evict: Pod | `false` keeps [rebalancing](../guides/scheduling.md) from moving it.
+      container.apparmor.security.beta.kubernetes.io/*: Pod | The older form of a container's `appArmorProfile`.
+      controller.kubernetes.io/pod-deletion-cost: Pod | Pods with a lower cost are removed first when a ReplicaSet shrinks.
+      hollow.holdfast.dev/cpu hollow.holdfast.dev/memory hollow.holdfast.dev/metrics: Pod | Its [usage on a hollow node](../guides/autoscaling.md).
+      ingressclass.kubernetes.io/is-default-class: IngressClass | `true` makes it the default.
+      kubectl.kubernetes.io/default-container: Pod | The container for `logs` and `exec`.
+      kubernetes.io/azure-file-resource-group openstorage.io/auth-secret-*: PersistentVolume | Settings of an in-tree volume for its CSI driver.
+      kubernetes.io/change-cause: Workload | The text in `rollout history`.
+      kubernetes.io/ingress-bandwidth kubernetes.io/egress-bandwidth: Pod | Its [bandwidth](../guides/networking.md) in bits per second.
+      kubernetes.io/ingress.class: Ingress | The older form of its [class](../guides/ingress.md#classes).
+      kubernetes.io/service-account.name kubernetes.io/service-account.uid: Secret | The ServiceAccount whose token it holds.
+      kubernetes.io/tls-acme: Ingress, Gateway | `true` requests [certificates](../guides/certificates.md) from the default issuer.
+      prometheus.io/scrape prometheus.io/scheme prometheus.io/port prometheus.io/path: Pod | Where it serves metrics for [autoscaling](../guides/autoscaling.md).
+      rbac.authorization.kubernetes.io/autoupdate: Default role or binding | `false` keeps your changes to it.
+      reloader.stakater.com/auto reloader.stakater.com/search configmap.reloader.stakater.com/auto configmap.reloader.stakater.com/reload secret.reloader.stakater.com/auto secret.reloader.stakater.com/reload: Workload | Which [changes of configuration](../guides/configuration.md) start a rollout.
+      reloader.stakater.com/match reloader.stakater.com/ignore: ConfigMap, Secret | Whether those annotations cover it.
+      service.kubernetes.io/topology-mode service.kubernetes.io/topology-aware-hints: Service | `Auto` prefers [endpoints in the client's zone](../guides/services.md).
+      snapshot.storage.kubernetes.io/allow-volume-mode-change: VolumeSnapshotContent | `true` allows a restore with another `volumeMode`.
+      snapshot.storage.kubernetes.io/is-default-class: VolumeSnapshotClass | `true` makes it its driver's default.
+      storageclass.kubernetes.io/is-default-class storageclass.beta.kubernetes.io/is-default-class: StorageClass | `true` makes it the default.
+      volume.beta.kubernetes.io/storage-class: Claim, PersistentVolume | The older form of `storageClassName`, which it overrides.
+
+  - title: Holdfast's records
+    text: Holdfast keeps state in these, which have the prefix `holdfast.dev/`. Do not change them.
+    prefix: holdfast.dev/
+    rows:
+      added-resources: Node | The extended resources that clients added.
+      canary-traffic rollout-state last-good-configuration: Revision | Its share of the requests, the state of its rollout, and the configuration with which it worked.
+      certificate-order: Secret | The order that its certificate came from.
+      completed-before-restore: Job | It was complete in the backup.
+      configuration-record: Workload | The copies of its configuration.
+      copied-from: A Placement's record | The version from which it was copied.
+      copy-of: ConfigMap, Secret | The source and the workload of a copy.
+      dependency-status: Pod | What it waits for.
+      directory size-limit grows-on-node: PersistentVolume | The state of its directory, size limit and expansion.
+      gateway-annotations gateway-labels: Service | The keys that its Gateway asked for.
+      gateway-defaulted: Node | `up` no longer sets its gateway label.
+      held-by-move restored-for: PersistentVolume | The move that holds it, and the claim for which it was filled.
+      last-backup: Namespace `kube-system` | The time of the last `backup save`.
+      leaving-since: Pod | When rebalancing began to move it.
+      local-cluster: Imported Service | The cluster whose endpoints are preferred.
+      node: VolumeSnapshotContent | The node on which its driver was asked.
+      pinned-configuration: Pod | The copies that it reads in place of the objects in its template.
+      reached-by-peers: Node | It is unreachable, but other nodes reach its pods.
+      restored-from: Any object | The backup that it came from.
+      restores-claim: A restore's helper | The claim that it works for.
+      standby standby-data standby-incoming: A standby's objects | Their standby, and the data that a claim has or is receiving.
+
+  - title: Other records
+    text: Controllers and tools write these. Do not change them.
+    rows:
+      apf.kubernetes.io/autoupdate-spec: Flow control object | It is a default, which a restore leaves out.
+      applyset.kubernetes.io/additional-namespaces applyset.kubernetes.io/contains-group-kinds applyset.kubernetes.io/tooling: An ApplySet's parent | Where its members are, and which tool manages them.
+      autoscaling.alpha.kubernetes.io/metrics autoscaling.alpha.kubernetes.io/behavior autoscaling.alpha.kubernetes.io/current-metrics autoscaling.alpha.kubernetes.io/conditions: HorizontalPodAutoscaler | The fields that `autoscaling/v1` lacks.
+      batch.kubernetes.io/cronjob-scheduled-timestamp: Job | The time for which it was scheduled.
+      batch.kubernetes.io/job-completion-index batch.kubernetes.io/job-index-failure-count batch.kubernetes.io/job-index-ignored-failure-count: Pod | Its index in a Job, and that index's earlier failures.
+      compose.holdfast.dev/digest: Job, pod template | The digest of the Compose definitions with which it restarts.
+      control-plane.alpha.kubernetes.io/leader endpoints.kubernetes.io/over-capacity: Endpoints | It serves a leader election, or it is truncated.
+      csi.alpha.kubernetes.io/node-id: VolumeAttachment | The driver's name for the node.
+      csi.holdfast.dev/*: CSINode | A driver's capabilities.
+      deployment.kubernetes.io/revision deployment.kubernetes.io/revision-history deployment.kubernetes.io/desired-replicas deployment.kubernetes.io/max-replicas: Deployment, ReplicaSet | Its revisions, and the sizes at its last scaling.
+      gateway.networking.k8s.io/bundle-version: CustomResourceDefinition | Its release of Gateway API.
+      kubectl.kubernetes.io/last-applied-configuration: Any object | The manifest of the last client-side apply.
+      kubectl.kubernetes.io/restartedAt reloader.stakater.com/last-reloaded-from: Pod template | Its last restart by `rollout restart` or by Reloader.
+      kubernetes.io/config.hash kubernetes.io/config.mirror kubernetes.io/config.source: Static or mirror pod | Its identity and origin.
+      kubernetes.io/limit-ranger: Pod | The defaults that a LimitRange applied.
+      meta.helm.sh/release-name meta.helm.sh/release-namespace: Any object | Its Helm release.
+      pv.kubernetes.io/bind-completed pv.kubernetes.io/bound-by-controller pv.kubernetes.io/provisioned-by: Claim, PersistentVolume | How it was provisioned and bound.
+      snapshot.storage.kubernetes.io/volumesnapshot-being-created snapshot.storage.kubernetes.io/volumesnapshot-being-deleted: VolumeSnapshotContent | The operation in progress.
+      snapshot.storage.kubernetes.io/deletion-secret-name snapshot.storage.kubernetes.io/deletion-secret-namespace volume.kubernetes.io/provisioner-deletion-secret-name volume.kubernetes.io/provisioner-deletion-secret-namespace: VolumeSnapshotContent, PersistentVolume | The Secret with which its driver deletes it.
+      volume.kubernetes.io/selected-node volume.kubernetes.io/storage-provisioner volume.beta.kubernetes.io/storage-provisioner volume.kubernetes.io/storage-resizer: Claim | The node and the driver for its volume.
+
+# The keys that the search cannot find, because they have no slash or are joined at run time.
+computed: >
+  api-approved.kubernetes.io gateway.networking.k8s.io/bundle-version
+  hollow.holdfast.dev/cpu hollow.holdfast.dev/memory
+
+# Patterns for the qualified names that are not annotations of stored objects: prefixes, labels,
+# taints, finalizers, conditions, types, drivers, and annotations of containers and audit events.
+others: >
+  *-protection alias.compose.holdfast.dev/ annotations.kubernetes.io/ingress.class
+  app.kubernetes.io/* applyset.kubernetes.io/id applyset.kubernetes.io/part-of
+  apps.kubernetes.io/pod-index audit.k8s.io/truncated authentication.kubernetes.io/
+  autoscaling.alpha.kubernetes.io/ backup.holdfast.dev/ backuprepository.holdfast.dev/
+  backupschedule.holdfast.dev/ batch.kubernetes.io/ batch.kubernetes.io/controller-uid
+  batch.kubernetes.io/job-name batch.kubernetes.io/job-tracking bootstrap.kubernetes.io/token
+  compose.holdfast.dev/project compose.holdfast.dev/service containerd.io/gc.root
+  csi.storage.k8s.io/* endpoints.kubernetes.io/managed-by endpointslice.kubernetes.io/managed-by
+  endpointslice.kubernetes.io/skip-mirror external-provisioner.volume.kubernetes.io/finalizer
+  failure-domain.* helm.sh/chart holdfast.dev/ holdfast.dev/[A-Z]* holdfast.dev/backup-data
+  holdfast.dev/backup-repository holdfast.dev/being-copied holdfast.dev/clone-source
+  holdfast.dev/cluster holdfast.dev/container-hash holdfast.dev/data holdfast.dev/data-on-node
+  holdfast.dev/dependencies holdfast.dev/federation holdfast.dev/gateway-for holdfast.dev/grpc
+  holdfast.dev/has-available-replicas holdfast.dev/imported holdfast.dev/init-container
+  holdfast.dev/lease-over holdfast.dev/leaving holdfast.dev/local holdfast.dev/on-node
+  holdfast.dev/operation holdfast.dev/operation-result holdfast.dev/placed-from
+  holdfast.dev/placed-revision holdfast.dev/pod-priority holdfast.dev/pod-routing
+  holdfast.dev/pre-stop-command holdfast.dev/restart holdfast.dev/signal
+  holdfast.dev/standby-objects holdfast.dev/templates-for holdfast.dev/tunnel
+  holdfast.dev/volume-being-made holdfast.dev/volume-move hollow.holdfast.dev/
+  ipaddress.kubernetes.io/* k8s.io/initial-events-end kube-aggregator.kubernetes.io/automanaged
+  kubernetes.io/ kubernetes.io/arch kubernetes.io/aws-ebs kubernetes.io/azure-disk
+  kubernetes.io/azure-file kubernetes.io/basic-auth kubernetes.io/bootstrapping kubernetes.io/cinder
+  kubernetes.io/cluster-service kubernetes.io/dockercfg kubernetes.io/dockerconfigjson
+  kubernetes.io/gce-pd kubernetes.io/h2c kubernetes.io/hostname kubernetes.io/job-controller
+  kubernetes.io/kube-apiserver-client kubernetes.io/legacy-token-invalid-since
+  kubernetes.io/legacy-unknown kubernetes.io/metadata.name kubernetes.io/name
+  kubernetes.io/no-provisioner kubernetes.io/os kubernetes.io/portworx-volume kubernetes.io/role
+  kubernetes.io/service-account-token kubernetes.io/service-name kubernetes.io/ssh-auth
+  kubernetes.io/tls kubernetes.io/vsphere-volume kubernetes.io/wss meta.k8s.io/
+  multicluster.kubernetes.io/service-name multicluster.kubernetes.io/source-cluster
+  network.compose.holdfast.dev/ networking.k8s.io/service-cidr-finalizer
+  nginx.ingress.kubernetes.io/ node-role.kubernetes.io/* node.cloudprovider.kubernetes.io/
+  node.kubernetes.io/* operation.holdfast.dev/ pod-security.kubernetes.io/*
+  reader.placement.holdfast.dev/ service.kubernetes.io/headless
+  service.kubernetes.io/service-proxy-name snapshot.storage.kubernetes.io/ standby.holdfast.dev/
+  statefulset.kubernetes.io/pod-name topology.*
+  validation.policy.admission.k8s.io/validation_failure
+  volume.kubernetes.io/provisioner-deletion-secret- volumemove.holdfast.dev/
