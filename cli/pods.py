@@ -8,7 +8,7 @@ import click
 
 from holdfast.api import kinds, selectors
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import readiness
+from holdfast.api.objects import owners, readiness
 from holdfast.cli.input import resource_args
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ async def resolve_pod(client: Client, word: str, namespace: str) -> Any:
 
 
 async def list_selected_pods(client: Client, resource: str, name: str, namespace: str) -> list[Any]:
-    """Return the pods that a workload or Service selects."""
+    """Return the pods that a Service selects, or that belong to a workload."""
     owner = await client.get(resource, name, namespace)
     if resource == "services":
         labels = ",".join(f"{key}={value}" for key, value in sorted(owner.spec.selector.items()))
@@ -49,7 +49,21 @@ async def list_selected_pods(client: Client, resource: str, name: str, namespace
         raise ApiError(Reason.BAD_REQUEST, f"{resource} have no pods of their own")
     selector = selectors.from_message(owner.spec.selector)
     listing = await client.list("pods", namespace)
-    return [pod for pod in listing.objects if selector.matches(pod.metadata.labels)]
+    selected = (pod for pod in listing.objects if selector.matches(pod.metadata.labels))
+    return [pod for pod in selected if not is_foreign(pod, owner)]
+
+
+def is_foreign(pod: Any, selecting: Any) -> bool:
+    """Return whether `selecting` is a workload, and the pod belongs to another one."""
+    controller = owners.controller_of(pod.metadata)
+    if controller is None or not hasattr(selecting.spec, "template"):
+        return False
+    if (selecting.DESCRIPTOR.name, controller.kind) != ("Deployment", "ReplicaSet"):
+        return bool(controller.uid != selecting.metadata.uid)
+    replica_set = f"ReplicaSet/{controller.name}"
+    # A ReplicaSet that is not named after a Deployment may have been adopted by this one.
+    own = (replica_set, f"Deployment/{selecting.metadata.name}")
+    return owners.workload_of(replica_set, pod.metadata.labels) not in own
 
 
 def all_containers(pod: Any) -> list[Any]:

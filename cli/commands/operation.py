@@ -15,6 +15,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import conditions, operations
 from holdfast.cli import completers, session
 from holdfast.cli.input import resource_args
+from holdfast.cli.pods import is_foreign
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
@@ -203,6 +204,19 @@ async def _select_by_name(client: Client, spec: OperationSpec, word: str, namesp
     if not selector:
         raise ApiError(Reason.BAD_REQUEST, f"{word} selects no pods")
     spec.selector.CopyFrom(selectors.as_message(selector))
+    labels = str(selectors.from_message(spec.selector))
+    try:
+        selected = (await client.list("pods", namespace, labels=labels)).objects
+    except ApiError as error:
+        if error.reason is not Reason.FORBIDDEN:
+            raise
+        click.echo(f"Warning: you may not list pods, so all with {labels} are selected", err=True)
+        return
+    own = [pod.metadata.name for pod in selected if not is_foreign(pod, owner)]
+    if selected and not own:
+        raise ApiError(Reason.NOT_FOUND, f"{word} has no pods")
+    if len(own) < len(selected):
+        spec.podNames.extend(own)
 
 
 async def _follow(client: Client, created: Operation) -> None:

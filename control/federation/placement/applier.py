@@ -398,7 +398,7 @@ def _is_autoscaled(view: ClusterView, workload: Any) -> bool:
     autoscalers = view.list(placements.AUTOSCALERS, workload.metadata.namespace)
     wanted = (workload.DESCRIPTOR.name, workload.metadata.name)
     # An autoscaler does not act on a workload without replicas, unless it may scale to zero.
-    return slo.scaling(view, workload) is not None or any(
+    return slo.sets_replicas(view, workload) or any(
         (spec.scaleTargetRef.kind, spec.scaleTargetRef.name) == wanted
         and (workload.spec.replicas or not spec.minReplicas)
         for spec in (entry.message.spec for entry in autoscalers)

@@ -138,3 +138,16 @@ def test_bad_arguments(audited: Cluster) -> None:
         assert "exactly one way" in audited.refused("operation", "run", *pods, "--", "ls", code=2)
     assert "spec.signal" in audited.refused("operation", "signal", "NOPE", "deployment/web")
     assert "no pod matches" in audited.refused("operation", "restart", "-l", "app=none")
+
+
+def test_a_workload_does_not_stand_for_others_with_its_labels(audited: Cluster) -> None:
+    audited.run("create", "namespace", "shared")
+    database = objects.DEPLOYMENT.replace("Deployment", "StatefulSet").replace(
+        "name: web", "name: db"
+    )
+    text = "---\n".join((objects.SECRET, objects.DEPLOYMENT, database))
+    audited.run("-n", "shared", "apply", "--wait", "-f", "-", stdin=text)
+    audited.attempt("-n", "shared", "operation", "restart", "deployment/web", "--name=own")
+    query = "-o=jsonpath={.status.pods[*].name}"
+    names = audited.run("-n", "shared", "get", "operation/own", query).split()
+    assert [name.partition("-")[0] for name in names] == ["web", "web"]

@@ -253,7 +253,9 @@ async def test_an_objective_scales_a_workload_at_a_canary_step(resource: str) ->
     app = await Application.start(resource, EVERYTHING | {rollouts.CANARY_STEPS: "25%:manual"})
     await app.set_color("green")
     await app.run()
-    await app.world.create(slo.RESOURCE, objective(minReplicas=8))
+    await app.world.create(
+        slo.RESOURCE, objective(minReplicas=8, workloads=["deployment/web", "statefulset/web"])
+    )
     await app.run()
     assert app.colors == {"red": 8 if resource == DEPLOYMENTS else 6, "green": 2}
     assert [*app.shares.values()] == [25]
