@@ -97,14 +97,14 @@ spec:
 """
 
 
-CRON_TABS = r"""apiVersion: apiextensions.k8s.io/v1
+CRAWLERS = r"""apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
-  name: crontabs.stable.example.com
+  name: crawlers.search.example.com
 spec:
-  group: stable.example.com
+  group: search.example.com
   scope: Namespaced
-  names: {plural: crontabs, kind: CronTab, shortNames: [ct], categories: [all]}
+  names: {plural: crawlers, kind: Crawler, shortNames: [cw], categories: [all]}
   versions:
   - name: v1
     served: true
@@ -113,7 +113,7 @@ spec:
       status: {}
       scale: {specReplicasPath: .spec.replicas, statusReplicasPath: .status.replicas}
     additionalPrinterColumns:
-    - {name: Spec, type: string, jsonPath: .spec.cronSpec}
+    - {name: Spec, type: string, jsonPath: .spec.schedule}
     - {name: Replicas, type: integer, jsonPath: .spec.replicas}
     selectableFields:
     - jsonPath: .spec.image
@@ -123,11 +123,11 @@ spec:
         properties:
           spec:
             type: object
-            required: [cronSpec]
+            required: [schedule]
             properties:
-              cronSpec: {type: string, description: When it runs.}
+              schedule: {type: string, description: When it runs.}
               image: {type: string}
-              replicas: {type: integer, minimum: 1, maximum: 10, default: 1}
+              replicas: {type: integer, minimum: 0, maximum: 10, default: 1}
               env:
                 type: array
                 x-kubernetes-list-type: map
@@ -140,16 +140,16 @@ spec:
             type: object
             properties: {replicas: {type: integer}}
 """
-"""The CronTab CRD from Kubernetes' documentation, extended to use more CRD features."""
+"""A CRD with subresources, columns, a selectable field, a default and a keyed list."""
 
 
-def cron_tab(name: str, image: str = "one", **spec: str) -> str:
+def crawler(name: str, image: str = "one", **spec: str) -> str:
     extra = "".join(f"\n  {key}: {value}" for key, value in spec.items())
-    return f"""apiVersion: stable.example.com/v1
-kind: CronTab
+    return f"""apiVersion: search.example.com/v1
+kind: Crawler
 metadata:
   name: {name}
 spec:
-  cronSpec: "* * * * *"
+  schedule: "* * * * *"
   image: {image}{extra}
 """

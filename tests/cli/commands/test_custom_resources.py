@@ -12,29 +12,29 @@ import json
 from tests.cli import objects
 from tests.cli.harness import Cluster
 
-DEFINITION = "crontabs.stable.example.com"
+DEFINITION = "crawlers.search.example.com"
 
 
 def test_custom_resource_lifecycle(local_cluster: Cluster) -> None:
     team = local_cluster.inside("cron-team")
-    manifests = objects.CRON_TABS + "---\n" + objects.cron_tab("one")
+    manifests = objects.CRAWLERS + "---\n" + objects.crawler("one")
     assert "Objects: 2 created" in team.run("plan", "-f", "-", stdin=manifests)
     assert team.run("apply", "-f", "-", stdin=manifests).splitlines() == [
         f"customresourcedefinition.apiextensions.k8s.io/{DEFINITION} created",
-        "crontab.stable.example.com/one created",
+        "crawler.search.example.com/one created",
     ]
-    head, row = team.run("get", "ct").splitlines()
+    head, row = team.run("get", "cw").splitlines()
     assert head.split() == ["NAME", "SPEC", "REPLICAS"]
     assert row.split() == ["one", *"*****", "1"]
-    assert "crontabs" in team.run("api-resources")
-    assert "When it runs." in team.run("explain", "crontab.spec.cronSpec")
-    team.run("patch", "ct/one", "-p", '{"spec":{"image":"two"}}')
-    team.run("scale", "crontab/one", "--replicas=4")
-    spec = json.loads(team.run("get", "ct", "one", "-o", "jsonpath={.spec}"))
-    assert spec == {"cronSpec": "* * * * *", "image": "two", "replicas": 4}
-    assert "two" in team.run("describe", "ct", "one")
-    invalid = objects.cron_tab("one", replicas="11")
+    assert "crawlers" in team.run("api-resources")
+    assert "When it runs." in team.run("explain", "crawler.spec.schedule")
+    team.run("patch", "cw/one", "-p", '{"spec":{"image":"two"}}')
+    team.run("scale", "crawler/one", "--replicas=4")
+    spec = json.loads(team.run("get", "cw", "one", "-o", "jsonpath={.spec}"))
+    assert spec == {"schedule": "* * * * *", "image": "two", "replicas": 4}
+    assert "two" in team.run("describe", "cw", "one")
+    invalid = objects.crawler("one", replicas="11")
     assert "less than or equal to 10" in team.refused("apply", "-f", "-", stdin=invalid)
     team.run("delete", "crd", DEFINITION)
-    assert "crontabs" not in team.run("api-resources")
-    assert 'have a resource type "ct"' in team.refused("get", "ct")
+    assert "crawlers" not in team.run("api-resources")
+    assert 'have a resource type "cw"' in team.refused("get", "cw")

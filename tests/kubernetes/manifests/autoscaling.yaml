@@ -1,22 +1,3 @@
-# The example of Kubernetes' documentation on scaling by cpu.
-apiVersion: autoscaling/v2
-kind: HorizontalPodAutoscaler
-metadata: {name: php-apache}
-spec:
-  scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: php-apache}
-  minReplicas: 1
-  maxReplicas: 10
-  metrics:
-    - type: Resource
-      resource: {name: cpu, target: {type: Utilization, averageUtilization: 50}}
-    - type: Pods
-      pods: {metric: {name: packets-per-second}, target: {type: AverageValue, averageValue: 1k}}
-    - type: Object
-      object:
-        metric: {name: requests-per-second}
-        describedObject: {apiVersion: networking.k8s.io/v1, kind: Ingress, name: main-route}
-        target: {type: Value, value: 10k}
----
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata: {name: least}

@@ -301,22 +301,6 @@ spec:
   schedule: "0 0 * *"
   jobTemplate: {spec: {template: {spec: {restartPolicy: Never, containers: [{name: a, image: a}]}}}}
 ---
-# The examples of Kubernetes' documentation on disruption budgets.
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata: {name: zk-pdb}
-spec:
-  minAvailable: 2
-  selector: {matchLabels: {app: zookeeper}}
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata: {name: zk-pdb}
-spec:
-  maxUnavailable: 1
-  selector: {matchLabels: {app: zookeeper}}
-  unhealthyPodEvictionPolicy: AlwaysAllow
----
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata: {name: everybody}

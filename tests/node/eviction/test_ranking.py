@@ -1,8 +1,4 @@
-"""Test the order in which pods are evicted, and the eviction message.
-
-The ordering cases, with their names and numbers, come from the kubelet's
-pkg/kubelet/eviction/helpers_test.go.
-"""
+"""Test the order in which pods are evicted, and the eviction message."""
 
 from __future__ import annotations
 
@@ -19,84 +15,36 @@ MIB = 1 << 20
 LOW, HIGH = 0, 10000
 
 
+@pytest.mark.parametrize("signal", [EvictionSignal.MEMORY, EvictionSignal.NODE_DISK])
 @pytest.mark.parametrize(
-    ("case", "signal", "expected"),
+    ("first", "second"),
     [
-        (
-            "TestOrderedByExceedsRequestMemory",
-            EvictionSignal.MEMORY,
-            [("exceeds-requests", 1, 101, 100), ("below-requests", -1, 199, 200)],
-        ),
-        (
-            "TestOrderedByExceedsRequestDisk",
-            EvictionSignal.NODE_DISK,
-            [("exceeds-requests", 1, 101, 100), ("below-requests", -1, 199, 200)],
-        ),
-        (
-            "TestOrderedByPriority",
-            EvictionSignal.MEMORY,
-            [("low", -134, 0, 0), ("medium", 1, 0, 0), ("high", 12534, 0, 0)],
-        ),
-        (
-            "TestOrderedByPriorityMemory",
-            EvictionSignal.MEMORY,
-            [
-                ("above-requests-low-priority-high-usage", LOW, 500, 0),
-                ("above-requests-low-priority-low-usage", LOW, 50, 0),
-                ("above-requests-high-priority-high-usage", HIGH, 600, 100),
-                ("above-requests-high-priority-low-usage", HIGH, 150, 100),
-                ("below-requests-low-priority-high-usage", LOW, 800, 1024),
-                ("below-requests-low-priority-low-usage", LOW, 200, 1024),
-                ("below-requests-high-priority-high-usage", HIGH, 800, 1024),
-                ("below-requests-high-priority-low-usage", HIGH, 200, 1024),
-            ],
-        ),
-        (
-            "TestOrderedByPriorityDisk",
-            EvictionSignal.NODE_DISK,
-            [
-                ("above-requests-low-priority-high-usage", LOW, 500, 0),
-                ("above-requests-low-priority-low-usage", LOW, 50, 0),
-                ("above-requests-high-priority-high-usage", HIGH, 600, 100),
-                ("above-requests-high-priority-low-usage", HIGH, 150, 100),
-                ("below-requests-low-priority-high-usage", LOW, 800, 1024),
-                ("below-requests-low-priority-low-usage", LOW, 200, 1024),
-                ("below-requests-high-priority-high-usage", HIGH, 800, 1024),
-                ("below-requests-high-priority-low-usage", HIGH, 200, 1024),
-            ],
-        ),
-        (
-            "TestOrderedByPriorityInodes",
-            EvictionSignal.NODE_INODES,
-            [
-                ("low-priority-high-usage", LOW, 400000, 0),
-                ("low-priority-low-usage", LOW, 100000, 0),
-                ("high-priority-high-usage", HIGH, 350000, 0),
-                ("high-priority-low-usage", HIGH, 150000, 0),
-            ],
-        ),
-        (
-            "TestOrderedByPriorityProcess",
-            EvictionSignal.PROCESSES,
-            [
-                ("low-priority-high-usage", LOW, 20, 0),
-                ("low-priority-low-usage", LOW, 6, 0),
-                ("high-priority-high-usage", HIGH, 20, 0),
-                ("high-priority-low-usage", HIGH, 5, 0),
-            ],
-        ),
-        (
-            "system-critical pods are evicted last",
-            EvictionSignal.MEMORY,
-            [("within", HIGH, 1, 2), ("cluster", ranking.CRITICAL, 900, 0)],
-        ),
+        pytest.param((HIGH, 8, 7), (LOW, 70, 90), id="being over the request outweighs priority"),
+        pytest.param((LOW, 8, 7), (HIGH, 90, 7), id="priority outweighs the excess"),
+        pytest.param((-3, 1, 90), (LOW, 89, 90), id="priority decides within the request"),
+        pytest.param((LOW, 30, 5), (LOW, 90, 80), id="the excess counts, not the usage"),
+        pytest.param((HIGH, 6, 7), (HIGH, 40, 90), id="the smaller reserve goes first"),
     ],
-    ids=str,
 )
-def test_order(case, signal, expected):
-    """`expected` lists (name, priority, usage, request) for each pod, in eviction order."""
-    pods = [EvictionCandidate(*row) for row in expected]
-    assert ranking.rank_pods(reversed(pods), signal) == pods, case
+def test_the_order_for_a_resource_with_requests(signal, first, second):
+    """Each pod is (priority, usage, request)."""
+    pods = [EvictionCandidate("z", *first), EvictionCandidate("a", *second)]
+    assert ranking.rank_pods(reversed(pods), signal) == pods
+
+
+@pytest.mark.parametrize("signal", [EvictionSignal.NODE_INODES, EvictionSignal.PROCESSES])
+def test_without_requests_priority_decides_and_then_usage(signal):
+    rows = [("crawler", LOW, 33, 0), ("mailer", LOW, 2, 0), ("database", HIGH, 71, 0)]
+    pods = [EvictionCandidate(*row) for row in rows]
+    assert ranking.rank_pods(reversed(pods), signal) == pods
+
+
+def test_system_critical_pods_are_evicted_last():
+    pods = [
+        EvictionCandidate("within", HIGH, 1, 2),
+        EvictionCandidate("cluster", ranking.CRITICAL, 900, 0),
+    ]
+    assert ranking.rank_pods(reversed(pods), EvictionSignal.MEMORY) == pods
 
 
 def _pod(**requests):

@@ -1,8 +1,4 @@
-"""A reference implementation of Kubernetes' HPA algorithm, for differential tests.
-
-It follows replica_calculator.go and horizontal.go of pkg/controller/podautoscaler line by line,
-with the same data structures. Comments mark the deliberate differences.
-"""
+"""A plain model of the autoscaling rules, for differential tests. It keeps its whole history."""
 
 from __future__ import annotations
 
@@ -31,174 +27,89 @@ class Pod(NamedTuple):
     """The pod's resource request, in the unit of `value`."""
 
 
-def group(pods: list[Pod], now: float, cpu: bool) -> tuple[int, set[str], set[str], set[str]]:
-    """Classify the pods as Kubernetes' `groupPods` does.
-
-    Return the number of ready pods, and the names of the unready pods, of those without a metric,
-    and of the ignored ones. `cpu` is true if the metric is CPU usage.
-    """
-    ready_count, unready, missing, ignored = 0, set(), set(), set()
-    for pod in pods:
-        if pod.deleted or pod.phase == "Failed":
-            ignored.add(pod.name)
-            continue
-        if pod.phase == "Pending":
-            unready.add(pod.name)
-            continue
-        if pod.value is None:
-            missing.add(pod.name)
-            continue
-        if cpu:
-            if pod.ready is None:
-                is_unready = True
-            else:
-                status, transition_time = pod.ready
-                if pod.started + CPU_START_S > now:
-                    timestamp, window = now, now - pod.since
-                    # Unlike Kubernetes, allow for the rounding of the transition time.
-                    is_unready = not status or timestamp < transition_time + 1 + window
-                else:
-                    is_unready = not status and pod.started + READINESS_S > transition_time
-            if is_unready:
-                unready.add(pod.name)
-                continue
-        ready_count += 1
-    return ready_count, unready, missing, ignored
+def _is_warming_up(pod: Pod, now: float) -> bool:
+    """Return whether a pod's CPU sample may include its start."""
+    if pod.ready is None:
+        return True
+    is_ready, changed_at = pod.ready
+    if now - pod.started < CPU_START_S:
+        return not (is_ready and pod.since >= changed_at + 1)  # The time is rounded down.
+    return not is_ready and changed_at - pod.started < READINESS_S
 
 
-def replicas(  # noqa: C901  # keeps the upstream structure
+def replicas(
     pods: list[Pod], current: int, target: int, now: float, *, percent: bool, cpu: bool
 ) -> int | None:
-    """Follow `GetResourceReplicas` if `percent` is true, and `calcPlainMetricReplicas` otherwise.
+    """Return the desired replica count, or None without a usable sample.
 
-    Return the desired replica count, or None where Kubernetes returns an error. `target` is a
-    percentage of the requests if `percent` is true, and an average value per pod otherwise.
+    `target` is a percentage of the requests if `percent` is true, and else an average per pod. Pods
+    without a usable sample are assumed to speak against the change that the others ask for.
     """
-    metrics = {pod.name: pod.value for pod in pods if pod.value is not None}
-    requests = {pod.name: pod.request for pod in pods}
-    if not pods:
-        return None
-    count, unready, missing, ignored = group(pods, now, cpu)
-    for name in ignored | unready:
-        metrics.pop(name, None)
-    if not metrics:
-        return None
 
-    def ratio(values: dict[str, int]) -> float:
-        total = sum(values.values())
-        if not percent:
-            return (total // len(values)) / target
-        return (total * 100 // sum(requests[name] for name in values)) / target
+    def load(samples: list[tuple[int, int]]) -> float:
+        used, requested = map(sum, zip(*samples, strict=True))
+        return (100 * used // requested if percent else used // len(samples)) / target
 
-    usage_ratio = ratio(metrics)
-    up_with_unready = bool(unready) and usage_ratio > 1.0
-    if not up_with_unready and not missing:
-        if 0.9 <= usage_ratio <= 1.1:
-            return current
-        wanted = math.ceil(usage_ratio * count)
-        # The difference: Kubernetes checks the direction only after the second ratio below.
-        if (usage_ratio < 1.0 and wanted > current) or (usage_ratio > 1.0 and wanted < current):
-            return current
-        return wanted
-    if missing:
-        if usage_ratio < 1.0:
-            for name in missing:
-                metrics[name] = requests[name] * max(100, target) // 100 if percent else target
-        elif usage_ratio > 1.0:
-            for name in missing:
-                metrics[name] = 0
-    if up_with_unready:
-        for name in unready:
-            metrics[name] = 0
-    new_ratio = ratio(metrics)
-    if (
-        0.9 <= new_ratio <= 1.1
-        or (usage_ratio < 1.0 and new_ratio > 1.0)
-        or (usage_ratio > 1.0 and new_ratio < 1.0)
-    ):
+    alive = [pod for pod in pods if not pod.deleted and pod.phase != "Failed"]
+    started = [pod for pod in alive if pod.phase != "Pending"]
+    measured = [
+        pod for pod in started if pod.value is not None and not (cpu and _is_warming_up(pod, now))
+    ]
+    samples = [(pod.value or 0, pod.request) for pod in measured]
+    if not samples:
+        return None
+    if load(samples) > 1:
+        samples += [(0, pod.request) for pod in alive if pod not in measured]
+        needed = math.ceil(load(samples) * len(samples))
+        return max(current, needed) if load(samples) > 1.1 else current
+    if load(samples) == 1:
         return current
-    wanted = math.ceil(new_ratio * len(metrics))
-    if (new_ratio < 1.0 and wanted > current) or (new_ratio > 1.0 and wanted < current):
-        return current
-    return wanted
+    silent = [pod.request for pod in started if pod.value is None]
+    samples += [
+        (request * max(100, target) // 100 if percent else target, request) for request in silent
+    ]
+    needed = math.ceil(load(samples) * len(samples))
+    return min(current, needed) if load(samples) < 0.9 else current
 
 
 class Normalizer:
-    """Kubernetes' `normalizeDesiredReplicas` and `normalizeDesiredReplicasWithBehaviors`.
+    """Applies stabilization windows, rate limits and bounds. Call `sync` every 15 s.
 
-    Call `sync` every 15 s. `least` and `most` are minReplicas and maxReplicas. `rules` holds the
-    scale-up and the scale-down rules, each as (stabilization window in s, "Max" | "Min" |
-    "Disabled", [(type, value, period in s)]).
+    `rules` holds the scale-up and the scale-down rules, each as (stabilization window in s, "Max" |
+    "Min" | "Disabled", [(type, value, period in s)]).
     """
 
     def __init__(self, min_replicas: int, max_replicas: int, rules: Any = None) -> None:
         self.least, self.most, self.rules = min_replicas, max_replicas, rules
-        self.recommendations: list[tuple[int, float]] = []  # (replicas, time)
-        self.ups: list[tuple[int, float]] = []  # Scale-up events, as (pods added, time).
-        self.downs: list[tuple[int, float]] = []  # Scale-down events, as (pods removed, time).
+        self.recommendations: list[tuple[float, int]] = []
+        self.changes: list[tuple[float, int]] = []
 
     def sync(self, current: int, desired: int, now: float) -> int:
-        """Return the replica count to set, after stabilization and rate limits."""
-        if not self.recommendations:
-            self.recommendations.append((current, now))
-        wanted = (
-            self._with_behavior(current, desired, now)
-            if self.rules
-            else self._without_behavior(current, desired, now)
-        )
-        self.recommendations.append((desired, now))
-        if self.rules and wanted > current:
-            self.ups.append((wanted - current, now))
-        elif self.rules and wanted < current:
-            self.downs.append((current - wanted, now))
-        return wanted
+        """Return the replica count to set."""
+        earlier = self.recommendations or [(current, now)]
+        self.recommendations = [*earlier, (desired, now)]
+        if not self.rules:
+            peak = max(count for count, at in self.recommendations if now - at <= 300)
+            return self.least if peak < self.least else min(peak, self.most, max(4, 2 * current))
+        sign = 1 if desired > current else -1
+        window_s, select, policies = self.rules[sign < 0]
+        # The step ends at the nearest of all the counts that limit it.
+        limits = [desired, self.most if sign > 0 else self.least]
+        limits += [count for count, at in earlier if now - at < window_s]
+        reaches = [
+            sign * (self._reach(current, sign, now, *policy) - current) for policy in policies
+        ]
+        allowed = 0 if select == "Disabled" else (min if select == "Min" else max)(reaches)
+        change = sign * max(0, min(allowed, *(sign * (limit - current) for limit in limits)))
+        self.changes.append((now, change))
+        return current + change
 
-    def _without_behavior(self, current: int, desired: int, now: float) -> int:
-        stable = max(
-            [desired, *(n for n, timestamp in self.recommendations if not timestamp < now - 300)]
-        )
-        limit = max(2 * current, 4)
-        upper = min(self.most, limit)
-        if stable < self.least:
-            return self.least
-        return min(stable, upper)
-
-    def _with_behavior(self, current: int, desired: int, now: float) -> int:
-        (up_s, *scale_up), (down_s, *scale_down) = self.rules
-        lowest = highest = desired
-        for number, timestamp in self.recommendations:
-            if timestamp > now - up_s:
-                lowest = min(number, lowest)
-            if timestamp > now - down_s:
-                highest = max(number, highest)
-        stable = current
-        if stable < lowest:
-            stable = lowest
-        if stable > highest:
-            stable = highest
-        if stable > current:
-            limit = max(current, self._limit(current, scale_up, now, 1))
-            return min(stable, min(self.most, limit))
-        if stable < current:
-            limit = min(current, self._limit(current, scale_down, now, -1))
-            return max(stable, max(self.least, limit))
-        return stable
-
-    def _limit(self, current: int, rules: Any, now: float, sign: int) -> int:
-        select, policies = rules
-        if select == "Disabled":
-            return current
-        results = []
-        for kind, value, period in policies:
-            added = sum(change for change, timestamp in self.ups if timestamp > now - period)
-            deleted = sum(change for change, timestamp in self.downs if timestamp > now - period)
-            start = current - added + deleted
-            if kind == "Pods":
-                results.append(start + sign * value)
-            elif sign > 0:
-                results.append(math.ceil(start * (1 + value / 100)))
-            else:
-                results.append(int(start * (1 - value / 100)))
-        if sign > 0:
-            return min(results) if select == "Min" else max(results)
-        return max(results) if select == "Min" else min(results)
+    def _reach(
+        self, current: int, sign: int, now: float, kind: str, value: int, period_s: int
+    ) -> int:
+        """Return the furthest count that one policy allows."""
+        before = current - sum(change for at, change in self.changes if now - at < period_s)
+        if kind == "Pods":
+            return before + sign * value
+        scaled = before * (1 + sign * value / 100)
+        return math.ceil(scaled) if sign > 0 else int(scaled)

@@ -1,7 +1,7 @@
 """Tests for the HPA's replica bounds, scaling policies and stabilization windows.
 
 The tests pass the time explicitly. One of them compares the results with `naive.Normalizer`, a
-line-by-line port of Kubernetes' algorithm.
+plain model of the same rules.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Test CEL validation rules in CRD schemas, with examples from Kubernetes' documentation.
+"""Test CEL validation rules in CRD schemas.
 
 `tree_of` wraps a schema in a CRD manifest, and `read` decodes that manifest. `kind_of` returns the
 custom resource kind that such a CRD defines.
@@ -50,22 +50,22 @@ def crd_errors(schema: Tree) -> list[str]:
 
 
 INTEGER: Tree = {"type": "integer"}
-REPLICAS = {"minReplicas": INTEGER, "replicas": INTEGER}
+TABLE = {"guests": INTEGER, "seats": INTEGER}
 
 
 def test_failed_rule_reports_its_message() -> None:
-    rule = {"rule": "self.minReplicas <= self.replicas"}
-    assert object_errors(schema(rule, **REPLICAS), {"minReplicas": 1, "replicas": 2}) == []
-    assert object_errors(schema(rule, **REPLICAS), {"minReplicas": 3, "replicas": 2}) == [
-        "spec: Invalid value: failed rule: self.minReplicas <= self.replicas"
+    rule = {"rule": "self.guests <= self.seats"}
+    assert object_errors(schema(rule, **TABLE), {"guests": 1, "seats": 2}) == []
+    assert object_errors(schema(rule, **TABLE), {"guests": 3, "seats": 2}) == [
+        "spec: Invalid value: failed rule: self.guests <= self.seats"
     ]
     custom_rule = {
         **rule,
-        "messageExpression": "'not ' + string(self.replicas)",
-        "fieldPath": ".replicas",
+        "messageExpression": "'not ' + string(self.seats)",
+        "fieldPath": ".seats",
     }
-    assert object_errors(schema(custom_rule, **REPLICAS), {"minReplicas": 3, "replicas": 2}) == [
-        "spec.replicas: Invalid value: not 2"
+    assert object_errors(schema(custom_rule, **TABLE), {"guests": 3, "seats": 2}) == [
+        "spec.seats: Invalid value: not 2"
     ]
 
 
@@ -101,12 +101,12 @@ def test_elements_are_compared_by_their_keys() -> None:
 
 
 def test_unchanged_invalid_value_is_ratcheted() -> None:
-    rule = {"rule": "self.replicas < 3"}
-    inner = {"type": "object", "properties": REPLICAS, "x-kubernetes-validations": [rule]}
+    rule = {"rule": "self.seats < 3"}
+    inner = {"type": "object", "properties": TABLE, "x-kubernetes-validations": [rule]}
     root_schema = schema(inner=inner, other=INTEGER)
-    old = {"inner": {"replicas": 9}, "other": 1}
-    assert object_errors(root_schema, {"inner": {"replicas": 9}, "other": 2}, old) == []
-    assert len(object_errors(root_schema, {"inner": {"replicas": 8}, "other": 1}, old)) == 1
+    old = {"inner": {"seats": 9}, "other": 1}
+    assert object_errors(root_schema, {"inner": {"seats": 9}, "other": 2}, old) == []
+    assert len(object_errors(root_schema, {"inner": {"seats": 8}, "other": 1}, old)) == 1
 
 
 @pytest.mark.parametrize(
@@ -154,10 +154,10 @@ def test_root_rules_can_read_the_object_name() -> None:
 
 
 def test_invalid_rule_is_rejected_with_its_crd() -> None:
-    errors = crd_errors(schema({"rule": "self.size > 1"}, **REPLICAS))
+    errors = crd_errors(schema({"rule": "self.size > 1"}, **TABLE))
     assert "x-kubernetes-validations[0].rule" in errors[0]
     assert "compilation failed" in errors[0]
-    errors = crd_errors(schema({"rule": "true", "reason": "Why", "fieldPath": ".x"}, **REPLICAS))
+    errors = crd_errors(schema({"rule": "true", "reason": "Why", "fieldPath": ".x"}, **TABLE))
     assert [text.partition(":")[0].rpartition(".")[2] for text in errors] == ["reason", "fieldPath"]
 
 
@@ -180,18 +180,18 @@ def repeated_errors(schema: Tree, *writes: tuple[Any, Any]) -> list[list[str]]:
 
 def test_a_value_that_has_passed_still_meets_the_transition_rules_below_it() -> None:
     growing = INTEGER | {"x-kubernetes-validations": [{"rule": "self > oldSelf"}]}
-    spec = {"replicas": 2}
-    tree = schema({"rule": "self.replicas > 0"}, replicas=growing)
-    errors = repeated_errors(tree, (spec, None), (spec, {"replicas": 1}), (spec, spec))
+    spec = {"seats": 2}
+    tree = schema({"rule": "self.seats > 0"}, seats=growing)
+    errors = repeated_errors(tree, (spec, None), (spec, {"seats": 1}), (spec, spec))
     assert list(map(len, errors)) == [0, 0, 1]
 
 
 @pytest.mark.parametrize(
-    ("rule", "counts"), [("self.replicas > 0", [0, 1, 0]), ("1 / self.replicas > 0", [1, 1, 1])]
+    ("rule", "counts"), [("self.seats > 0", [0, 1, 0]), ("1 / self.seats > 0", [1, 1, 1])]
 )
 def test_only_a_false_rule_is_ratcheted_and_that_is_no_pass(rule: str, counts: list[int]) -> None:
-    spec = {"replicas": 0}
-    tree = schema({"rule": rule}, **REPLICAS)
+    spec = {"seats": 0}
+    tree = schema({"rule": rule}, **TABLE)
     errors = repeated_errors(tree, (spec, spec), (spec, None), (spec, spec))
     assert list(map(len, errors)) == counts
 
@@ -215,10 +215,10 @@ def test_the_path_of_an_error_has_a_map_key_in_brackets() -> None:
 
 @pytest.mark.parametrize(
     ("rule", "error_count"),
-    [("self.replicas > oldSelf.replicas", 1), ("self == oldSelf", 0), ("self.replicas > 5", 0)],
+    [("self.seats > oldSelf.seats", 1), ("self == oldSelf", 0), ("self.seats > 5", 0)],
 )
 def test_only_transition_rules_reject_a_change_of_the_metadata(rule: str, error_count: int) -> None:
-    kind = kind_of(schema({"rule": rule}, **REPLICAS))
-    tree = {"metadata": {"name": "one", "namespace": "default"}, "spec": {"replicas": 1}}
+    kind = kind_of(schema({"rule": rule}, **TABLE))
+    tree = {"metadata": {"name": "one", "namespace": "default"}, "spec": {"seats": 1}}
     message, _ = codec.decode_as(kind, tree)
     assert len(objects.validate_metadata(kind, message, message)) == error_count
