@@ -22,7 +22,7 @@ from holdfast.api import quantity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects.pods import features
-from holdfast.api.objects.storage import claims, csi, csi_migration, matching, moves
+from holdfast.api.objects.storage import claims, colocation, csi, csi_migration, matching, moves
 from holdfast.control.cache.indexes import CLAIM, FREE
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.scheduler.filters import OLD_AGENT
@@ -38,6 +38,7 @@ RESOURCES = (claims.CLAIMS, claims.VOLUMES, claims.CLASSES, csi.NODES, csi.DRIVE
 NO_ROOM = "node(s) did not have enough free storage"
 NO_VOLUMES = "node(s) didn't find available persistent volumes to bind"
 NODE_AFFINITY_CONFLICT = "node(s) didn't match PersistentVolume's node affinity"
+NOT_COLOCATED = "node(s) didn't have the claims that the pod's claims are colocated with"
 UNBOUND = "pod has unbound immediate PersistentVolumeClaims"
 IN_USE = "PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod"
 
@@ -124,7 +125,35 @@ def compute_constraints(
     for driver, volumes in drivers.items():
         if driver:
             constraints += _driver_constraints(view, driver, volumes, claim_users)
+    constraints += _colocation_constraints(view, shape, claim_users)
     return VolumeConstraints("", tuple(constraints), tuple(unbound))
+
+
+def _colocation_constraints(
+    view: StorageView, shape: PodShape, claim_users: Mapping[ClaimKey, Mapping[PodKey, str]]
+) -> Iterable[NodeConstraint]:
+    """Yield the constraint that a node has the data, or else the pods, of the claims' peers.
+
+    A pod follows its own data if it has any, so it keeps running if the peers are elsewhere.
+    """
+
+    def existing(keys: Iterable[ClaimKey]) -> list[core.PersistentVolumeClaim]:
+        return [entry.message for key in keys if (entry := view.get(claims.CLAIMS, *key))]
+
+    def data_nodes(keys: Iterable[ClaimKey]) -> set[str]:
+        volumes = (_volume_of(view, claim) for claim in existing(keys))
+        return {node_of(volume) for volume in volumes if volume is not None} - {""}
+
+    peers = {
+        (claim.metadata.namespace, name)
+        for claim in existing(shape.claims)
+        for name in colocation.peers(claim.metadata.annotations)
+    }
+    if not peers or data_nodes(shape.claims):
+        return
+    pod_nodes = {node for key in peers for node in claim_users.get(key, {}).values()}
+    if nodes := data_nodes(peers) or pod_nodes:
+        yield NodeConstraint(_terms_for_nodes(sorted(nodes)), NOT_COLOCATED)
 
 
 def _driver_constraints(

@@ -12,7 +12,7 @@ from holdfast.api import codec
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import readiness
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, colocation
 from holdfast.api.restore.objects import JsonObject, value_at
 from holdfast.control.scheduler.affinity_terms import traits_of
 from holdfast.control.scheduler.placement import PendingPod, PlacementView, place
@@ -32,7 +32,7 @@ _TEMPLATES = {
 def future_pods(
     objects: Mapping[BulkKey, JsonObject], wanted: Collection[BulkKey]
 ) -> Iterator[tuple[core.Pod, list[BulkKey]]]:
-    """Yield a backup's pods that use some of these claims, each with those claims.
+    """Yield a backup's pods that use some of these claims, each with those and their peers.
 
     A workload's template stands in for the pods of a claim that had none running.
     """
@@ -47,7 +47,8 @@ def future_pods(
                 for volume in value_at(tree, "spec", "volumes") or ()
             )
             keys = [BulkKey(claims.CLAIMS, key.namespace, name) for name in names if name]
-            keys = [claim for claim in keys if claim in wanted]
+            keys += [peer for claim in keys for peer in _peers(objects, claim)]
+            keys = [claim for claim in dict.fromkeys(keys) if claim in wanted]
             if keys and (resource == "pods" or not used.issuperset(keys)):
                 used.update(keys)
                 pod, _ = codec.from_json(core.Pod, {"spec": tree["spec"]})
@@ -56,6 +57,11 @@ def future_pods(
                 pod.spec.ClearField("nodeName")
                 pod.spec.ClearField("volumes")
                 yield pod, keys
+
+
+def _peers(objects: Mapping[BulkKey, JsonObject], claim: BulkKey) -> list[BulkKey]:
+    annotations = value_at(objects.get(claim, {}), "metadata", "annotations") or {}
+    return [BulkKey(claims.CLAIMS, claim.namespace, name) for name in colocation.peers(annotations)]
 
 
 def schedule(

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.objects import conditions, owners, readiness
-from holdfast.api.objects.storage import claims, directories, moves
+from holdfast.api.objects.storage import claims, colocation, directories, moves
 from holdfast.api.objects.storage.directories import DirectoryState
 from holdfast.control.cache.indexes import CLAIM
 from holdfast.control.controllers.persistentvolume import local_provisioner
@@ -36,7 +36,7 @@ class UnmovableError(Exception):
 
 
 class MoveGroup(NamedTuple):
-    """Volumes that must be on one node, because pods use them together."""
+    """Volumes that must be on one node, because pods use them together or they are colocated."""
 
     volumes: dict[str, CacheEntry]
     """The PersistentVolumes, by the name of their claim."""
@@ -59,14 +59,20 @@ def find_group(view: ClusterView, move: VolumeMove) -> MoveGroup:
     pods: dict[str, core.Pod] = {}
     queue = list(volumes)
     while queue:
-        for entry in view.by_index("pods", CLAIM, f"{namespace}/{queue.pop()}"):
+        claim = view.get(claims.CLAIMS, namespace, queue.pop())
+        assert claim is not None, "it has a movable volume"
+        linked = colocation.peers(claim.message.metadata.annotations)
+        for entry in view.by_index("pods", CLAIM, f"{namespace}/{claim.key.name}"):
             if entry.key.name in pods or readiness.pod_finished(entry.message):
                 continue
             pods[entry.key.name] = entry.message
-            for name in _builtin_claims_on(view, entry.message, node):
-                if name not in volumes:
-                    volumes[name] = _movable_volume(view, namespace, name)
-                    queue.append(name)
+            # This leaves out ephemeral claims, which end with the pod.
+            sources = (volume.volumeSource for volume in entry.message.spec.volumes)
+            linked += [source.persistentVolumeClaim.claimName for source in sources]
+        for name in _builtin_claims_on(view, namespace, linked, node):
+            if name not in volumes:
+                volumes[name] = _movable_volume(view, namespace, name)
+                queue.append(name)
         if len(volumes) > moves.VOLUMES_MAX:
             raise UnmovableError(
                 f"its pods use more than {moves.VOLUMES_MAX} built-in volumes, which is the most"
@@ -75,11 +81,12 @@ def find_group(view: ClusterView, move: VolumeMove) -> MoveGroup:
     return MoveGroup(volumes, [pods[name] for name in sorted(pods)], node)
 
 
-def _builtin_claims_on(view: ClusterView, pod: core.Pod, node: str) -> Iterable[str]:
-    """Yield a pod's claims with data on the node, except ephemeral ones, which end with the pod."""
-    for pod_volume in pod.spec.volumes:
-        name = pod_volume.volumeSource.persistentVolumeClaim.claimName
-        claim = view.get(claims.CLAIMS, pod.metadata.namespace, name)
+def _builtin_claims_on(
+    view: ClusterView, namespace: str, names: Iterable[str], node: str
+) -> Iterable[str]:
+    """Yield those of the claims that have their data on the node."""
+    for name in names:
+        claim = view.get(claims.CLAIMS, namespace, name)
         volume = view.get(claims.VOLUMES, "", claim.message.spec.volumeName) if claim else None
         if volume and claims.is_builtin(volume.message) and node_of(volume.message) == node:
             yield name
