@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple, Protocol
 
-from holdfast.api.objects import dependencies, readiness
+from holdfast.api.objects import completion, dependencies, readiness
 from holdfast.api.objects.dependencies import (
     DAEMON_SETS,
     DEPLOYMENTS,
@@ -138,6 +138,8 @@ def _is_rolling_out(resource: str, workload: Any) -> bool:
 
 def _has_started(resource: str, target: Any, lookup: DependencyLookup) -> bool:
     """Return whether a pod has started. During a rollout, only the new revision counts."""
+    if resource == DEPLOYMENTS and completion.has_completed(target):
+        return True
     pods = [target] if resource == PODS else lookup.pods(target)
     if resource not in (PODS, JOBS) and _is_rolling_out(resource, target):
         revision = dependencies.revision(target)

@@ -19,7 +19,7 @@ from holdfast.api import kinds, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import events, labels, last_good, readiness
-from holdfast.control.controllers import scale_down
+from holdfast.control.controllers import completed_replicas, scale_down
 from holdfast.control.controllers.ownership import PodOwner, pod_event_handler
 from holdfast.control.controllers.pod_tally import PodTally, ReplicaGroup, ReplicaState
 from holdfast.control.controllers.reconcile import (
@@ -95,6 +95,8 @@ class ReplicaSetController:
         replica_set: apps.ReplicaSet = entry.message
         owner = PodOwner(kinds.by_resource(self._resource), replica_set, self._source)
         groups = self._tally.groups_of(replica_set.metadata.uid)
+        if completed := completed_replicas.count_completion(view, entry, groups, now):
+            return completed
         selector = selectors.from_message(replica_set.spec.selector)
         counts = count_replicas(groups, replica_set, now)
         groups, departing = scale_down.split_off_replaced(groups)

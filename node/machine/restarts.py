@@ -8,6 +8,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects import completion
 from holdfast.api.objects.pods.restarts import RESTART_ALL, action
 from holdfast.node.machine.backoff import RetryBackoff, crash_delay
 from holdfast.node.machine.containers import (
@@ -48,6 +49,16 @@ def runs_again(record: ContainerRecord, pod: core.PodSpec, exit_code: int) -> bo
 def runs_once(record: ContainerRecord, pod: core.PodSpec) -> bool:
     """Return whether a container stays stopped if a run ends with an unknown exit code."""
     return not runs_again(record, pod, UNKNOWN_CODE)
+
+
+def completes(record: ContainerRecord, state: PodState, exit_code: int) -> bool:
+    """Return whether the exit of a running container ends it for good, whatever its policy is.
+
+    Do not call it for an exit that the agent did not witness, because a server that was stopped
+    with its machine may have exited with 0 too.
+    """
+    was_stopped = record.stopping is not None or state.suspend_grace_s is not None
+    return not (exit_code or was_stopped or record.init) and completion.may_complete(state.pod)
 
 
 def cannot_start_over(state: PodState) -> bool:

@@ -292,6 +292,7 @@ def _on_exited(state: PodState, event: events.ContainerExited, now: float, out: 
         out.append(RemoveContainer(record.ended.id))
     started_at = event.started_at or record.started_at
     suspended = state.suspend_grace_s is not None and record.stopping is not None
+    completes = restarts.completes(record, state, event.exit_code)
     restarts_with_all = state.restarting_all and record.target is None
     reason = RESTARTING_ALL if restarts_with_all and record.stopping else event.reason
     record.record_exit(
@@ -301,7 +302,7 @@ def _on_exited(state: PodState, event: events.ContainerExited, now: float, out: 
     )
     state.dirty = True
     is_ending = state.lifecycle is not PodLifecycle.LIVE or state.failure is not None
-    if is_ending or (record.sidecar and state.finished):
+    if is_ending or completes or (record.sidecar and state.finished):
         record.stage = ContainerStage.STOPPED
         return
     if restarts_with_all:

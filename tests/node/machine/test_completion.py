@@ -1,0 +1,44 @@
+"""Test that only its own successful exit ends a pod that may complete."""
+
+from __future__ import annotations
+
+import pytest
+
+from holdfast.node.machine import events
+from holdfast.runtime.interface import ContainerState
+from tests.node.machine.driver import PodDriver, pod
+from tests.node.machine.test_adoption import found, sandbox
+from tests.node.machine.test_at_most_once import restart_agent
+
+
+@pytest.fixture
+def driver():
+    message = pod()
+    message.metadata.annotations["holdfast.dev/may-complete"] = "true"
+    running = PodDriver(message)
+    running.run()
+    return running
+
+
+def test_a_successful_exit_is_final(driver):
+    assert "image main" not in driver.exited(code=0)
+    assert driver.status().phase == "Succeeded"
+    after = restart_agent(driver, [sandbox()], [found(state=ContainerState.EXITED)])
+    assert "image main" not in after.begin()
+    assert after.status().phase == "Succeeded"
+
+
+def test_a_failure_is_restarted(driver):
+    assert driver.exited(code=1) == ["image main"]
+
+
+def test_a_server_that_stops_with_its_node_has_not_completed(driver):
+    driver.send(events.NodeStopping(10))
+    driver.exited(code=0)
+    assert driver.status().phase == "Running"
+
+
+def test_an_exit_while_the_agent_was_away_is_no_completion(driver):
+    after = restart_agent(driver, [sandbox()], [found(state=ContainerState.EXITED)])
+    after.begin()
+    assert after.status().phase == "Running"
