@@ -9,16 +9,27 @@ import os
 import signal
 import time
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import click
 
 from holdfast.api import codec
+from holdfast.api.names import subdomain
 from holdfast.cli import session
 from holdfast.cli.commands import apply
-from holdfast.cli.compose import builds, conversion, inventory, loader, names, projects, status
-from holdfast.cli.compose.context import ConvertOptions
+from holdfast.cli.compose import (
+    builds,
+    conversion,
+    inventory,
+    loader,
+    names,
+    placement,
+    projects,
+    status,
+)
+from holdfast.cli.compose.context import ComposeConversion, ConvertOptions
 from holdfast.cli.compose.files import LocalFiles
 from holdfast.cli.compose.lifecycle import ProjectClient
 from holdfast.cli.compose.projects import ComposeProject
@@ -28,6 +39,22 @@ from holdfast.cli.waits import parse_duration, parse_timeout
 
 _SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _services = click.argument("services", metavar="[SERVICE...]", nargs=-1)
+
+
+def _node_name(text: str) -> str:
+    if subdomain(text):
+        raise ValueError(f'"{text}" is not the name of a node')
+    return text
+
+
+_bind_nodes = click.option(
+    "--bind-node",
+    "bind_nodes",
+    type=_node_name,
+    metavar="NODE",
+    multiple=True,
+    help="Node that has the files of the bind mounts that are not copied. May be repeated.",
+)
 
 
 @click.group("compose")
@@ -135,11 +162,21 @@ def config(services: tuple[str, ...], output: str, *, names_only: bool, quiet: b
     default="copy",
     help="Copy small bind mounts into ConfigMaps (the default), or mount the nodes' paths.",
 )
+@_bind_nodes
 @session.flags
-def convert(target: ClusterTarget, services: tuple[str, ...], bind_mounts: str) -> None:
+def convert(
+    target: ClusterTarget,
+    services: tuple[str, ...],
+    bind_mounts: str,
+    bind_nodes: Sequence[str] = (),
+) -> None:
     """Print the project as Kubernetes objects. This needs no cluster, and builds nothing."""
     project, warn = _load(), WarningPrinter().warn
     options = ConvertOptions(_namespace(target, project.name), shares_files=bind_mounts == "host")
+    if bind_nodes:
+        groups = placement.find_groups(ComposeConversion(project, options, LocalFiles()))
+        nodes = {name: bind_nodes for group in groups if group.paths for name in group.services}
+        options = replace(options, nodes=nodes)
     converted = conversion.convert(project, project.select(services), options, LocalFiles())
     for warning in (*converted.warnings, *conversion.portability_warnings(converted)):
         warn(warning)
@@ -178,6 +215,7 @@ def convert(target: ClusterTarget, services: tuple[str, ...], bind_mounts: str) 
     help="Copy small bind mounts into ConfigMaps, or mount the nodes' paths. The default is host if"
     " all nodes run on this machine.",
 )
+@_bind_nodes
 @session.flags
 def up(
     target: ClusterTarget, services: tuple[str, ...], *, detach: bool, no_deps: bool, **flags: Any
@@ -216,9 +254,13 @@ async def _attach(cluster: ProjectClient, project: ComposeProject, services: Seq
 
     shown = [name for name in services if project.services[name].get("attach", True)]
     printer = LogPrinter(cluster, shown, ComposeLogOptions())
-    all_jobs = all(conversion.is_job(project, name) for name in services)
+    may_end = all(
+        conversion.is_job(project, name)
+        or (name in shown and conversion.may_complete(project.services[name]))
+        for name in services
+    )
     labels = set(map(names.label_value, services))
-    following = asyncio.create_task(printer.follow(WarningPrinter().warn, until_finished=all_jobs))
+    following = asyncio.create_task(printer.follow(WarningPrinter().warn, until_finished=may_end))
     try:
         if not await _is_interrupted(asyncio.shield(following)):
             return

@@ -8,7 +8,8 @@ from __future__ import annotations
 import math
 import re
 
-from holdfast.api import times
+from holdfast.api import names, times
+from holdfast.api.objects.pods import probes
 from holdfast.cli.compose.context import PodDraft, Tree, compact
 from holdfast.cli.compose.projects import ComposeProject
 
@@ -18,7 +19,9 @@ SAFE_SYSCTLS = re.compile(
     r"|tcp_keepalive_(intvl|probes|time)|tcp_[rw]mem|tcp_syncookies)"
 )
 """The sysctls that nodes allow. A pod with any other one fails."""
-_NUMERIC_USER = re.compile(r"([0-9]{1,9}|root)(?::([0-9]{1,9}|root))?")
+_ID = "(?:1?[0-9]|20)?[0-9]{1,8}"
+_NUMERIC_USER = re.compile(rf"({_ID}|root)?(?::({_ID}|root)?)?")
+_COUNT_MAX = 2**31 - 1
 _SIGNALS = dict(
     zip(
         ("1", "2", "3", "9", "10", "12", "15", "28"),
@@ -26,6 +29,7 @@ _SIGNALS = dict(
         strict=True,
     )
 )
+_PLATFORM = re.compile(r"linux(?:/(\w+)(?:/[\w.]*)?)?|(amd64|arm64|x86_64|aarch64)", re.ASCII)
 _PULL_POLICIES = {"always": "Always", "never": "Never"}
 
 
@@ -43,7 +47,7 @@ def health_command(service: Tree) -> list[str]:
     """Return the command of a service's health check, or [] if it has none."""
     check = service.get("healthcheck", {})
     form, *words = check.get("test", ["NONE"])
-    if form == "NONE" or check.get("disable"):
+    if form == "NONE" or not words or check.get("disable"):
         return []
     return ["/bin/sh", "-c", " ".join(words)] if form == "CMD-SHELL" else words
 
@@ -61,18 +65,13 @@ def convert(pod: PodDraft) -> None:
         command, arguments = arguments, None
         if not command:
             pod.warn("entrypoint", "an empty one needs a command, so the image's is used")
-    variables = service.get("environment", {})
     pod.container |= compact(
         {
             **_image(pod),
             "command": [escape(word) for word in command or ()],
             "args": [escape(word) for word in arguments or ()],
             "workingDir": service.get("working_dir"),
-            "env": [
-                {"name": name, "value": escape(value)}
-                for name, value in sorted(variables.items())
-                if value is not None
-            ],
+            "env": _environment(pod),
             "resources": _resources(service),
             "readinessProbe": _probe(pod),
             "lifecycle": _lifecycle(pod),
@@ -97,6 +96,16 @@ def convert(pod: PodDraft) -> None:
     )
 
 
+def _environment(pod: PodDraft) -> list[Tree]:
+    entries = []
+    for name, value in sorted(pod.service.get("environment", {}).items()):
+        if names.env(name):
+            pod.warn("environment", f'"{name}" is ignored: a name must be ASCII text without "="')
+        elif value is not None:
+            entries.append({"name": name, "value": escape(value)})
+    return entries
+
+
 def _image(pod: PodDraft) -> Tree:
     built = pod.conversion.options.images.get(pod.name)
     policy = pod.service.get("pull_policy", "missing")
@@ -111,11 +120,11 @@ def _image(pod: PodDraft) -> Tree:
 
 
 def _platform(pod: PodDraft) -> Tree:
-    system, _, architecture = pod.service.get("platform", "linux").partition("/")
-    if system != "linux":
-        pod.warn("platform", "ignored: only Linux containers are supported")
+    match = _PLATFORM.fullmatch(pod.service.get("platform", "linux").lower())
+    if match is None:
+        pod.warn("platform", "ignored: it must be one Linux platform, such as linux/arm64")
         return {}
-    architecture = architecture.partition("/")[0]
+    architecture = match[1] or match[2]
     architecture = {"x86_64": "amd64", "aarch64": "arm64"}.get(architecture, architecture)
     return compact({"kubernetes.io/arch": architecture})
 
@@ -161,22 +170,23 @@ def _probe(pod: PodDraft) -> Tree:
         "exec": {"command": [escape(word) for word in command]},
         "periodSeconds": period_s,
         "timeoutSeconds": _seconds(check.get("timeout", "0")) or 30,
-        "failureThreshold": math.ceil(patience_s / period_s),
+        "failureThreshold": min(max(1, math.ceil(patience_s / period_s)), _COUNT_MAX),
     }
 
 
 def _lifecycle(pod: PodDraft) -> Tree:
     lifecycle: Tree = {}
     for key, field in (("post_start", "postStart"), ("pre_stop", "preStop")):
-        if hooks := pod.service.get(key):
+        if hooks := [hook for hook in pod.service.get(key, ()) if hook.get("command")]:
             lifecycle[field] = {"exec": {"command": hooks[0]["command"]}}
             if len(hooks) > 1:
                 pod.warn(key, "only the first hook runs")
     if signal := pod.service.get("stop_signal", "").upper().removeprefix("SIG"):
-        if signal.isdigit() and signal not in _SIGNALS:
-            pod.warn("stop_signal", "ignored: give the signal by name")
+        signal = f"SIG{_SIGNALS.get(signal, signal)}"
+        if signal not in probes.SIGNALS:
+            pod.warn("stop_signal", "ignored: give the name of a signal, such as SIGINT")
         else:
-            lifecycle["stopSignal"] = f"SIG{_SIGNALS.get(signal, signal)}"
+            lifecycle["stopSignal"] = signal
             pod.spec["os"] = {"name": "linux"}
     return lifecycle
 
@@ -203,7 +213,7 @@ def _security_context(pod: PodDraft) -> Tree:
         pod.warn("user", f'ignored, so the image\'s user runs: only `up` can look up "{user}"')
     is_privileged = service.get("privileged") or "SYS_ADMIN" in capabilities["add"]
     for option in service.get("security_opt", ()):
-        match re.split("[:=]", option, maxsplit=1):
+        match re.split("[:=] *", option.strip(), maxsplit=1):
             case ["no-new-privileges"] | ["no-new-privileges", "true"] if not is_privileged:
                 context["allowPrivilegeEscalation"] = False
             case ["no-new-privileges", "false"]:
@@ -212,6 +222,8 @@ def _security_context(pod: PodDraft) -> Tree:
                 context["seccompProfile"] = {"type": "Unconfined"}
             case ["apparmor", "unconfined"]:
                 context["appArmorProfile"] = {"type": "Unconfined"}
+            case ["apparmor", "" | "docker-default"]:
+                pass
             case ["apparmor", profile]:
                 context["appArmorProfile"] = {"type": "Localhost", "localhostProfile": profile}
             case _:
@@ -222,7 +234,7 @@ def _security_context(pod: PodDraft) -> Tree:
 def _pod_security_context(pod: PodDraft) -> Tree:
     groups, sysctls = [], []
     for group in pod.service.get("group_add", ()):
-        if re.fullmatch("[0-9]{1,9}", group):
+        if re.fullmatch(_ID, group):
             groups.append(int(group))
         else:
             pod.warn("group_add", f'"{group}" is ignored: give the group by number')
@@ -231,7 +243,9 @@ def _pod_security_context(pod: PodDraft) -> Tree:
         # Docker lets any user listen on a low port, and images rely on that.
         requested.setdefault("net.ipv4.ip_unprivileged_port_start", "0")
     for name, value in sorted(requested.items()):
-        if SAFE_SYSCTLS.fullmatch(name):
+        if pod.service.get("network_mode" if name.startswith("net.") else "ipc") == "host":
+            pod.warn("sysctls", f"{name} is ignored: it would change the node")
+        elif SAFE_SYSCTLS.fullmatch(name):
             sysctls.append({"name": name, "value": value})
         else:
             pod.warn("sysctls", f"{name} is ignored: nodes allow only the safe sysctls")

@@ -5,7 +5,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -32,6 +32,10 @@ class ConvertOptions:
     """The "UID:GID" of each service whose `user` is a name that was looked up in its image."""
     claim_sizes: Mapping[str, str] = field(default_factory=dict)
     """The requested storage of each claim that the project already has."""
+    nodes: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """The nodes that have the files of a service, for those that cannot run on any other."""
+    servers: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """The image and command of each Deployment that is always restarted and has not needed it."""
 
 
 @dataclass(slots=True)
@@ -46,6 +50,8 @@ class ComposeConversion:
     warnings: list[str] = field(default_factory=list)
     """One sentence for each key or value that is not honored."""
     _origins: dict[tuple[str, str], str] = field(default_factory=dict)
+    services: Sequence[str] = ()
+    """The services that become workloads."""
 
     def warn(self, key: str, reason: str) -> None:
         """Record that a key, such as "services.db.init", is not honored as written."""
@@ -102,6 +108,7 @@ def compact(tree: Tree) -> Tree:
 
 _API_VERSIONS = {
     "Deployment": "apps/v1",
+    "Ingress": "networking.k8s.io/v1",
     "Job": "batch/v1",
     "NetworkPolicy": "networking.k8s.io/v1",
 }

@@ -12,13 +12,15 @@ import json
 import re
 from collections.abc import Sequence
 
-from holdfast.api.objects import dns_service
+from holdfast.api.names import qualified
+from holdfast.api.objects import completion, dns_service
 from holdfast.api.objects.dependencies import DEPENDS_ON
-from holdfast.cli.compose import containers, names, networks, support, volumes
+from holdfast.cli.compose import containers, names, networks, placement, support, volumes
 from holdfast.cli.compose.context import ComposeConversion, ConvertOptions, PodDraft, Tree, compact
 from holdfast.cli.compose.errors import invalid
 from holdfast.cli.compose.loader import ProjectFiles
 from holdfast.cli.compose.projects import ComposeProject
+from holdfast.cli.compose.traefik import ingresses, proxy
 
 RELOAD_ANNOTATION = "reloader.stakater.com/auto"
 """Rolls a workload when its configuration changes: built into Holdfast, an add-on to Kubernetes."""
@@ -30,14 +32,12 @@ KINDS = (
     "Service",
     "Job",
     "Deployment",
+    "Ingress",
 )
 """The kinds of a project's objects, in the order in which they are applied."""
 JOB_ATTEMPTS_MAX = 1_000_000
 """The backoff limit that stands for Compose's unlimited restarts."""
 _PRIVATE_VARIABLE = re.compile(r"(PASS|SECRET|TOKEN|KEY|_PW)(?!.*_FILE$)", re.IGNORECASE)
-_ANNOTATION_KEY = re.compile(
-    r"([a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([\w.-]{0,61}[A-Za-z0-9])?", re.ASCII
-)
 
 
 def convert(
@@ -45,18 +45,25 @@ def convert(
 ) -> ComposeConversion:
     """Convert the selected services. Raises ApiError for what cannot become an object at all."""
     conversion = ComposeConversion(project, options, files)
+    selected = conversion.services = proxy.leave_out(conversion, selected)
     support.report_ignored_keys(conversion, project.subset(selected))
     for name in selected:
         service = project.services[name]
         if "provider" in service:
             raise invalid(f"{project.source}: services.{name}.provider", "it needs Docker's plugin")
-        replicas = service.get("scale", service.get("deploy", {}).get("replicas", 1))
+        if service.get("use_api_socket"):
+            key = f"{project.source}: services.{name}.use_api_socket"
+            raise invalid(key, f"Docker's socket {support.DOCKER_SOCKET}")
+        replicas = project.replicas(name)
         pod = PodDraft(conversion, name, service, replicas, labels=conversion.labels(name))
         pod.container["name"] = names.object_name(name)
         containers.convert(pod)
         networks.convert(pod)
         volumes.convert(pod)
+        placement.tie_to_nodes(pod)
         _add_workload(pod, selected)
+    placement.colocate_claims(conversion)
+    ingresses.convert(conversion)
     conversion.objects = dict(
         sorted(conversion.objects.items(), key=lambda item: (KINDS.index(item[0][0]), item[0][1]))
     )
@@ -65,7 +72,7 @@ def convert(
 
 def portability_warnings(conversion: ComposeConversion) -> list[str]:
     """Return what you must know before you store the objects, or apply them to Kubernetes."""
-    warnings = []
+    warnings = placement.portability_warnings(conversion)
     if secrets := [name for kind, name in conversion.objects if kind == "Secret"]:
         warnings.append(
             f"the output contains secrets, which are only encoded: {', '.join(secrets)}"
@@ -92,6 +99,17 @@ def is_job(project: ComposeProject, name: str) -> bool:
         == "service_completed_successfully"
         for other in project.services.values()
     )
+
+
+def may_complete(service: Tree) -> bool:
+    """Return whether a service that is no Job stays stopped once it has exited with 0.
+
+    Without a restart policy, it does unless ports, routes or a health check show it to be a server.
+    """
+    if condition := _restart_policy(service)[1]:
+        return condition in ("no", "on-failure")
+    has_ports = service.keys() & {"ports", "expose"}
+    return not (has_ports or containers.health_command(service) or proxy.labels_of(service))
 
 
 def _add_workload(pod: PodDraft, selected: Sequence[str]) -> None:
@@ -124,11 +142,9 @@ def _add_workload(pod: PodDraft, selected: Sequence[str]) -> None:
 def _annotations(pod: PodDraft, key: str, labels: dict[str, str]) -> dict[str, str]:
     """Return Docker labels as annotations, which unlike Kubernetes' labels can hold any text."""
     for name in labels:
-        if name.startswith("traefik."):
-            pod.warn(key, "Traefik does not see labels on a cluster; write an Ingress")
-        elif not _ANNOTATION_KEY.fullmatch(name):
+        if qualified(name) and not name.startswith("traefik."):
             pod.warn(key, f'"{name}" is ignored: it is not a valid annotation name')
-    return {name: value for name, value in labels.items() if _ANNOTATION_KEY.fullmatch(name)}
+    return {name: value for name, value in labels.items() if not qualified(name)}
 
 
 def _restart_policy(service: Tree) -> tuple[str, str, int | None]:
@@ -144,9 +160,15 @@ def _restart_policy(service: Tree) -> tuple[str, str, int | None]:
 
 def _deployment_spec(pod: PodDraft, template: Tree) -> Tree:
     key, condition, restarts = _restart_policy(pod.service)
-    if condition in ("no", "on-failure") or restarts:
-        reason = "the service is always restarted; to run it once, set deploy.mode: replicated-job"
-        pod.warn(key, reason)
+    if condition == "no" or restarts:
+        hint = "to limit its runs, set deploy.mode: replicated-job"
+        pod.warn(key, f"the service is always restarted if it fails; {hint}")
+    container = pod.container
+    process = [container["image"], *container.get("command", ()), *container.get("args", ())]
+    # Annotating a running server would replace its pod, and lose what it keeps outside volumes.
+    is_running_server = pod.conversion.options.servers.get(container["name"]) == process
+    if may_complete(pod.service) and not is_running_server:
+        template["metadata"].setdefault("annotations", {})[completion.MAY_COMPLETE] = "true"
     order = pod.service.get("deploy", {}).get("update_config", {}).get("order")
     if order == "start-first" and pod.is_exclusive:
         pod.warn("deploy.update_config.order", "ignored: two pods would share a port or a volume")
@@ -179,7 +201,7 @@ def _dependencies(pod: PodDraft, selected: Sequence[str]) -> list[str]:
         if name not in selected:
             continue
         other, condition = project.services[name], dependency["condition"]
-        if other.get("scale", other.get("deploy", {}).get("replicas")) == 0:
+        if not project.replicas(name):
             continue
         kind = "job" if is_job(project, name) else "deployment"
         is_checked = kind == "deployment" and containers.health_command(other)

@@ -9,6 +9,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import base64
 import math
 from dataclasses import dataclass, field
 from typing import Any
@@ -17,7 +18,7 @@ import yaml
 
 from holdfast.api import codec
 from holdfast.api.codec import yaml_scalars
-from holdfast.cli.compose.errors import invalid
+from holdfast.cli.compose.errors import invalid, located
 
 DEPTH_MAX = 64
 """The limit on nesting with aliases expanded, which also ends an alias that contains itself."""
@@ -35,12 +36,18 @@ class ComposeDocument:
     """The keys whose earlier values are discarded before this document is merged."""
 
 
+class _NodeLoader(yaml.CSafeLoader):
+    """Gives text without a tag one of its own, so that an explicit `!!str` can be recognized."""
+
+    DEFAULT_SCALAR_TAG = "tag:yaml.org,2002:plain"
+
+
 def parse(data: bytes) -> list[ComposeDocument]:
     """Return the documents of a file. Raises ApiError, with the line, for invalid YAML."""
     text = codec.decode_text(data)
     codec.check_yaml_limits(data)
     try:
-        nodes = list(yaml.compose_all(text, Loader=yaml.CSafeLoader))
+        nodes = list(yaml.compose_all(text, Loader=_NodeLoader))
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line if error.problem_mark else 0
         source_line = "".join(text.split("\n")[line : line + 1])
@@ -114,7 +121,10 @@ class _TreeBuilder:
 
 def _scalar(node: yaml.ScalarNode) -> Any:
     text: str = node.value
-    value = text if node.style else yaml_scalars.resolve(text)
+    if node.tag.endswith(":binary"):
+        with located(_line(node)):
+            return base64.b64decode(text).decode()
+    value = text if node.style or node.tag.endswith(":str") else yaml_scalars.resolve(text)
     if isinstance(value, bool) and text.lower() not in ("true", "false"):
         return text
     return text if isinstance(value, float) and not math.isfinite(value) else value

@@ -10,6 +10,7 @@ import re
 from collections.abc import Collection, Sequence
 from typing import Any, NamedTuple
 
+from holdfast.api.objects import completion
 from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.cli.compose import names, status
 from holdfast.cli.compose.context import Tree
@@ -24,6 +25,7 @@ RESOURCES = {
     "Service": "services",
     "Job": "jobs.batch",
     "Deployment": "deployments.apps",
+    "Ingress": "ingresses.networking.k8s.io",
 }
 CLAIM = "PersistentVolumeClaim"
 _REVISION = "deployment.kubernetes.io/revision"
@@ -56,6 +58,25 @@ def claim_sizes(objects: Sequence[ProjectObject]) -> dict[str, str]:
     claims = (item for item in objects if item.kind == CLAIM)
     requests = {item.name: item.message.spec.resources.requests for item in claims}
     return {name: amounts.get("storage").string for name, amounts in requests.items()}
+
+
+def servers(objects: Sequence[ProjectObject], pods: Sequence[Any]) -> dict[str, list[str]]:
+    """Return the value of `ConvertOptions.servers`."""
+    repeating = {
+        status.service_of(pod)
+        for pod in pods
+        for container in pod.status.containerStatuses
+        if container.lastState.terminated.reason == "Completed"
+        and (container.restartCount > 1 or not container.state.HasField("running"))
+    }
+    serving = set(map(status.service_of, pods)) - repeating
+    return {
+        item.name: [container.image, *container.command, *container.args]
+        for item in objects
+        if item.kind == "Deployment" and item.service in serving
+        if not completion.may_complete(item.message.spec.template)
+        for container in item.message.spec.template.spec.containers[:1]
+    }
 
 
 def stop_order(objects: Sequence[ProjectObject]) -> list[list[ProjectObject]]:
@@ -139,7 +160,7 @@ def spared(
 def replaced(live: Sequence[ProjectObject], objects: Sequence[Tree]) -> list[ProjectObject]:
     """Return the workloads that must go before `objects` are applied.
 
-    A Job is immutable, and a finished one runs again, as Compose starts an exited container again.
+    A Job is immutable. A finished service runs again, as Compose starts an exited container again.
     A service can also change between a Job and a Deployment. Finally, a patch identifies ports by
     their number alone, so it cannot change a list in which a number occurs twice.
     """
@@ -149,7 +170,9 @@ def replaced(live: Sequence[ProjectObject], objects: Sequence[Tree]) -> list[Pro
 
     def is_outdated(item: ProjectObject, tree: Tree) -> bool:
         if "Job" not in (item.kind, tree["kind"]):
-            return _has_unpatchable_ports(item.message, tree)
+            return completion.has_completed(item.message) or _has_unpatchable_ports(
+                item.message, tree
+            )
         digest = tree["metadata"].get("annotations", {}).get(names.DIGEST_ANNOTATION)
         return digest != item.message.metadata.annotations.get(names.DIGEST_ANNOTATION) or any(
             condition.type in ("Complete", "Failed") and condition.status == "True"

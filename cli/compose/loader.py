@@ -296,7 +296,7 @@ class _Loader:
             raise invalid(key, f'"{path}" is not a local file; download it first')
         if path.startswith("/"):
             return path
-        return _absolute(directory, self._home + path[1:] if path.startswith("~") else path)
+        return _absolute(directory, f"{self._home}/{path[1:]}" if path.startswith("~") else path)
 
     def _resolve_variables(self, service: dict[str, Any], environment: Mapping[str, str]) -> None:
         """Replace `env_file` by its variables, and give variables without a value the shell's."""
@@ -310,7 +310,8 @@ class _Loader:
             if entry.get("required", True) or self._files.is_file(entry["path"]):
                 with located("env_file"):
                     visible = {**assigned, **known, **environment}
-                    assigned |= self._env_file(entry["path"], visible, is_raw="format" in entry)
+                    is_raw = bool(entry.get("format"))
+                    assigned |= self._env_file(entry["path"], visible, is_raw=is_raw)
         service["environment"] = assigned | own
         labels: dict[str, str] = {}
         for path in service.get("label_file", ()):

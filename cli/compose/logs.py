@@ -77,7 +77,7 @@ class LogPrinter:
                         tasks[run] = asyncio.create_task(self._print(runs[run], follow=True))
                 for pod in filter(status.start_failure, pods):
                     warn(f"{status.service_of(pod)} cannot start: {status.start_failure(pod)}")
-                if until_finished and pods and all(map(status.has_finished, pods)):
+                if until_finished and pods and await self._have_finished(pods):
                     await asyncio.gather(*tasks.values())
                     return
                 await asyncio.sleep(2 * POLL_S)
@@ -85,6 +85,14 @@ class LogPrinter:
             for task in tasks.values():
                 task.cancel()
             await asyncio.gather(*tasks.values(), return_exceptions=True)
+
+    async def _have_finished(self, pods: Sequence[Any]) -> bool:
+        """Return whether the pods have ended, and none of the services is about to get another."""
+        return all(map(status.has_finished, pods)) and not any(
+            deployment.spec.replicas
+            for deployment in await self._project.labelled("deployments.apps")
+            if self._services is None or status.service_of(deployment) in self._services
+        )
 
     async def _pods(self) -> list[Any]:
         pods = await self._project.pods()

@@ -52,6 +52,8 @@ def merge(base: Any, override: Any, path: KeyPath = ()) -> Any:
     if isinstance(override, list):
         identity = _IDENTITIES.get(in_service, _as_text)
         entries = [*base, *override] if isinstance(base, list) else override
+        if in_service in (("post_start",), ("pre_stop",)):
+            return copy.deepcopy(entries)
         return copy.deepcopy(list({identity(entry): entry for entry in entries}.values()))
     return base if override is None else override
 

@@ -9,10 +9,13 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import re
+from collections.abc import Callable, Iterable
 
+from holdfast.api.names import ip, search_domain, subdomain
 from holdfast.api.objects import dns_service
 from holdfast.cli.compose import names, short_forms
 from holdfast.cli.compose.context import ComposeConversion, PodDraft, Tree, compact
+from holdfast.cli.compose.errors import invalid
 
 _DNS_EGRESS = {
     "to": [
@@ -91,22 +94,33 @@ def _add_names(pod: PodDraft) -> None:
         own["metadata"]["annotations"] = {dns_service.ALIASES_ANNOTATION: ",".join(irregular)}
 
 
+def _valid(
+    pod: PodDraft, key: str, values: Iterable[str], check: Callable[[str], str]
+) -> list[str]:
+    """Return the values in lower case, and warn about those for which `check` has an error."""
+    errors = {value.lower(): check(value.lower()) for value in values if value not in ("", ".")}
+    for value in filter(errors.get, errors):
+        pod.warn(key, f'"{value}" is ignored: it is not a valid name or address in a pod')
+    return [value for value, error in errors.items() if not error]
+
+
 def _set_resolver(pod: PodDraft) -> None:
     service = pod.service
     aliases: dict[str, list[str]] = {}
     for entry in service.get("extra_hosts", ()):
-        host, _, address = entry.partition("=")
-        try:
-            aliases.setdefault(short_forms.address(address), []).append(host.lower())
-        except ValueError:
+        hosts, _, address = map(str.strip, entry.partition("="))
+        if ip(address):
             pod.warn("extra_hosts", f'"{entry}" is ignored: give an IP address, such as a node\'s')
-    if servers := service.get("dns", []):
+            continue
+        for host in _valid(pod, "extra_hosts", hosts.removesuffix(".").split(), subdomain):
+            aliases.setdefault(address, []).append(host)
+    if servers := _valid(pod, "dns", service.get("dns", ()), ip):
         pod.warn("dns", "the cluster's DNS is asked first, and then at most two of these servers")
     options = [option.partition(":") for option in service.get("dns_opt", ())]
     resolver = {
         "nameservers": servers[:2],
-        "searches": [domain for domain in service.get("dns_search", ()) if domain != "."],
-        "options": [compact({"name": name, "value": value}) for name, _, value in options],
+        "searches": _valid(pod, "dns_search", service.get("dns_search", ()), search_domain),
+        "options": [compact({"name": name, "value": value}) for name, _, value in options if name],
     }
     host_aliases = [{"ip": address, "hostnames": hosts} for address, hosts in aliases.items()]
     pod.spec |= compact({"hostAliases": host_aliases, "dnsConfig": compact(resolver)})
@@ -115,17 +129,19 @@ def _set_resolver(pod: PodDraft) -> None:
 def _publish(pod: PodDraft) -> list[Tree]:
     """Publish a service's ports, and return those that other machines may connect to."""
     container_ports, node_ports, public = [], {}, {}
+    taken: dict[tuple[str, str], set[int]] = {}
     for port in pod.service.get("ports", ()):
         target, protocol, host_ip = (
             port["target"],
-            port["protocol"].upper(),
+            port.get("protocol", "tcp").upper(),
             port.get("host_ip", ""),
         )
         choices = short_forms.port_range(port.get("published", "0"))
         is_local = host_ip.startswith("127.") or host_ip == "::1"
         if choices[0] and (len(choices) == 1 or pod.replicas <= 1):
             host_ip = "" if host_ip == short_forms.ALL_ADDRESSES else host_ip
-            mapping = {"containerPort": target, "hostPort": choices[0], "hostIP": host_ip}
+            number = _take_port(pod, choices, taken.setdefault((host_ip, protocol), set()))
+            mapping = {"containerPort": target, "hostPort": number, "hostIP": host_ip}
             container_ports.append(compact(mapping | {"protocol": protocol}))
             if pod.replicas > 1:
                 pod.warn("ports", f"each replica needs its own node for port {choices[0]}")
@@ -148,6 +164,16 @@ def _publish(pod: PodDraft) -> list[Tree]:
         name = names.object_name(pod.name, "published")
         pod.conversion.add(f"services.{pod.name}.ports", "Service", name, {"spec": spec}, pod.name)
     return [*public.values()]
+
+
+def _take_port(pod: PodDraft, choices: range, taken: set[int]) -> int:
+    """Return the first host port of a range that is not in `taken`, and add it."""
+    number = next((number for number in choices if number not in taken), None)
+    if number is None:
+        key = f"{pod.conversion.project.source}: services.{pod.name}.ports"
+        raise invalid(key, f"the host port {choices[0]} is published twice")
+    taken.add(number)
+    return number
 
 
 def _isolate(pod: PodDraft, public_ports: list[Tree]) -> None:

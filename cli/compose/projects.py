@@ -73,6 +73,11 @@ class ComposeProject:
         services: dict[str, Any] = self.model["services"]
         return services
 
+    def replicas(self, name: str) -> int:
+        """Return the number of containers of a service."""
+        service = self.services[name]
+        return int(service.get("scale", service.get("deploy", {}).get("replicas", 1)))
+
     def select(self, names: Sequence[str] = (), *, with_dependencies: bool = True) -> list[str]:
         """Return the named services and their dependencies, or all those of the active profiles.
 

@@ -11,13 +11,12 @@ from __future__ import annotations
 
 import difflib
 import json
-import math
 import posixpath
 import re
 from collections.abc import Callable, Mapping
+from ctypes import c_float
 from typing import Any
 
-from holdfast.api import times
 from holdfast.cli.compose import short_forms
 from holdfast.cli.compose.errors import invalid
 
@@ -73,9 +72,18 @@ def _parse_count(text: str) -> int:
 
 
 def _parse_number(text: str) -> float:
-    if not re.fullmatch(r"[0-9]*\.?[0-9]+", text) or not math.isfinite(float(text)):
+    """Parse a number into the shortest decimal that has the same 32 bits, which Compose keeps."""
+    if not re.fullmatch(short_forms.NUMBER, text) or float(text) >= 2**31:
         raise ValueError(f'must be a number such as 0.5, not "{text}"')
-    return float(text)
+    stored = c_float(float(text)).value
+    rounded = (float(f"{stored:.{digits}g}") for digits in range(1, 10))
+    return next(number for number in rounded if c_float(number).value == stored)
+
+
+def _parse_protocol(text: str) -> str:
+    if text.lower() not in ("", "tcp", "udp", "sctp"):
+        raise ValueError(f'must be one of tcp, udp, sctp, not "{text}"')
+    return text
 
 
 def _mode(value: Any, path: str) -> str:
@@ -90,8 +98,8 @@ _boolean = _scalar(_parse_boolean)
 _integer = _scalar(_parse_integer)
 _count = _scalar(_parse_count)
 _number = _scalar(_parse_number)
-_size = _scalar(lambda text: str(short_forms.size_bytes(text)))
-_duration = _scalar(lambda text: times.duration_text(times.parse_duration(text)))
+_size = _scalar(lambda text: str(short_forms.size_bytes(text) or ""))
+_duration = _scalar(short_forms.duration)
 
 
 def _anything(value: Any, _path: str) -> Any:
@@ -182,8 +190,6 @@ def _assignments(value: Any, path: str) -> dict[str, str | None]:
         value = {name: text if equals else None for name, equals, text in parts}
     if not isinstance(value, dict):
         raise invalid(path, "must be a mapping, or a list of NAME=VALUE")
-    if "" in value:
-        raise invalid(path, "has an entry without a name")
     return {name: _or_null(_text)(item, f"{path}.{name}") for name, item in value.items()}
 
 
@@ -198,7 +204,7 @@ def _command(value: Any, path: str) -> Any:
 
 def _health_test(value: Any, path: str) -> list[str]:
     words: list[str] = ["CMD-SHELL", value] if isinstance(value, str) else _texts(value, path)
-    if words and words[0] != "NONE" and (words[0] not in ("CMD", "CMD-SHELL") or not words[1:]):
+    if words and words[0] != "NONE" and words[0] not in ("CMD", "CMD-SHELL"):
         raise invalid(path, "must be NONE, or CMD or CMD-SHELL followed by a command")
     return words
 
@@ -212,8 +218,8 @@ def _extra_hosts(value: Any, path: str) -> list[str]:
         ]
     entries = []
     for entry in _texts(value, path):
-        host, _, addresses = entry.partition("=" if "=" in entry else ":")
-        if not host or not addresses:
+        host, separator, addresses = entry.partition("=" if "=" in entry else ":")
+        if not host or not separator:
             raise invalid(path, f'"{entry}" is not HOST=ADDRESS')
         entries += [f"{host}={address.strip('[]')}" for address in addresses.split(",")]
     return entries
@@ -235,7 +241,7 @@ _PORT = _struct(
         "host_ip": _scalar(lambda text: text and short_forms.address(text)),
         "target": _scalar(_target_port),
         "published": _scalar(_published),
-        "protocol": _one_of("tcp", "udp", "sctp"),
+        "protocol": _scalar(_parse_protocol),
     },
     required=("target",),
 )
@@ -260,7 +266,7 @@ def _ports(value: Any, path: str) -> list[dict[str, Any]]:
 
 def _ulimit(value: Any, path: str) -> Any:
     both = _struct(_fields(_integer, "soft hard"))
-    return (both if isinstance(value, dict) else _integer)(value, path)
+    return (both if isinstance(value, dict) else _integer)(value, path) or {}
 
 
 def _resource(fields: Mapping[str, Parser]) -> Parser:
@@ -278,7 +284,7 @@ def _resource(fields: Mapping[str, Parser]) -> Parser:
 _MOUNT = _struct(
     {
         **_fields(_text, "source consistency"),
-        "target": _scalar(lambda text: text and posixpath.normpath(text)),
+        "target": _scalar(lambda text: text and posixpath.normpath(text).replace("//", "/")),
         "type": _one_of("bind", "volume", "tmpfs", "cluster", "npipe", "image"),
         "read_only": _boolean,
         "bind": _struct(
@@ -319,7 +325,9 @@ _BUILD = _struct(
 )
 _UPDATE = _struct(
     {
-        **_fields(_duration, "delay monitor"),
+        **_fields(
+            _scalar(lambda text: short_forms.duration(text).removeprefix("0s")), "delay monitor"
+        ),
         **_fields(_text, "failure_action order"),
         "parallelism": _count,
         "max_failure_ratio": _number,
@@ -328,7 +336,7 @@ _UPDATE = _struct(
 _DEVICE_REQUEST = _struct(
     {
         **_fields(_texts, "capabilities device_ids"),
-        "count": _scalar(lambda text: -1 if text == "all" else _parse_integer(text)),
+        "count": _scalar(lambda text: -1 if text.lower() == "all" else _parse_integer(text)),
         "driver": _text,
         "options": _labels,
     }
@@ -372,7 +380,6 @@ _HOOKS = _list(
             "privileged": _boolean,
             "environment": _assignments,
         },
-        required=("command",),
     )
 )
 _ATTACHMENT = _struct(
@@ -399,7 +406,7 @@ SERVICE_KEYS: dict[str, Parser] = {
     **_fields(_text, "pull_refresh_after stop_signal umask user userns_mode uts working_dir"),
     **_fields(_texts, "cap_add cap_drop device_cgroup_rules dns_opt expose external_links links"),
     **_fields(_texts, "group_add profiles security_opt volumes_from"),
-    **_fields(_list(_text, or_single=True), "dns dns_search label_file tmpfs"),
+    **_fields(_list(_text, or_single=True), "dns_search label_file tmpfs"),
     **_fields(_boolean, "attach init oom_kill_disable privileged read_only stdin_open tty"),
     **_fields(_boolean, "use_api_socket"),
     **_fields(_integer, "cpu_count cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares"),
@@ -410,7 +417,7 @@ SERVICE_KEYS: dict[str, Parser] = {
     **_fields(_command, "command entrypoint"),
     **_fields(_FILE_MOUNTS, "configs secrets"),
     **_fields(_HOOKS, "post_start pre_stop"),
-    **_fields(_anything, "blkio_config credential_spec develop gpus models pre_start provider"),
+    **_fields(_anything, "blkio_config credential_spec develop models pre_start provider"),
     "build": _BUILD,
     "depends_on": _named(_DEPENDENCY, listed_as={"condition": "service_started", "required": True}),
     "deploy": _DEPLOY,
@@ -421,9 +428,11 @@ SERVICE_KEYS: dict[str, Parser] = {
             short=short_forms.device,
         )
     ),
+    "dns": lambda value, path: [*filter(None, _list(_text, or_single=True)(value, path))],
+    "gpus": lambda value, _path: [{"count": -1}] if value == "all" else value,
     "env_file": _list(
         _struct(
-            {"path": _text, "format": _one_of("raw"), "required": _boolean},
+            {"path": _text, "format": _one_of("raw", ""), "required": _boolean},
             required=("path",),
             short=lambda text: {"path": text},
         ),
@@ -438,7 +447,7 @@ SERVICE_KEYS: dict[str, Parser] = {
         {
             **_fields(_duration, "interval timeout start_period start_interval"),
             "test": _health_test,
-            "retries": _count,
+            "retries": _integer,
             "disable": _boolean,
         }
     ),

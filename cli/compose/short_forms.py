@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import ipaddress
 import re
-import shlex
 from typing import Any
+
+from holdfast.api import times
 
 ALL_ADDRESSES = "0.0.0.0"  # noqa: S104
 PORTS_MAX = 1024
@@ -18,7 +19,16 @@ PORTS_MAX = 1024
 _PORT = re.compile(r"(?:(?:(.*):)?([^:]*):)?([^:/]+)(?:/(\w*))?")
 _RANGE = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?", re.ASCII)
 _PROPAGATIONS = ("private", "rprivate", "shared", "rshared", "slave", "rslave")
-_SIZE = re.compile(r"(\d{1,20}(?:\.\d+)?) ?([kmgtp]?)(?:i?b)?", re.ASCII | re.IGNORECASE)
+_WORD_PART = re.compile(
+    r"""'[^']*' | "(?:[^"\\]|\\.)*+" | `(?:[^`\\]|\\.)*+` | \$\((?:[^()\\]|\\.)*+\)
+    | \\. | [^ \t\r\n'"\\;&|<>]""",
+    re.DOTALL | re.VERBOSE,
+)
+_WORD = re.compile(rf"[ \t\r\n]*((?:{_WORD_PART.pattern})++)", _WORD_PART.flags)
+_ESCAPES = {"n": "\n", "t": "\t"}
+NUMBER = r"\+?(?:[0-9]{1,20}(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][-+]?[0-9]{1,2})?"
+"""The pattern of a number that is not negative."""
+_SIZE = re.compile(rf"({NUMBER}) ?([kmgtp]?)(?:i?b)?", re.ASCII | re.IGNORECASE)
 
 
 def port_range(text: str) -> range:
@@ -39,7 +49,7 @@ def ports(text: str) -> list[dict[str, Any]]:
     if len(targets) > PORTS_MAX:
         raise ValueError(f'"{target}" has more than {PORTS_MAX} ports')
     host_ports = [published]
-    if len(targets) > 1:
+    if len(targets) > 1 or (published and len(port_range(published)) == 1):
         host_ports = [*map(str, port_range(published))] if published else [""] * len(targets)
     if len(host_ports) != len(targets):
         raise ValueError(f'the two ranges of "{text}" differ in length')
@@ -62,12 +72,12 @@ def address(text: str) -> str:
 def volume(text: str) -> dict[str, Any]:
     """Expand `[SOURCE:]TARGET[:OPTIONS]`."""
     parts = text.split(":")
-    if re.match(r"[A-Za-z]:\\", text):
+    if re.match(r"[A-Za-z]:(\\|/[^:]*:/)|\\\\", text):
         raise ValueError(f'"{text}" has a Windows path; use a path relative to the project')
     if len(parts) > 3 or not all(parts):
         raise ValueError(f'"{text}" is not a mount such as ./data:/data:ro')
     if len(parts) == 1:
-        return {"type": "volume", "target": text, "volume": {}}
+        return {"type": "volume", "target": text} | ({"volume": {}} if text[2:] else {})
     mount_type = "bind" if parts[0][0] in "./~" else "volume"
     mount: dict[str, Any] = {"type": mount_type, "source": parts[0], "target": parts[1]}
     mount[mount_type] = {}
@@ -91,23 +101,37 @@ def device(text: str) -> dict[str, Any]:
 
 
 def command(text: str) -> list[str]:
-    """Split a command into words. As in Compose, it ends at an unquoted shell operator."""
-    unquoted = re.match(r"""(?:[^'"\\;&|<>]|\\.|'[^']*'|"(?:[^"\\]|\\.)*")*""", text, re.DOTALL)
-    assert unquoted is not None
-    if text.startswith(("'", '"', "\\"), unquoted.end()):
+    """Split a command into words. As in Compose, it ends at an unquoted shell operator.
+
+    No shell runs it, so backticks and `$(...)` stay as they are, but keep their spaces in one word.
+    """
+    words, offset = [], 0
+    while match := _WORD.match(text, offset):
+        words.append(_WORD_PART.sub(_unquote, match[1]))
+        offset = match.end()
+    if text.startswith(">", offset) and words and re.fullmatch("[0-9]+", words[-1]):
+        words.pop()  # It is the file descriptor of a redirection.
+    if text[offset:].lstrip(" \t\r\n")[:1] not in ";&|<>":
         raise ValueError("the command has an unclosed quote, or ends in a backslash")
-    # Compose drops a backslash in double quotes before any character, and shlex before only two.
-    words = re.sub(
-        r"""\\.|'[^']*'|"((?:[^"\\]|\\.)*)\"""",
-        lambda match: match[0] if match[1] is None else shlex.quote(_without_escapes(match[1])),
-        unquoted[0],
-        flags=re.DOTALL,
-    )
-    return shlex.split(words)
+    return words
 
 
-def _without_escapes(text: str) -> str:
-    return re.sub(r"\\(.)", r"\1", text, flags=re.DOTALL)
+def _unquote(part: re.Match[str]) -> str:
+    text = part[0]
+    if text[0] not in '"\\':
+        return text[1:-1] if text[0] == "'" else text
+    text = text[1:-1] if text[0] == '"' else text
+    return re.sub(r"(?s)\\(.)", lambda match: _ESCAPES.get(match[1], match[1]), text)
+
+
+def duration(text: str) -> str:
+    """Return a duration in Go's form. Compose also accepts days and weeks."""
+
+    def in_hours(match: re.Match[str]) -> str:
+        return f"{float(match[1]) * (24 if match[2] == 'd' else 168):f}h"
+
+    hours = re.sub(r"(?<![0-9.])([0-9]+(?:\.[0-9]*)?|\.[0-9]+)([dw])(?![a-z])", in_hours, text)
+    return times.duration_text(times.parse_duration(hours))
 
 
 def size_bytes(text: str) -> int:

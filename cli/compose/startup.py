@@ -20,6 +20,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.cli.apply.runner import ApplyOptions, run_apply
 from holdfast.cli.commands import image
 from holdfast.cli.compose import builds, containers, conversion, inventory, names, status, volumes
+from holdfast.cli.compose.bind_nodes import BindNodes
 from holdfast.cli.compose.context import ComposeConversion, ConvertOptions, Tree
 from holdfast.cli.compose.errors import invalid
 from holdfast.cli.compose.files import LocalFiles
@@ -54,6 +55,7 @@ class UpOptions:
     wait: bool
     timeout_s: float | None
     remove_orphans: bool
+    bind_nodes: Sequence[str] = ()
 
 
 class ProjectStartup:
@@ -82,11 +84,16 @@ class ProjectStartup:
             self._nodes = (await self._client.list("nodes")).objects
         live = await cluster.objects()
         target = ConvertOptions(cluster.namespace, self._shares_files(), TOOLS_IMAGE)
-        target = replace(target, claim_sizes=inventory.claim_sizes(live))
-        await self._check_ownership(_manifests(self._convert(target)))
+        servers = inventory.servers(live, await cluster.pods())
+        target = replace(target, claim_sizes=inventory.claim_sizes(live), servers=servers)
+        draft = self._convert(target)
+        await self._check_ownership(_manifests(draft))
+        self._check_nodes("--bind-node", options.bind_nodes)
         target = replace(target, images=await self._images(live))
         await self._create_namespace()
-        target = replace(target, users=await self._users(target))
+        target = replace(
+            target, users=await self._users(target), nodes=await self._bind_nodes(draft)
+        )
         converted = self._convert(target)
         for warning in converted.warnings:
             self._warn(warning)
@@ -138,8 +145,34 @@ class ProjectStartup:
         """Return whether to mount this machine's paths, which needs all nodes to run on it."""
         if self._options.bind_mounts != "auto":
             return self._options.bind_mounts == "host"
-        boot_ids = {node.status.nodeInfo.bootID for node in self._nodes}
-        return BOOT_ID.exists() and boot_ids == {BOOT_ID.read_text().strip()}
+        return self._is_one_machine()
+
+    def _is_one_machine(self) -> bool:
+        return 0 < len(self._nodes) == len(self._local_nodes())
+
+    def _local_nodes(self) -> list[str]:
+        boot_id = BOOT_ID.read_text().strip() if BOOT_ID.exists() else None
+        return sorted(n.metadata.name for n in self._nodes if n.status.nodeInfo.bootID == boot_id)
+
+    def _check_nodes(self, key: str, nodes: Sequence[str]) -> None:
+        """Raise ApiError if it is certain that none of the nodes exists."""
+        if nodes and self._nodes and not any(n.metadata.name in nodes for n in self._nodes):
+            hint = "name the node that has the files with --bind-node"
+            raise invalid(key, f'there is no node "{nodes[0]}"; {hint}')
+
+    async def _bind_nodes(self, draft: ComposeConversion) -> dict[str, Sequence[str]]:
+        """Return the nodes of the services that bind mounts tie to some."""
+        requested, local = self._options.bind_nodes, self._local_nodes()
+        is_one_machine = draft.options.shares_files and self._is_one_machine()
+        chooser = BindNodes(self._cluster, draft, requested, local, is_one_machine)
+        chosen = await chooser.choose()
+        for name in sorted(chosen.keys() & draft.services):
+            key, listed = f"services.{name}.volumes", " or ".join(chosen[name])
+            self._check_nodes(key, chosen[name])
+            if not requested:
+                hint = "if the files are on another node, pass --bind-node"
+                self._warn(f"{key}: a bind mount keeps the service on {listed}; {hint}")
+        return chosen
 
     async def _check_ownership(self, manifests: Sequence[ObjectManifest]) -> None:
         existing = await lookups.get_existing(self._client, (item.key for item in manifests))

@@ -14,8 +14,8 @@ from typing import Any
 from holdfast.cli.compose.context import ComposeConversion
 
 DOCKER_SOCKET = (
-    "is not mounted. Docker's socket gives root access to the machine, and Docker does not know"
-    " this cluster's containers. Use the program's Kubernetes mode with a service account"
+    "cannot be mounted, because it gives root access to the machine and Docker does not know this"
+    " cluster's containers; remove the mount, or leave the service out by giving it a profile"
 )
 
 
@@ -78,7 +78,6 @@ _REASONS = {
     "logging": "the node keeps the logs, which `holdfast compose logs` prints",
     "runtime": "the container runs with the node's default runtime",
     "ulimits": "containers inherit the limits of the node's runtime",
-    "use_api_socket": f"the socket {DOCKER_SOCKET}",
     "volumes_from": "mount the same named volume in both services",
 }
 

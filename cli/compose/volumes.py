@@ -19,7 +19,8 @@ from holdfast.cli.compose.loader import COPY_BYTES_MAX, BoundFile
 CLAIM_SIZE = "1Gi"
 """The size of a new volume without `driver_opts.size`."""
 TOOLS_DIRECTORY = "/.compose/tools"
-_ENGINE_SOCKETS = ("docker.sock", "podman.sock", "containerd.sock")
+_SHARED_MEMORY = "/dev/shm"  # noqa: S108
+_ENGINE_SOCKETS = ("docker.sock", "docker.sock.raw", "podman.sock", "containerd.sock")
 _PRIVATE_PATH = re.compile(r"\.(env|key)\b|secret|passw|credential|token", re.IGNORECASE)
 _PROPAGATIONS = {"shared": "Bidirectional", "slave": "HostToContainer"}
 # The arguments are pairs of a directory in the image and the volume that will hide it. The marker
@@ -45,18 +46,20 @@ done
 
 def convert(pod: PodDraft) -> None:
     """Add the volumes and mounts of a service, and the objects that they refer to."""
-    _mount_volumes(pod)
-    for entry in pod.service.get("tmpfs", ()):
+    if filled := mount_volumes(pod):
+        _fill_from_image(pod, filled)
+    for entry in filter(None, pod.service.get("tmpfs", ())):
         _mount_tmpfs(pod, entry)
     if "shm_size" in pod.service:
-        _mount_memory(pod, "/dev/shm", pod.service["shm_size"])  # noqa: S108
+        _mount_memory(pod, _SHARED_MEMORY, pod.service["shm_size"])
     for mount in pod.service.get("secrets", ()):
         _mount_file(pod, "secrets", mount)
     for mount in pod.service.get("configs", ()):
         _mount_file(pod, "configs", mount)
 
 
-def _mount_volumes(pod: PodDraft) -> None:
+def mount_volumes(pod: PodDraft) -> list[Tree]:
+    """Add a service's `volumes`, and return the mounts that its image fills."""
     filled = []
     for mount in pod.service.get("volumes", ()):
         if not posixpath.isabs(mount["target"]):
@@ -76,8 +79,12 @@ def _mount_volumes(pod: PodDraft) -> None:
                 _mount(pod, source, mount["target"], subPath=mount.get("image", {}).get("subpath"))
             case other:
                 pod.warn("volumes", f"{mount['target']} is not mounted: it has the type {other}")
-    if filled:
-        _fill_from_image(pod, filled)
+    return filled
+
+
+def is_engine_socket(path: str) -> bool:
+    """Return whether a path is the socket of Docker or of another container engine."""
+    return posixpath.basename(posixpath.normpath(path)) in _ENGINE_SOCKETS
 
 
 def tools_container(image: str) -> Tree:
@@ -99,12 +106,20 @@ def _mount(pod: PodDraft, source: Tree, target: str, **options: object) -> Tree:
     if all(volume["name"] != name for volume in volumes):
         volumes.append({"name": name, **source})
     mount = compact({"name": name, "mountPath": target, **options})
-    pod.container.setdefault("volumeMounts", []).append(mount)
+    earlier = pod.container.get("volumeMounts", [])
+    kept = [other for other in earlier if other["mountPath"] != target]
+    if len(kept) < len(earlier) and mount not in earlier:
+        pod.warn("volumes", f"{target} has several mounts, and only one of them is used")
+    pod.container["volumeMounts"] = [*kept, mount]
     return mount
 
 
 def _mount_memory(pod: PodDraft, target: str, size: str | None) -> None:
-    _mount(pod, {"emptyDir": compact({"medium": "Memory", "sizeLimit": size})}, target)
+    if any(mount["mountPath"] == target for mount in pod.container.get("volumeMounts", ())):
+        pod.warn("volumes", f"{target} has a mount already, so it gets no tmpfs")
+        return
+    limit = None if size in ("0", "-1") else size
+    _mount(pod, {"emptyDir": compact({"medium": "Memory", "sizeLimit": limit})}, target)
 
 
 def _mount_tmpfs(pod: PodDraft, entry: str) -> None:
@@ -211,9 +226,9 @@ def _mount_bind(pod: PodDraft, mount: Tree) -> None:
     conversion, source = pod.conversion, posixpath.normpath(mount["source"])
     mount, target = mount | {"source": source}, mount["target"]
     is_read_only, bind = mount.get("read_only"), mount.get("bind", {})
-    if posixpath.basename(source) in _ENGINE_SOCKETS:
-        pod.warn("volumes", f"{source} {support.DOCKER_SOCKET}")
-        return
+    if is_engine_socket(source):
+        key = f"{conversion.project.source}: services.{pod.name}.volumes"
+        raise invalid(key, f"{source} {support.DOCKER_SOCKET}")
     creates = bind.get("create_host_path", True) and not conversion.files.is_file(source)
     if not conversion.options.shares_files:
         is_inside = f"{source}/".startswith(conversion.project.directory.rstrip("/") + "/")

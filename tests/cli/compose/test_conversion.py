@@ -119,9 +119,28 @@ def test_what_is_not_honored_is_named(tmp_path: Path, service: Any, expected: st
 @pytest.mark.parametrize("shares_files", [False, True])
 def test_the_docker_socket_is_never_mounted(tmp_path: Path, *, shares_files: bool) -> None:
     service = {"volumes": ["/var/run/docker.sock:/sock"]}
-    converted = _convert_service(tmp_path, service, shares_files=shares_files)
-    assert "volumes" not in _pod(converted)
-    assert "root access" in converted.warnings[0]
+    with pytest.raises(ApiError, match=r"web\.volumes: /var/run/docker\.sock cannot be mounted"):
+        _convert_service(tmp_path, service, shares_files=shares_files)
+    with pytest.raises(ApiError, match=r"web\.use_api_socket: Docker's socket cannot be mounted"):
+        _convert_service(tmp_path, {"use_api_socket": True}, shares_files=shares_files)
+
+
+@pytest.mark.parametrize(
+    ("service", "may_complete"),
+    [
+        ({}, True),
+        ({"restart": "no", "ports": [80]}, True),
+        ({"restart": "on-failure"}, True),
+        ({"restart": "unless-stopped"}, False),
+        ({"deploy": {"restart_policy": {}}}, False),
+        ({"expose": [80]}, False),
+        ({"healthcheck": {"test": "true"}}, False),
+    ],
+)
+def test_a_server_never_completes(tmp_path: Path, service: Any, *, may_complete: bool) -> None:
+    template = _convert_service(tmp_path, service).objects["Deployment", "web"]["spec"]["template"]
+    annotations = template["metadata"].get("annotations", {})
+    assert ("holdfast.dev/may-complete" in annotations) == may_complete
 
 
 @pytest.mark.parametrize(

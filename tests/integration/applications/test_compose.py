@@ -233,6 +233,22 @@ def test_networks_isolate_services(lab: Cluster, tmp_path: Path) -> None:
     stack.compose("down", "-v")
 
 
+def test_the_gateway_serves_the_routes_of_traefik(lab: Cluster, tmp_path: Path) -> None:
+    stack = _stack(lab, tmp_path, "signposts")
+    stack.compose("up", "--wait")
+    service = ("service/holdfast-ingress", "-n", "kube-system")
+    address = lab.holdfast("get", *service, "-o", "jsonpath={.spec.clusterIP}").strip()
+    curl = ("curl", "-s", "--noproxy", "*", "-m", "10", "--connect-to", f"::{address}:")
+    pages = {
+        "http://town.test/here": "town /here",
+        "http://town.test/maps/here": "maps /here",
+        "http://town.test/maps/old/here": "archive /maps/old/here",
+        "http://old.test/here": "archive /here",
+    }
+    until(lambda: lab.attempt(*curl, *pages).stdout.splitlines() == [*pages.values()], "pages", 60)
+    assert stack.compose("down").count("ingress/") == len(pages)
+
+
 def test_jobs_names_volumes_and_an_attached_up(lab: Cluster, tmp_path: Path) -> None:
     stack = Stack(lab, tmp_path / "own")
     stack.directory.mkdir()
