@@ -1,6 +1,6 @@
 """Build the components of a control node and run them.
 
-This and `workers.main` are the only modules in `control` that read the clock or draw random
+Only this module and the entry points of child processes in `control` read the clock or draw random
 numbers; the components receive both from here.
 
 Startup order: join the cluster (if asked to), open the CA, load the store and the cache, listen for
@@ -382,7 +382,11 @@ class ControlNode:
             drivers=SessionCsiCaller(core.streams),
             operation_agents=OperationAgents(core.streams, self._auditor),
             volume_agents=RelayingAgents(
-                VolumeTaskCaller(core.streams), self.cache, config.restic_dir, time.time
+                VolumeTaskCaller(core.streams),
+                self.cache,
+                config.restic_dir,
+                time.time,
+                secrets.token_bytes,
             ),
             federation=core.federation,
             streams=core.streams,

@@ -52,7 +52,6 @@ class RepositoryLink:
             data = bytearray()
             while len(data) < framing.PREFIX_BYTES + framing.length_of(data):
                 data += (await read()).data
+            del data[: framing.PREFIX_BYTES]
             if not reply.done():
-                reply.set_result(
-                    RepositoryReply.FromString(memoryview(data)[framing.PREFIX_BYTES :])
-                )
+                reply.set_result(RepositoryReply.FromString(bytes(data)))

@@ -6,6 +6,7 @@ import contextlib
 import os
 import sys
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 
 from holdfast.api.restic import ResticError, framing
@@ -23,7 +24,7 @@ def main() -> None:
         return
     try:
         requests = map(RepositoryRequest.FromString, messages)
-        server.serve(RelayOrder.FromString(order), requests, _send)
+        server.serve(RelayOrder.FromString(order), requests, _send, lambda: datetime.now(UTC))
     except ResticError as error:
         with contextlib.suppress(ConnectionError):
             _send(

@@ -20,8 +20,15 @@ class RelayingAgents:
     """Implements `VolumeAgents`. `work_dir` is restic's, and `clock` returns Unix seconds."""
 
     def __init__(
-        self, caller: VolumeTaskCaller, cache: Cache, work_dir: Path, clock: Callable[[], float]
+        self,
+        caller: VolumeTaskCaller,
+        cache: Cache,
+        work_dir: Path,
+        clock: Callable[[], float],
+        random_bytes: Callable[[int], bytes],
     ) -> None:
+        """`random_bytes` generates passwords, so it must be a secure source."""
+        self._random_bytes = random_bytes
         self._caller = caller
         self._cache = cache
         self._work_dir = work_dir
@@ -38,7 +45,9 @@ class RelayingAgents:
         await preload("holdfast.control.backups.relay.transfers")
         from holdfast.control.backups.relay.transfers import RelayedTransfers
 
-        self._transfers = self._transfers or RelayedTransfers(self._caller, self._work_dir)
+        self._transfers = self._transfers or RelayedTransfers(
+            self._caller, self._work_dir, self._random_bytes
+        )
         return await self._transfers.run(node, task, on_progress)
 
     async def cancel(self, node: str, task_id: str) -> None:

@@ -6,9 +6,8 @@ import contextlib
 import os
 import socket
 import threading
-import time
-from collections.abc import Iterator
-from datetime import UTC, datetime
+from collections.abc import Callable, Iterator
+from datetime import datetime
 
 from holdfast.api.restic import ResticCause, ResticError
 from holdfast.control.backups.relay.files import RepositoryFiles
@@ -21,7 +20,8 @@ SETTLE_S = 0.2
 class SharedRepositoryLock:
     """The methods raise ResticError or OSError."""
 
-    def __init__(self, files: RepositoryFiles) -> None:
+    def __init__(self, files: RepositoryFiles, clock: Callable[[], datetime]) -> None:
+        self._clock = clock
         self._files = files
         self._name = ""
         self._renewing = threading.RLock()
@@ -35,7 +35,7 @@ class SharedRepositoryLock:
         renewal = threading.Thread(target=self._renew)
         renewal.start()
         try:
-            time.sleep(SETTLE_S)
+            self._released.wait(SETTLE_S)
             self._require_no_exclusive_lock()
             yield
         finally:
@@ -54,7 +54,7 @@ class SharedRepositoryLock:
 
     def _create(self) -> str:
         holder = {"hostname": socket.gethostname(), "username": "holdfast", "pid": os.getpid()}
-        return self._files.save("locks", {"time": datetime.now(UTC), "exclusive": False, **holder})
+        return self._files.save("locks", {"time": self._clock(), "exclusive": False, **holder})
 
     def _renew(self) -> None:
         while not self._released.wait(RENEW_S):

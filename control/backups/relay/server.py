@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Iterable
+from datetime import datetime
 from pathlib import Path
 
 from google.protobuf.message import DecodeError
@@ -26,12 +27,17 @@ from holdfast.control.backups.relay.view import TaskRepository
 Send = Callable[[RelayOutput], None]
 
 
-def serve(order: RelayOrder, requests: Iterable[RepositoryRequest], send: Send) -> None:
+def serve(
+    order: RelayOrder,
+    requests: Iterable[RepositoryRequest],
+    send: Send,
+    clock: Callable[[], datetime],
+) -> None:
     """Answer requests until they end or one fails. Raises ResticError."""
     url = layout.task_access(order.task).url
     try:
         with contextlib.ExitStack() as cleanup:
-            view, uploads = _open(order, cleanup, send)
+            view, uploads = _open(order, cleanup, send, clock)
             for request in requests:
                 for frame in framing.frames(_answer(request, view, uploads, send)):
                     send(RelayOutput(frame=frame))
@@ -43,7 +49,7 @@ def serve(order: RelayOrder, requests: Iterable[RepositoryRequest], send: Send) 
 
 
 def _open(
-    order: RelayOrder, cleanup: contextlib.ExitStack, send: Send
+    order: RelayOrder, cleanup: contextlib.ExitStack, send: Send, clock: Callable[[], datetime]
 ) -> tuple[TaskRepository, TaskUploads | None]:
     task, password, access = order.task, order.node_password, layout.task_access(order.task)
     files = RepositoryFiles(_connect(access), access, order.master_key)
@@ -51,12 +57,12 @@ def _open(
     if task.HasField("restore"):
         snapshots = [task.restore.snapshot]
         return TaskRepository(BlobReader(files), password, snapshots, is_restore=True), None
-    lock = SharedRepositoryLock(files)
+    lock = SharedRepositoryLock(files, clock)
     cleanup.enter_context(lock.held())
     reader = BlobReader(files)
     parents = [volume.parent for volume in task.backup.volumes if volume.parent]
     view = TaskRepository(reader, password, parents, is_restore=False)
-    return view, TaskUploads(task.backup, view, BlobWriter(reader, lock))
+    return view, TaskUploads(task.backup, view, BlobWriter(reader, lock), clock)
 
 
 def _connect(access: RepositoryAccess) -> RepositoryBackend:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import posixpath
-import secrets
 import select
 import socket
 import subprocess
@@ -67,7 +67,7 @@ class SftpBackend:
     def save(self, path: str, data: bytes) -> None:
         """See `RepositoryBackend.save`."""
         target = f"{self._root}/{path}"
-        temporary = f"{target}-tmp-{secrets.token_hex(8)}"
+        temporary = f"{target}-tmp-{os.getpid()}"
         with self._session():
             with contextlib.suppress(OSError):  # It usually exists.
                 self._client.mkdir(posixpath.dirname(target), 0o700)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hmac
-import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -30,7 +29,10 @@ CANCEL_S = 15.0
 class RelayedTransfers:
     """The relayed tasks of one control node. `work_dir` is restic's."""
 
-    def __init__(self, caller: VolumeTaskCaller, work_dir: Path) -> None:
+    def __init__(
+        self, caller: VolumeTaskCaller, work_dir: Path, random_bytes: Callable[[int], bytes]
+    ) -> None:
+        self._random_bytes = random_bytes
         self._caller = caller
         self._work_dir = work_dir
         self._slots = asyncio.Semaphore(RELAYS_MAX)
@@ -53,7 +55,7 @@ class RelayedTransfers:
     async def _attempt(
         self, node: str, task: VolumeTask, on_progress: OnProgress | None
     ) -> VolumeTaskUpdate:
-        order = RelayOrder(task=task, node_password=_node_password(node, task))
+        order = RelayOrder(task=task, node_password=_node_password(node, task, self._random_bytes))
         access, saved = layout.task_access(task), list[RelayOutput.Saved]()
 
         async def serve(
@@ -95,13 +97,13 @@ async def _requests(first: bytes, read: Callable[[], Awaitable[bytes]]) -> Async
         yield await read()
 
 
-def _node_password(node: str, task: VolumeTask) -> str:
+def _node_password(node: str, task: VolumeTask, random_bytes: Callable[[int], bytes]) -> str:
     """Return the password for a task. The node starts the task again if its password changes.
 
     A backup must start again with each relay process, which alone knows what the node has sent.
     """
     if task.HasField("backup"):
-        return secrets.token_hex(32)
+        return random_bytes(32).hex()
     subject = f"{node} {task.id} {task.restore.snapshot}".encode()
     return hmac.digest(task.restore.repository.password.encode(), subject, "sha256").hex()
 

@@ -6,8 +6,8 @@ that earlier backups need, and a false tree could refer to the data of another c
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from datetime import UTC, datetime
+from collections.abc import Callable, Sequence
+from datetime import datetime
 from typing import TYPE_CHECKING
 
 from holdfast.api.restic.repository import DATA
@@ -29,11 +29,16 @@ class TaskUploads:
     """The writes of one backup task."""
 
     def __init__(
-        self, request: VolumeBackup, view: TaskRepository, writer: blobs.BlobWriter
+        self,
+        request: VolumeBackup,
+        view: TaskRepository,
+        writer: blobs.BlobWriter,
+        clock: Callable[[], datetime],
     ) -> None:
         self._request = request
         self._view = view
         self._writer = writer
+        self._clock = clock
         self._received: dict[BlobHandle, Sequence[BlobHandle]] = {}
         """The blobs that the node has sent, with those that each refers to."""
         self._kept_bytes = self._added_bytes = 0
@@ -74,7 +79,7 @@ class TaskUploads:
             raise ValueError(f"it has more than {SNAPSHOTS_PER_VOLUME_MAX} snapshots per claim")
         self._require_complete(root)
         snapshot = {
-            "time": datetime.now(UTC),
+            "time": self._clock(),
             "tree": root.id.hex(),
             "paths": [f"/{DATA}"],
             "hostname": claim,

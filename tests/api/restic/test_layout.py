@@ -91,3 +91,10 @@ def test_a_node_cannot_test_guesses_of_the_password_with_a_fast_hash():
     # Existing repositories depend on this derivation.
     key = hashlib.scrypt(b"secret", salt=b"holdfast volumes", n=1 << 14, r=8, p=1, dklen=32)
     assert derived == hmac.new(key, b"volumes/shop", "sha256").hexdigest()
+
+
+def test_a_session_token_is_passed_on() -> None:
+    keys = ("password", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")
+    data = dict.fromkeys(keys, b"value")
+    assert "AWS_SESSION_TOKEN" in layout.objects_access("s3:host/b", data).credentials
+    assert "control character" in layout.secret_problem("s3:host/b", data | {keys[-1]: b"a\nb"})

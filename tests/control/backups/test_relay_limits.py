@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import shutil
 from collections.abc import Iterable, Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +30,7 @@ from tests.control.backups.backup_objects import REPOSITORY, write
 from tests.control.backups.restic_files import create_repository
 from tests.control.controllers.world import World
 
+NOW = datetime(2030, 1, 1, tzinfo=UTC)
 KEY = encoding.ResticKey(hashlib.sha512(b"task").digest())
 
 
@@ -79,7 +81,9 @@ class Relay:
         return VolumeTask(restore={"repository": self.access, "snapshot": self.mine})
 
     def serve(self, task: VolumeTask, requests: Iterable[RepositoryRequest]) -> None:
-        server.serve(RelayOrder(task=task, node_password="task"), requests, self.outputs.append)
+        server.serve(
+            RelayOrder(task=task, node_password="task"), requests, self.outputs.append, lambda: NOW
+        )
 
     @property
     def reply(self) -> RepositoryReply:

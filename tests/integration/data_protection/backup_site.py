@@ -80,7 +80,9 @@ class BackupSite:
         self.breaks: list[int] = []
         """After how many frames the next streams break."""
         self.ahead_s = 0.0
-        self.agents = RelayingAgents(VolumeTaskCaller(self), world.cache, self.work_dir, self.now)
+        self.agents = RelayingAgents(
+            VolumeTaskCaller(self), world.cache, self.work_dir, self.now, world.rng.randbytes
+        )
 
     def now(self) -> float:
         return time.time() + self.ahead_s
