@@ -40,10 +40,10 @@ def path_of(handle: int) -> Path:
 
 def attribute_names(handle: int) -> list[bytes]:
     """Return the names of a file's extended attributes."""
+    names = []
     with _ignoring(errno.ENOTSUP):
         names = os.listxattr(path_of(handle))
-        return [os.fsencode(name) for name in names if not name.startswith(_OWN_ATTRIBUTES)]
-    return []
+    return [os.fsencode(name) for name in names if not name.startswith(_OWN_ATTRIBUTES)]
 
 
 def read_metadata(handle: int) -> FileMetadata:
