@@ -10,6 +10,7 @@ import re
 from collections.abc import Collection, Sequence
 from typing import Any, NamedTuple
 
+from holdfast.api import kinds
 from holdfast.api.objects import completion
 from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.cli.compose import names, status
@@ -46,6 +47,11 @@ class ProjectObject(NamedTuple):
     def service(self) -> str:
         """Return the service's label value, or "" if services share the object."""
         return status.service_of(self.message)
+
+    @property
+    def may_hold_data(self) -> bool:
+        """Return whether the object's kind declares that it holds data."""
+        return kinds.by_resource(RESOURCES[self.kind]).held_data is not None
 
     @property
     def is_workload(self) -> bool:
@@ -127,7 +133,7 @@ def removable(
         item
         for item in candidates
         if (
-            item.kind != CLAIM
+            not item.may_hold_data
             or (volumes and (whole_project or item.service or _is_used(item, leaving)))
         )
         and (item.service in services if item.service else not _is_used(item, templates))

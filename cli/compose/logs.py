@@ -51,7 +51,7 @@ class LogPrinter:
         self._project = project
         self._services = None if services is None else set(map(names.label_value, services))
         self._options = options
-        self._output = terminal.ThreadedWriter(sys.stdout)
+        self._output = terminal.LogWriter(sys.stdout)
         self._counts: Counter[str] = Counter()
         self._titles: dict[str, str] = {}  # By pod UID, such as "web-1".
         self._broken_at: dict[tuple[str, int], float] = {}
