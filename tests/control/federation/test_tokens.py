@@ -59,3 +59,13 @@ def test_a_cluster_that_was_replaced_by_its_restore_is_no_member() -> None:
 def test_rejected_tokens(changes: dict[str, Any], expected: str) -> None:
     with pytest.raises(ApiError, match=expected):
         _verifier().identify(_token(**changes))
+
+
+def test_an_open_stream_depends_on_the_membership_and_not_on_the_expiry() -> None:
+    world, (local, caller, *_) = World(), clusters.stored("eu")
+    expired = _token(now=NOW - 3600)
+    world.add(federation.RESOURCE, local)
+    with pytest.raises(ApiError, match="not in this cluster's list"):
+        _verifier().check_membership(expired, world)
+    world.add(federation.RESOURCE, caller)
+    _verifier().check_membership(expired, world)
