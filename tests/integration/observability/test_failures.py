@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from playwright.sync_api import expect
+from playwright.sync_api import Page, expect
 
 from tests.integration.observability import failures
 from tests.integration.observability.failures import FAILURES, NAMESPACE, EverydayFailure
@@ -54,14 +54,22 @@ def test_each_root_cause_is_listed_once_and_the_lost_node_first(lab: Cluster) ->
     assert next(iter(failures.listed_causes(lab))) == f"node/{failures.LOST_NODE}"
 
 
+def _is_shown(page: Page, failure: EverydayFailure) -> bool:
+    name = page.get_by_role("link", name=failure.subject.partition("/")[2], exact=True)
+    header = page.locator(".problem-header").filter(has=name)
+    return all(header.filter(has_text=text).count() == 1 for text in failure.cause)
+
+
 def test_the_first_page_of_the_dashboard_names_each_root_cause(lab: Cluster) -> None:
     with chromium(lab) as browser, browser_tab(browser) as tab:
         tab.open(lab.holdfast("dashboard").partition("#")[2].strip())
-        for failure in FAILURES:
-            name = tab.page.get_by_role("link", name=failure.subject.partition("/")[2], exact=True)
-            header = tab.page.locator(".problem-header").filter(has=name)
-            for text in failure.cause:
-                expect(header.filter(has_text=text), failure.title).to_have_count(1)
+        missing, deadline = [*FAILURES], time.monotonic() + failures.WAIT_S
+        while missing:  # The list has two pages, and a restart can move a problem between them.
+            assert time.monotonic() < deadline, [failure.title for failure in missing]
+            for button in ("Next", "Previous"):
+                tab.page.get_by_role("button", name=button, exact=True).click()
+                time.sleep(failures.POLL_S)
+                missing = [failure for failure in missing if not _is_shown(tab.page, failure)]
         tab.inspect("failures")
         tab.page.get_by_role("link", name="migrate", exact=True).first.click()
         expect(tab.page.get_by_text("table 42 is missing").first).to_be_visible()
