@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import kinds
-from holdfast.api.objects import readiness
+from holdfast.api.objects import completion, readiness
 from holdfast.api.objects.storage.claims import CLAIMS
 from holdfast.control.planning.event_history import latest_warnings
 
@@ -108,7 +108,8 @@ def _scaled_to_zero(_view: ClusterView, message: Any) -> Iterator[str]:
 
 
 def _deployment(view: ClusterView, message: Any) -> Iterator[str]:
-    yield from _scaled_to_zero(view, message)
+    if not completion.has_completed(message):
+        yield from _scaled_to_zero(view, message)
     if message.spec.paused:
         yield "its rollout is paused: `holdfast rollout resume` continues it"
 

@@ -109,6 +109,7 @@ def test_a_one_shot_service_runs_once_for_each_up(project: EditorProject) -> Non
     project.write(seed={"command": ["true"]}, server={"depends_on": ["seed"]})
     project.up("--wait")
     assert project.column("State") == {"seed": "exited", "server": "running"}
+    assert "scaled to 0" not in cluster.attempt("why", "deployment/seed").out
     first = project.column("Name")
     project.compose("up", "seed")  # It returns when the service has exited.
     assert project.column("Name")["seed"] != first["seed"]
