@@ -8,7 +8,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.control.cache import served_kinds
+import holdfast.control.cache.served_kinds as served_kinds
 from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis.context import NAMED_MAX, Diagnosis, DiagnosisContext
 
