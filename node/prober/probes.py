@@ -47,8 +47,8 @@ async def run_probe(
             return await _probe_http(handler.httpGet, container, ip, timeout_s, connector)
         if handler.HasField("tcpSocket"):
             return await _probe_tcp(handler.tcpSocket, container, ip, timeout_s, connector)
-    except ContainerRuntimeError as failure:
-        return None, failure.message
+    except ContainerRuntimeError as error:
+        return None, error.message
     if handler.HasField("grpc"):
         address = _host_port(ip, handler.grpc.port)
         failure = await grpc_health.check(address, handler.grpc.service, timeout_s)
