@@ -115,8 +115,11 @@ def _processes(directory: Path) -> list[psutil.Process]:
         for pid in command("ip", "netns", "pids", name).split()
     }
     processes: dict[int, psutil.Process] = {}
-    for process in psutil.process_iter(["cmdline"]):
-        mentions_dir = any(str(directory) in word for word in process.info["cmdline"] or ())
+    for process in psutil.process_iter(["cmdline", "cwd", "name"]):
+        # HAProxy runs in its own directory, and its command line has only relative paths.
+        is_haproxy = process.info["name"] == "haproxy"
+        words = [process.info["cwd"] or ""] if is_haproxy else process.info["cmdline"] or ()
+        mentions_dir = any(str(directory) in word for word in words)
         if mentions_dir or process.pid in netns_pids:
             with contextlib.suppress(psutil.NoSuchProcess):
                 children = {child.pid: child for child in process.children(recursive=True)}

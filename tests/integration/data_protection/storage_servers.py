@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import shutil
 import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -12,11 +11,10 @@ from typing import NamedTuple
 
 from minio.credentials import AssumeRoleProvider
 
+from tests.clients import conda
 from tests.integration.store.etcd_servers import free_ports
 from tests.machines.light.waiting import until
 
-SEAWEEDFS = Path("/opt/seaweedfs")
-"""The conda-forge environment with SeaweedFS, which Debian does not package."""
 S3_CREDENTIALS = {"AWS_ACCESS_KEY_ID": b"tester", "AWS_SECRET_ACCESS_KEY": b"s3-secret-of-the-test"}
 START_S = 120
 _ROLE = "arn:aws:iam::role/backup"
@@ -72,7 +70,7 @@ def s3_server(
     flags = [f"-{part}.port{kind}" for part in parts for kind in ("", ".grpc")]
     ports = dict(zip(flags, free_ports(len(flags)), strict=True))
     argv = [
-        *(*launcher, _weed(), "server", "-s3", f"-dir={directory}", f"-ip={address}"),
+        *(*launcher, conda.program("weed"), "server", "-s3", f"-dir={directory}", f"-ip={address}"),
         *(f"{flag}={port}" for flag, port in ports.items()),
         *("-s3.config=s3.json", "-s3.port.iceberg=0", "-master.telemetry=false"),
         *("-volume.max=64", "-master.volumeSizeLimitMB=256"),
@@ -145,9 +143,3 @@ def _running(argv: Sequence[str], directory: Path) -> Iterator[None]:
     finally:
         server.kill()
         server.wait()
-
-
-def _weed() -> str:
-    program = shutil.which("weed") or shutil.which("weed", path=SEAWEEDFS / "bin")
-    assert program, f"install SeaweedFS: micromamba create -p {SEAWEEDFS} -c conda-forge seaweedfs"
-    return program
