@@ -95,7 +95,7 @@ def data_is_kept(team: YearTeam) -> None:
 def copy_matches_its_backup(team: YearTeam) -> None:
     """Write a row through the copy's shop, and check the copy's releases and data."""
     assert team.restored is not None
-    get = "wget -T 10 -qO-"
+    get = "timeout 10 wget -qO-"
     script = (
         f"{get} --post-data= 127.0.0.1:8080/rows/{COPY_ROW}; echo; "
         f"{get} 127.0.0.1:8080; echo; {get} pages; echo; {get} 127.0.0.1:8080/rows"
