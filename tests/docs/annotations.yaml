@@ -10,6 +10,7 @@ sections:
       backup: Claim | `false` leaves its data out of [backups](../guides/backup.md).
       canary-steps: Workload | A [canary's](../guides/rollouts.md) shares of the requests and their durations, such as `5%:30s, 25%:manual`.
       certificate-issuer: Ingress, Gateway | The issuer of its [certificates](../guides/certificates.md).
+      colocate-with: Claim | The claims whose volumes must be [on the same node](../guides/compose.md).
       cost: Node | Its [price](../guides/cost.md), such as `0.12$/h`.
       delete-data: Backup | `true` allows deleting a completed [backup](../guides/backup.md) with its data.
       depends-on: Workload | The [objects that its pods wait for](../guides/dependencies.md), such as `service/db, job/migrate`.
@@ -22,6 +23,7 @@ sections:
       gateway-host-ports: Namespace `kube-system` | The nodes' ports that the [gateway](../guides/gateway.md#addresses) may take, such as `80,443`.
       holds-data: CustomResourceDefinition | `true` declares that its objects hold data, which protects them from [undo and prune](../guides/apply.md).
       load-balancer-pool: Namespace `kube-system` | The addresses of [load balancers](../guides/services.md#load-balancers).
+      may-complete: A Deployment's pod template | With `true`, each [completed pod](../guides/compose.md) takes one replica away.
       progress-deadline: Workload | How long a new pod of a [rollout](../guides/rollouts.md) may stay unready.
       restore-waits-for-pod: Claim | `true` delays its [restore](../guides/restore.md) until a pod determines the node.
       roll-on-change: Workload, ConfigMap, Secret | Which [changes of configuration](../guides/configuration.md) start a rollout.
@@ -54,7 +56,7 @@ sections:
       backend-protocol: How to speak to the backend. | `HTTP`, `HTTPS`, `GRPC` or `GRPCS`.
       ssl-passthrough: Forwards TLS connections as they are. | Exact hosts only. With authentication, source ranges or denied paths, it fails closed.
       auth-type auth-secret auth-secret-type auth-realm: Ask for a password, which the backend does not get. | Only `basic`, with a Secret in the Ingress's namespace.
-      auth-url auth-signin auth-response-headers: Ask another server about each request. | The URL is `http://SERVICE.NAMESPACE.svc[.DOMAIN][:PORT]/PATH`, the same with `https`, or `https://$host/PATH`. For the last, an Ingress without authentication must serve that path with a rule other than `/`.
+      auth-url auth-signin auth-response-headers: Ask another server about each request. | The URL is `http://SERVICE.NAMESPACE.svc[.DOMAIN][:PORT]/PATH`, the same with `https`, or `https://$host/PATH`. For the last, an Ingress without authentication must serve that path with a rule other than `/`. Another namespace must [admit it](../guides/security.md#a-shared-authentication-service).
       auth-tls-*: Ask for a client certificate. | Not supported, so the Ingress fails closed.
       allowlist-source-range whitelist-source-range denylist-source-range: The clients that are admitted, or that get 403. | None.
       enable-cors cors-allow-origin cors-allow-methods cors-allow-headers cors-allow-credentials cors-expose-headers cors-max-age: Allow cross-origin requests. | The origin `*` never allows credentials.
@@ -98,6 +100,7 @@ sections:
       added-resources: Node | The extended resources that clients added.
       canary-traffic rollout-state last-good-configuration: Revision | Its share of the requests, the state of its rollout, and the configuration with which it worked.
       certificate-order: Secret | The order that its certificate came from.
+      completed: Pod, Deployment | It has completed under `may-complete`.
       completed-before-restore: Job | It was complete in the backup.
       configuration-record: Workload | The copies of its configuration.
       copied-from: A Placement's record | The version from which it was copied.
