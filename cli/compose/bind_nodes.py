@@ -57,11 +57,11 @@ class BindNodes:
         return names.object_name("compose-nodes", names.label_value(self.cluster.name))
 
     async def _read_record(self) -> dict[str, list[str]]:
-        cluster = self.cluster
+        cluster, data = self.cluster, {}
         with tolerating(Reason.NOT_FOUND):
             record = await cluster.client.get("configmaps", self._record_name, cluster.namespace)
-            return {service: text.split(",") for service, text in record.data.items()}
-        return {}
+            data = dict(record.data)
+        return {service: text.split(",") for service, text in data.items()}
 
     async def _write_record(self, nodes: Mapping[str, Sequence[str]]) -> None:
         client, namespace, name = self.cluster.client, self.cluster.namespace, self._record_name

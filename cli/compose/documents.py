@@ -39,7 +39,7 @@ class ComposeDocument:
 class _NodeLoader(yaml.CSafeLoader):
     """Gives text without a tag one of its own, so that an explicit `!!str` can be recognized."""
 
-    DEFAULT_SCALAR_TAG = "tag:yaml.org,2002:plain"
+    DEFAULT_SCALAR_TAG = "tag:yaml.org,2002:plain"  # type: ignore[misc]  # final only in stubs
 
 
 def parse(data: bytes) -> list[ComposeDocument]:
