@@ -306,8 +306,41 @@ async def _open_stdin(path: str) -> int:
 def _hang_up(pid: int, container_id: str) -> None:
     """Send SIGHUP to the command's process group. containerd's Kill would reach only the leader."""
     with contextlib.suppress(OSError):
-        if _is_in_container(pid, container_id):
+        if _is_in_container(pid, container_id) and not _would_crash_init(pid, container_id):
             os.killpg(pid, signal.SIGHUP)
+
+
+def _would_crash_init(pid: int, container_id: str) -> bool:
+    """Return whether killing a command would make the container's PID 1 restart its work.
+
+    PID 1 inherits the command's children. PostgreSQL takes any child that a signal has killed for
+    a crashed backend, so it closes all connections and starts crash recovery. Killing the children
+    first is no way out, because a script would go on with its next command.
+    """
+    if not _children(pid) or not (shim := _status(pid).get("PPid")):
+        return False
+    siblings = (other for other in _children(int(shim[0])) if _is_in_container(other, container_id))
+    return any(
+        status.get("Name") in (["postgres"], ["postmaster"]) and status["NSpid"][-1] == "1"
+        for status in map(_status, siblings)
+    )
+
+
+def _children(pid: int) -> list[int]:
+    children: list[int] = []
+    for file in Path(f"/proc/{pid}/task").glob("*/children"):
+        with contextlib.suppress(OSError):  # The thread has ended.
+            children += map(int, file.read_text().split())
+    return children
+
+
+def _status(pid: int) -> dict[str, list[str]]:
+    """Return the words of each field in /proc/PID/status, or nothing if the process is gone."""
+    try:
+        lines = Path(f"/proc/{pid}/status").read_bytes().decode(errors="replace").split("\n")
+    except OSError:
+        return {}
+    return {name: value.split() for name, _, value in (line.partition(":") for line in lines)}
 
 
 def _is_in_container(pid: int, container_id: str) -> bool:

@@ -233,7 +233,7 @@ async def _await_command(
                 watcher.cancel()
     except TimeoutError:
         cause = "the Operation ended" if hang_up.is_set() else f"{request.timeout_s} s passed"
-        reply.message = f"the command was sent SIGHUP, because {cause}"
+        reply.message = f"the command was disconnected, because {cause}"
     except ContainerRuntimeError as error:
         reply.result, reply.message = PodResult.UNKNOWN, error.message[:MESSAGE_BYTES_MAX]
     else:
