@@ -70,8 +70,9 @@ def main(
             click.echo(f"{name}: {_words(sequence)}")
         return
     passed = [name for name in runs if _passes(runs[name], directory / name, shrink_trials)]
-    pairs = set().union(*(plan.pairs_of(runs[name]) for name in passed))
-    click.echo(f"{len(pairs)} of {len(OPERATIONS) ** 2} ordered pairs of operations are covered")
+    pairs = {frozenset(pair) for name in passed for pair in plan.pairs_of(runs[name])}
+    possible = len(OPERATIONS) * (len(OPERATIONS) + 1) // 2
+    click.echo(f"{len(pairs)} of {possible} pairs of operations are covered")
     click.echo(f"{len(passed)} passed, {len(runs) - len(passed)} failed")
     sys.exit(len(passed) < len(runs))
 

@@ -240,7 +240,7 @@ def revoke(kind: str, team: YearTeam) -> None:
     commands = (
         ("get", "secrets", "--watch"),
         ("logs", "db-0", "--follow", "--tail=1"),
-        ("exec", "db-0", "--", "sh", "-c", "for _ in $(seq 200); do echo; sleep 1; done"),
+        ("exec", "db-0", "--", "sh", "-c", "echo; sleep 200; true"),
     )
     with contextlib.ExitStack() as stack:
         streams = []

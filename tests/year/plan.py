@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 TEAMS = ("red", "blue")
 SEEDS_PER_YEAR = 3
-"""Seeds 1 to 3 together cover every ordered pair of operations, and so do 4 to 6, and so on."""
+"""Seeds 1 to 3 together cover every pair of operations, and 4 to 6 cover them in reverse order."""
 
 
 class YearStep(NamedTuple):
@@ -30,8 +30,10 @@ class YearStep(NamedTuple):
 def steps_of(seed: int, variants: Mapping[str, Iterable[str]]) -> list[YearStep]:
     """Return a seed's steps. `variants` has the names of each operation's variants."""
     year, part = divmod(seed - 1, SEEDS_PER_YEAR)
+    circuit = _circuit(sorted(variants), random.Random(year // 2))
+    if year % 2:
+        circuit.reverse()
     generator = random.Random(year)
-    circuit = _circuit(sorted(variants), generator)
     rotations = {}
     for operation in sorted(variants):
         names = sorted(variants[operation])
@@ -49,8 +51,17 @@ def steps_of(seed: int, variants: Mapping[str, Iterable[str]]) -> list[YearStep]
 
 
 def _circuit(operations: Sequence[str], generator: random.Random) -> list[str]:
-    """Return a random order in which each operation follows each one once (Hierholzer's method)."""
-    unused = {name: generator.sample(operations, len(operations)) for name in operations}
+    """Return a random sequence in which any two operations are neighbors at least once.
+
+    The operations stand in a circle, where each has an edge to itself and to the half that follows
+    it. The sequence is an Euler circuit of those edges, found with Hierholzer's algorithm.
+    """
+    circle = generator.sample(operations, len(operations))
+    reach = len(circle) // 2 + 1
+    unused = {
+        name: generator.sample((2 * circle)[index : index + reach], reach)
+        for index, name in enumerate(circle)
+    }
     path, circuit = [generator.choice(operations)], []
     while path:
         if unused[path[-1]]:

@@ -13,12 +13,18 @@ from tests.year.operations import OPERATIONS
 
 
 @pytest.mark.parametrize("first", [1, 4, 7])
-def test_three_seeds_cover_every_ordered_pair_and_every_variant(first):
+def test_three_seeds_cover_every_pair_and_every_variant(first):
     runs = [plan.steps_of(seed, OPERATIONS) for seed in range(first, first + 3)]
-    assert set().union(*map(plan.pairs_of, runs)) == set(itertools.product(OPERATIONS, repeat=2))
+    covered = {frozenset(pair) for steps in runs for pair in plan.pairs_of(steps)}
+    assert covered == set(map(frozenset, itertools.product(OPERATIONS, repeat=2)))
     performed = {(step.operation, step.variant) for steps in runs for step in steps}
     assert performed == {(name, variant) for name in OPERATIONS for variant in OPERATIONS[name]}
     assert all({step.team for step in steps} == set(plan.TEAMS) for steps in runs)
+
+
+def test_six_seeds_cover_every_pair_in_both_orders():
+    runs = [plan.steps_of(seed, OPERATIONS) for seed in range(1, 7)]
+    assert set().union(*map(plan.pairs_of, runs)) == set(itertools.product(OPERATIONS, repeat=2))
 
 
 def test_the_seed_determines_the_steps():

@@ -48,7 +48,10 @@ spec:
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
-metadata: {name: shop, namespace: {{ .Release.Namespace }}}
+metadata:
+  name: shop
+  namespace: {{ .Release.Namespace }}
+  annotations: {nginx.ingress.kubernetes.io/proxy-read-timeout: "10"}
 spec:
   rules:
   - host: shop.{{ .Release.Namespace }}.example
