@@ -123,7 +123,7 @@ def test_requests_succeed_with_their_latency_or_fail(
     assert (series.succeeded_by_latency_ms, series.failed) == (succeeded, failed)
 
 
-def test_a_failed_connection_is_a_refusal_only_if_the_network_reaches_the_pod() -> None:
+def test_a_failed_connection_counts_as_refused_only_if_the_network_reaches_the_pod() -> None:
     subject, _ = parts()
     for is_reachable in (True, False):
         subject.add([b"web/a1 503:SC:- 3 rest"], 1)

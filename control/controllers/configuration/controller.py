@@ -128,9 +128,9 @@ class ConfigurationController:
         pinning = _sync_pins(view, entry, copies, timers, now)
         if pinning.actions:
             return pinning
-        upkeep = _maintain_copies(view, entry, copies, timers, now)
-        deadlines = filter(None, (pinning.requeue_at, upkeep.requeue_at))
-        return replace(upkeep, requeue_at=min(deadlines, default=None))
+        maintenance = _maintain_copies(view, entry, copies, timers, now)
+        deadlines = filter(None, (pinning.requeue_at, maintenance.requeue_at))
+        return replace(maintenance, requeue_at=min(deadlines, default=None))
 
     def _workload_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         entry = update.new or update.old

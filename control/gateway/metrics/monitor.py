@@ -20,7 +20,7 @@ from holdfast.api.rpc.v1.traffic_pb2 import (
     TrafficMessage,
 )
 from holdfast.control.controllers.gateway.inventory import is_gateway_node
-from holdfast.control.gateway.metrics import exposition, refusals
+from holdfast.control.gateway.metrics import denials, exposition
 from holdfast.control.gateway.metrics.finished import finished_requests
 from holdfast.control.gateway.metrics.histograms import HistogramCollector
 from holdfast.control.gateway.metrics.series import REPORT_DELAY_S, SERIES_MAX, SeriesTable
@@ -290,7 +290,7 @@ class TrafficMonitor:
             for item in report.held
             if item.service not in self.held_services(item.namespace)
         }
-        refusals.excuse_denied(self._view, node, report)
+        denials.excuse_denied(self._view, node, report)
         self.table.add(node, report, self._clock())
         self._has_series.set()
         for namespace in newly_held:

@@ -18,10 +18,10 @@ from holdfast.api.managedfields import owners
 from holdfast.control.access.authorization import authorize
 from holdfast.control.fieldmanager import apply
 from holdfast.control.fieldmanager.updater import Convert
-from holdfast.control.registry import placeholders
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.registry.ownership.managed_fields import tree_of, writer_of
+from holdfast.control.registry.placeholders import MANAGERS, is_replaced
 from holdfast.control.store.commands import Key
 
 Tree = dict[str, Any]
@@ -50,11 +50,11 @@ def resolve(
     live = tree_of(existing, kind)
     field_owners = {} if entry is None else apply.current_owners(existing.metadata, live, kind)
     (config, force), count = intent.applied, 0
-    if not subresource and placeholders.is_replaced(kind.resource, existing, intent.message):
+    if not subresource and is_replaced(kind.resource, existing, intent.message):
         field_owners = {
             owner: fields
             for owner, fields in field_owners.items()
-            if owner.manager not in (*placeholders.MANAGERS, apply.BEFORE)
+            if owner.manager not in (*MANAGERS, apply.BEFORE)
         }
     if subresource == "scale":
         count = _applied_replicas(config, key.name)

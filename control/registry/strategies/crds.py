@@ -18,8 +18,12 @@ from holdfast.api.errors import ApiError, Cause, Reason, conflict
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.rules.apiservices import validate_status
 from holdfast.control.apiservice_status import mark_local
-from holdfast.control.registry import placeholders
 from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.registry.placeholders import (
+    check_objects_fit,
+    forget_stored_versions,
+    is_placeholder,
+)
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.validation.crd import crds
 
@@ -47,13 +51,13 @@ class CrdStrategy(Strategy):
 
     def before_update(self, new: Any, old: Any) -> None:
         super().before_update(new, old)
-        if placeholders.is_placeholder(definitions.CRD_RESOURCE, old):
-            placeholders.forget_stored_versions(new)
+        if is_placeholder(definitions.CRD_RESOURCE, old):
+            forget_stored_versions(new)
         _record_storage_version(new)
 
     def admit(self, new: Any, old: Any, context: RequestContext) -> None:
-        if old is not None and placeholders.is_placeholder(definitions.CRD_RESOURCE, old):
-            placeholders.check_objects_fit(context.view, new)
+        if old is not None and is_placeholder(definitions.CRD_RESOURCE, old):
+            check_objects_fit(context.view, new)
         errors = FieldErrors()
         crds.validate_stored_versions(new, errors)
         if errors:
