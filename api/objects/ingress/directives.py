@@ -36,8 +36,8 @@ _ALREADY_SET = {
     "x-real-ip": ("$remote_addr",),
 }
 """The values of request headers that ask for what the gateway does anyway."""
-_ONLY_A_PATH = re.compile(r"\^?\(?/([\w/|()-]|\\[./]|/\?)*(\.\*|\(\.\*\))?\$?")
-"""Matches the expressions for `$request_uri` that are evidently not about the query."""
+_ONLY_A_PATH = re.compile(r"(?!.*/\\?/)\^?\(?/([\w/|()-]|\\[./]|/\?)*(\.\*|\(\.\*\))?\$?")
+"""Matches the expressions for `$request_uri` that are about neither the query nor "//"."""
 
 
 @dataclass(slots=True)
@@ -189,10 +189,15 @@ def _conditional(directive: NginxDirective) -> SnippetResponse:
     match words:
         case ["$host" | "$http_host", "=", host] if ":" not in host:
             return SnippetResponse(_response(block, None), values.host_header(host).lower())
-        case [("$uri" | "$request_uri") as variable, ("~" | "~*") as operator, pattern]:
-            response = _response(block, _search(pattern, ignore_case=operator == "~*"))
-            uses_groups = response.redirect.path.HasField("template")
-            if variable == "$uri" or (_ONLY_A_PATH.fullmatch(pattern) and not uses_groups):
+        case ["$uri", ("~" | "~*") as operator, pattern]:
+            return SnippetResponse(_response(block, _search(pattern, ignore_case=operator == "~*")))
+        case ["$request_uri", ("~" | "~*") as operator, pattern] if _ONLY_A_PATH.fullmatch(pattern):
+            # The gateway matches the decoded path, in which "%0A" is a line break.
+            path = _search(pattern.replace(".*", r"[\s\S]*"), ignore_case=operator == "~*")
+            response = _response(block, path)
+            target = response.redirect.path
+            may_loop = pattern.endswith("$") and "?" in target.full_path  # as from "/" to "/?a"
+            if not (target.HasField("template") or may_loop):
                 return SnippetResponse(response)
     raise _unsupported(directive)
 

@@ -187,12 +187,10 @@ class _Translator:
         rules = []
         for position, response in enumerate(responses):
             rule = routing.RouteRule(status=response.status)
-            if response.status:
-                path = matches.snippet_match(response.path, host_has_regex=has_regex)
-            else:
+            path = matches.snippet_match(response.path, host_has_regex=has_regex)
+            if not response.status:
                 # Ignoring case could redirect "/docs" to itself, where "/Docs" is meant.
-                is_literal = response.path.type != regex
-                path = matches.snippet_match(response.path, host_has_regex=has_regex and is_literal)
+                path.ignore_case = response.path.ignore_case
                 rule.redirect.CopyFrom(response.redirect)
                 rule.redirect_to_https = template.redirect_to_https
             rank = matches.precedence(MatchRank.APP_ROOT, self._created, position=position)

@@ -117,6 +117,8 @@ def test_valid_values(annotations: dict[str, str], rule: dict[str, Any]) -> None
         ("configuration-snippet", "gzip on; deny all;", "FailedClosed"),
         ("configuration-snippet", "allow ::1; deny ::/64; deny all;", "FailedClosed"),
         ("configuration-snippet", "if ($request_uri ~ debug=1) { return 404; }", "FailedClosed"),
+        ("server-snippet", "if ($request_uri ~ //) { return 404; }", "FailedClosed"),
+        ("server-snippet", "if ($request_uri ~ ^/$) { return 302 /?a; }", "UnsupportedAnnotation"),
         ("server-snippet", "location ~ ^/(?!public) { deny all; }", "FailedClosed"),
         ("server-snippet", "location /a { allow 10.0.0.0/8; deny all; }", "FailedClosed"),
         ("proxy-buffer-size", "1m", "UnsupportedAnnotation"),

@@ -93,6 +93,16 @@ async def send(site: Site, head: bytes) -> bytes:
             "if ($host = 'shop.example') { rewrite ^ https://b.test$request_uri permanent; }",
             {"/app?q": "301 https://b.test/app?q"},
         ),
+        (
+            OWN,
+            'if ($request_uri ~ "^/app/files/.*$") { return 403; }',
+            {"/app/files/a": "403", "/app/files/a%0ab": "403", "/app/a": "200"},
+        ),
+        (
+            SERVER,
+            "location /App { return 301 /app; }",
+            {"/App": "301 http://shop.example/app", "/app": "200"},
+        ),
         (OWN, "if ($host = www.shop.example) { return 301 https://b.test; }", {"/app": "200"}),
         (
             SERVER,
