@@ -1,6 +1,6 @@
 """Decides from the stored objects whether NetworkPolicies admit the gateway to a pod.
 
-The routing table and the warnings about a write both use it, so they agree.
+The routing table, the request metrics and the warnings about a write all use it, so they agree.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -28,8 +28,8 @@ DECISIONS_MAX = 1024
 class ClusterGateways:
     """The gateways as NetworkPolicies see them at one moment."""
 
-    def __init__(self, view: IngressView) -> None:
-        nodes = [entry.message for entry in view.list("nodes")]
+    def __init__(self, view: IngressView, only_node: CacheEntry | None = None) -> None:
+        nodes = [entry.message for entry in ([only_node] if only_node else view.list("nodes"))]
         system = view.get("namespaces", "", network_policy.DNS_NAMESPACE)
         self.peers: GatewayPeers = connectivity.gateway_peers(
             nodes, dict(system.message.metadata.labels) if system else {}

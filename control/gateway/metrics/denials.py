@@ -8,10 +8,10 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects import connectivity, network_policy
+from holdfast.control.registry.gateway_access import ClusterGateways, NamespaceAccess
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.traffic_pb2 import SeriesReport, TrafficReport
@@ -29,16 +29,8 @@ def _is_denied(view: ClusterView, node_name: str, item: SeriesReport) -> bool:
     policies = view.list(network_policy.RESOURCE, item.service_namespace)
     pod = view.get("pods", item.service_namespace, item.refused_by.pod)
     node = view.get("nodes", "", node_name)
-    system = view.get("namespaces", "", network_policy.DNS_NAMESPACE)
-    if not (policies and pod and node and system) or pod.message.spec.nodeName == node_name:
+    if not (policies and pod and node) or pod.message.spec.nodeName == node_name:
         return False
-    peers = connectivity.gateway_peers([node.message], system.message.metadata.labels)
-    sources = [
-        ip_address(address.address)
-        for address in node.message.status.addresses
-        if address.type == "InternalIP" and address.address in peers.addresses
-    ]
+    access = NamespaceAccess((entry.message for entry in policies), ClusterGateways(view, node))
     end = connectivity.pod_end(pod.message, {}, 6 if ":" in item.refused_by.address else 4)
-    evaluator = connectivity.PolicyEvaluator((entry.message for entry in policies), peers)
-    access = evaluator.gateway_access(end, item.refused_by.port, sources)
-    return access is connectivity.GatewayAccess.DENIED
+    return access.decide(end, item.refused_by.port) is connectivity.GatewayAccess.DENIED

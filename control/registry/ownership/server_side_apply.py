@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from typing import Any
 
-import holdfast.control.registry.placeholders as placeholders
 from holdfast.api import codec, kinds
 from holdfast.api.crd.kind import CustomKind
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, invalid, not_found

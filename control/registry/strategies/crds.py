@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from typing import Any
 
-import holdfast.control.registry.placeholders as placeholders
 from holdfast.api.codec.special_types import json_text
 from holdfast.api.crd import definitions
 from holdfast.api.crd.kind import CustomKind
