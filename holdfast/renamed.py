@@ -14,6 +14,7 @@ import importlib
 import importlib.util
 import inspect
 import operator
+import pkgutil
 import tomllib
 import warnings
 from collections.abc import Callable, Mapping
@@ -154,36 +155,88 @@ def adapt_module(module: ModuleType) -> None:
     for path, names in _section("optional", module.__name__).items():
         function = operator.attrgetter(path)(module)
         function.__defaults__ = (None,) * len(names) + (function.__defaults__ or ())
-    for path, keywords in _section("keywords", module.__name__).items():
-        class_name, _, name = path.rpartition(".")
-        owner = getattr(module, class_name) if class_name else module
-        function = vars(owner)[name]
-        if isinstance(function, staticmethod | classmethod):
-            setattr(owner, name, type(function)(_accept_keywords(function.__func__, keywords)))
-        else:
-            setattr(owner, name, _accept_keywords(function, keywords))
+    _wrap_functions(module, "keywords", _accept_keywords)
+    _wrap_functions(module, "inserted", _accept_omission)
+    _wrap_functions(module, "overloads", _accept_overload)
     for class_name, members in _section("members", module.__name__).items():
         for old, current in members.items():
             descriptor = _RemovedMember if ":" in current else _RenamedMember
             setattr(getattr(module, class_name), old, descriptor(class_name, old, current))
 
 
+def _wrap_functions(module: ModuleType, section: str, wrap: Callable[[Any, Any], Any]) -> None:
+    """Replace each function that a section lists with `wrap(function, its entry)`."""
+    for path, entry in _section(section, module.__name__).items():
+        class_name, _, name = path.rpartition(".")
+        owner = getattr(module, class_name) if class_name else module
+        function = vars(owner)[name]
+        if isinstance(function, staticmethod | classmethod):
+            setattr(owner, name, type(function)(wrap(function.__func__, entry)))
+        else:
+            setattr(owner, name, wrap(function, entry))
+
+
 def _accept_keywords(function: Callable[..., Any], keywords: Mapping[str, str]) -> Any:
     """Return a wrapper of a function that also accepts the old names of its parameters."""
 
-    @functools.wraps(function)
     def wrapper(*args: Any, **kwargs: Any) -> Any:
         for old in keywords.keys() & kwargs.keys():
             _warn(f"The argument {old} of {function.__qualname__}", keywords[old])
             kwargs[keywords[old]] = kwargs.pop(old)
         return function(*args, **kwargs)
 
-    @functools.wraps(function)
+    return _like(function, wrapper, old_keywords=keywords)
+
+
+def _accept_omission(function: Callable[..., Any], entry: list[str]) -> Any:
+    """Return a wrapper that skips an inserted parameter if its position holds another type."""
+    name, type_name = entry
+    expected = pkgutil.resolve_name(type_name)
+    parameters = dict(inspect.signature(function).parameters)
+    position = list(parameters).index(name)
+    default = parameters.pop(name).default
+
+    def wrapper(*args: Any, **kwargs: Any) -> Any:
+        if len(args) > position and not isinstance(args[position], expected):
+            _warn(f"This order of the arguments of {function.__qualname__}", "keyword arguments")
+            args = (*args[:position], kwargs.pop(name, default), *args[position:])
+        return function(*args, **kwargs)
+
+    return _like(function, wrapper, old_signature=lambda: inspect.Signature([*parameters.values()]))
+
+
+def _accept_overload(function: Callable[..., Any], adapter_name: str) -> Any:
+    """Return a wrapper that hands the calls that fit an earlier signature to its adapter."""
+
+    def adapter() -> Callable[..., Any]:
+        return functools.partial(pkgutil.resolve_name(f"{_REMOVED}_calls:{adapter_name}"), function)
+
+    @functools.cache
+    def old_signature() -> inspect.Signature:
+        return inspect.signature(adapter())
+
+    def wrapper(*args: Any, **kwargs: Any) -> Any:
+        try:
+            old_signature().bind(*args, **kwargs)
+        except TypeError:
+            pass
+        else:
+            if (result := adapter()(*args, **kwargs)) is not NotImplemented:
+                _warn(f"Calling {function.__qualname__} with these arguments", "")
+                return result
+        return function(*args, **kwargs)
+
+    return _like(function, wrapper, old_signature=old_signature)
+
+
+def _like(function: Callable[..., Any], wrapper: Callable[..., Any], **attributes: object) -> Any:
+    """Make a wrapper look like its function. `attributes` describe the old calls that it takes."""
+
     async def coroutine(*args: Any, **kwargs: Any) -> Any:
         return await wrapper(*args, **kwargs)
 
     adapted: Any = coroutine if inspect.iscoroutinefunction(function) else wrapper
-    adapted.old_keywords = keywords
+    vars(functools.update_wrapper(adapted, function)).update(attributes)
     return adapted
 
 

@@ -65,7 +65,13 @@ def difference(module: object, released: Declaration) -> str:
     parameters = list(inspect.signature(current).parameters.values())
     if classes and parameters and parameters[0].name == "self":
         del parameters[0]
-    return _signature_difference(released.parameters, parameters, _old_keywords(current))
+    keywords = _old_keywords(current)
+    reason = _signature_difference(released.parameters, parameters, keywords)
+    function = current.__init__ if inspect.isclass(current) else current
+    if reason and hasattr(function, "old_signature"):
+        old = [item for item in function.old_signature().parameters.values() if item.name != "self"]
+        return _signature_difference(released.parameters, old, keywords)
+    return reason
 
 
 def has_field(owner: type, name: str) -> bool:

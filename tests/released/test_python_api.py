@@ -150,6 +150,13 @@ def test_a_program_for_the_second_release_runs() -> None:
     assert done.returncode == 0, done.stderr[-2000:]
 
 
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("program", ["old_signatures", "old_first_internals"])
+def test_calls_with_earlier_signatures_work(program: str, tmp_path: Path) -> None:
+    done = python("-m", f"tests.released.{program}", str(tmp_path))
+    assert done.returncode == 0, done.stderr[-2000:]
+
+
 def test_a_program_for_the_first_client_runs(tmp_path: Path) -> None:
     with cluster(tmp_path) as running:
         done = python(str(Path(__file__).with_name("old_client.py")), str(running.kubeconfig))
