@@ -20,7 +20,7 @@ from tests.year.plan import TEAMS, YearStep
 from tests.year.teams import COMMAND_S, YearTeam
 
 IMAGE = public_images.Recipe(
-    packages=("postgresql", "gosu", "nginx", "redis-server", "python3-psycopg2", "python3-redis")
+    packages=("postgresql", "gosu", "nginx", "redis-server", "python3-psycopg2")
 )
 EVIDENCE = {
     "why.txt": ("why", "-A"),

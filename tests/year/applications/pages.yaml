@@ -24,6 +24,7 @@ spec:
       containers:
       - name: nginx
         image: localhost/year:1
+        resources: {requests: {cpu: 50m}}
         command: [nginx, -e, stderr, -c, /config/nginx.conf]
         ports: [{containerPort: 8080}]
         startupProbe: {tcpSocket: {port: 8080}, periodSeconds: 1, failureThreshold: 300}

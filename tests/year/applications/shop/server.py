@@ -4,23 +4,30 @@ import contextlib
 import json
 import os
 import signal
+import socket
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from socketserver import TCPServer
 
 import psycopg2
-import redis
 
 CONNECT_S = 8
 
 
 @contextlib.contextmanager
-def databases():
+def postgres():
     connection = psycopg2.connect(os.environ["DATABASE_URL"], connect_timeout=CONNECT_S)
-    ledger = redis.Redis(os.environ["REDIS_HOST"], socket_timeout=CONNECT_S)
     with contextlib.closing(connection), connection, connection.cursor() as sql:
-        yield sql, ledger
-    ledger.connection_pool.disconnect()
+        yield sql
+
+
+def redis(command):
+    """Return the words of a reply. Importing a client library would slow down every rollout."""
+    with socket.create_connection((os.environ["REDIS_HOST"], 6379), CONNECT_S) as connection:
+        connection.sendall(f"{command}\r\nQUIT\r\n".encode())
+        reply = connection.makefile().read()
+    assert reply.startswith((":", "*")) and reply.endswith("+OK\n"), reply
+    return reply.split()
 
 
 class ShopHandler(BaseHTTPRequestHandler):
@@ -28,11 +35,11 @@ class ShopHandler(BaseHTTPRequestHandler):
         if self.path == "/hang":
             time.sleep(60)
         elif self.path == "/rows":
-            with databases() as (sql, ledger):
+            with postgres() as sql:
                 sql.execute("select id from rows")
                 stored = {
                     "PostgreSQL": [row for (row,) in sql],
-                    "Redis": [int(row) for row in ledger.smembers("rows")],
+                    "Redis": [int(row) for row in redis("SMEMBERS rows")[2::2]],
                 }
             self.answer(json.dumps(stored))
         else:
@@ -40,9 +47,9 @@ class ShopHandler(BaseHTTPRequestHandler):
 
     def do_POST(self):
         row = int(self.path.removeprefix("/rows/"))
-        with databases() as (sql, ledger):
+        with postgres() as sql:
             sql.execute("insert into rows values (%s) on conflict do nothing", (row,))
-            ledger.sadd("rows", row)
+        redis(f"SADD rows {row}")
         self.answer("stored")
 
     def answer(self, text):

@@ -32,6 +32,7 @@ spec:
       containers:
       - name: postgres
         image: localhost/year:1
+        resources: {requests: {cpu: 50m}}
         env: [{name: PGDATA, value: /data}]
         command: [sh, -ec]
         args:

@@ -21,6 +21,7 @@ spec:
       initContainers:
       - name: backend
         image: localhost/year:1
+        resources: {requests: {cpu: 50m}}
         restartPolicy: Always
         command: [python3, /config/server.py]
         env:
@@ -32,6 +33,7 @@ spec:
       containers:
       - name: nginx
         image: localhost/year:1
+        resources: {requests: {cpu: 50m}}
         command: [nginx, -e, stderr, -c, /config/nginx.conf]
         lifecycle: {stopSignal: SIGQUIT}
         ports: [{containerPort: 8080}]
