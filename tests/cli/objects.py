@@ -97,59 +97,63 @@ spec:
 """
 
 
-CRAWLERS = r"""apiVersion: apiextensions.k8s.io/v1
+FERRIES = r"""apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
-  name: crawlers.search.example.com
+  name: ferries.harbor.example.com
 spec:
-  group: search.example.com
+  group: harbor.example.com
   scope: Namespaced
-  names: {plural: crawlers, kind: Crawler, shortNames: [cw], categories: [all]}
+  names: {plural: ferries, kind: Ferry, shortNames: [fy], categories: [all]}
   versions:
   - name: v1
     served: true
     storage: true
     subresources:
       status: {}
-      scale: {specReplicasPath: .spec.replicas, statusReplicasPath: .status.replicas}
+      scale: {specReplicasPath: .spec.boats, statusReplicasPath: .status.afloat}
     additionalPrinterColumns:
-    - {name: Spec, type: string, jsonPath: .spec.schedule}
-    - {name: Replicas, type: integer, jsonPath: .spec.replicas}
+    - {name: Pier, type: string, jsonPath: .spec.crossing.pier}
+    - {name: Cargo, type: string, jsonPath: .spec.cargo}
     selectableFields:
-    - jsonPath: .spec.image
+    - jsonPath: .spec.crossing.pier
     schema:
       openAPIV3Schema:
         type: object
         properties:
           spec:
             type: object
-            required: [schedule]
+            required: [crossing]
             properties:
-              schedule: {type: string, description: When it runs.}
-              image: {type: string}
-              replicas: {type: integer, minimum: 0, maximum: 10, default: 1}
-              env:
+              crossing:
+                type: object
+                properties:
+                  pier: {type: string, description: Where passengers board.}
+              cargo: {type: string, enum: [bicycles, cars], default: bicycles}
+              boats: {type: integer}
+              fares:
                 type: array
                 x-kubernetes-list-type: map
-                x-kubernetes-list-map-keys: [name]
+                x-kubernetes-list-map-keys: [ticket]
                 items:
                   type: object
-                  required: [name]
-                  properties: {name: {type: string}, value: {type: string}}
+                  required: [ticket]
+                  properties: {ticket: {type: string}, cents: {type: integer}}
           status:
             type: object
-            properties: {replicas: {type: integer}}
+            properties: {afloat: {type: integer}}
 """
 """A CRD with subresources, columns, a selectable field, a default and a keyed list."""
 
 
-def crawler(name: str, image: str = "one", **spec: str) -> str:
+def ferry(name: str, pier: str = "north", **spec: str) -> str:
     extra = "".join(f"\n  {key}: {value}" for key, value in spec.items())
-    return f"""apiVersion: search.example.com/v1
-kind: Crawler
+    return f"""apiVersion: harbor.example.com/v1
+kind: Ferry
 metadata:
   name: {name}
 spec:
-  schedule: "* * * * *"
-  image: {image}{extra}
+  crossing:
+    pier: {pier}
+  boats: 2{extra}
 """

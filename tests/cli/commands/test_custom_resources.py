@@ -12,29 +12,29 @@ import json
 from tests.cli import objects
 from tests.cli.harness import Cluster
 
-DEFINITION = "crawlers.search.example.com"
+DEFINITION = "ferries.harbor.example.com"
 
 
 def test_custom_resource_lifecycle(local_cluster: Cluster) -> None:
-    team = local_cluster.inside("cron-team")
-    manifests = objects.CRAWLERS + "---\n" + objects.crawler("one")
+    team = local_cluster.inside("harbor-team")
+    manifests = objects.FERRIES + "---\n" + objects.ferry("one")
     assert "Objects: 2 created" in team.run("plan", "-f", "-", stdin=manifests)
     assert team.run("apply", "-f", "-", stdin=manifests).splitlines() == [
         f"customresourcedefinition.apiextensions.k8s.io/{DEFINITION} created",
-        "crawler.search.example.com/one created",
+        "ferry.harbor.example.com/one created",
     ]
-    head, row = team.run("get", "cw").splitlines()
-    assert head.split() == ["NAME", "SPEC", "REPLICAS"]
-    assert row.split() == ["one", *"*****", "1"]
-    assert "crawlers" in team.run("api-resources")
-    assert "When it runs." in team.run("explain", "crawler.spec.schedule")
-    team.run("patch", "cw/one", "-p", '{"spec":{"image":"two"}}')
-    team.run("scale", "crawler/one", "--replicas=4")
-    spec = json.loads(team.run("get", "cw", "one", "-o", "jsonpath={.spec}"))
-    assert spec == {"schedule": "* * * * *", "image": "two", "replicas": 4}
-    assert "two" in team.run("describe", "cw", "one")
-    invalid = objects.crawler("one", replicas="11")
-    assert "less than or equal to 10" in team.refused("apply", "-f", "-", stdin=invalid)
+    head, row = team.run("get", "fy").splitlines()
+    assert head.split() == ["NAME", "PIER", "CARGO"]
+    assert row.split() == ["one", "north", "bicycles"]
+    assert "ferries" in team.run("api-resources")
+    assert "Where passengers board." in team.run("explain", "ferry.spec.crossing.pier")
+    team.run("patch", "fy/one", "-p", '{"spec":{"crossing":{"pier":"south"}}}')
+    team.run("scale", "ferry/one", "--replicas=4")
+    spec = json.loads(team.run("get", "fy", "one", "-o", "jsonpath={.spec}"))
+    assert spec == {"crossing": {"pier": "south"}, "cargo": "bicycles", "boats": 4}
+    assert "south" in team.run("describe", "fy", "one")
+    invalid = objects.ferry("one", cargo="trains")
+    assert 'Unsupported value: "trains"' in team.refused("apply", "-f", "-", stdin=invalid)
     team.run("delete", "crd", DEFINITION)
-    assert "crawlers" not in team.run("api-resources")
-    assert 'have a resource type "cw"' in team.refused("get", "cw")
+    assert "ferries" not in team.run("api-resources")
+    assert 'have a resource type "fy"' in team.refused("get", "fy")

@@ -20,7 +20,7 @@ from tests.cli.harness import Cluster, cluster
 
 STORED = {kind.kind: kind for kind in kinds.all_kinds() if kind.built and "get" in kind.verbs}
 NOT_STORED = [kind for kind in kinds.all_kinds() if kind.kind not in STORED]
-CUSTOM = "Crawler"
+CUSTOM = "Ferry"
 
 
 def _signing_request() -> str:
@@ -41,8 +41,8 @@ def _samples() -> dict[str, dict[str, Any]]:
         for sample in documents
     }
     by_kind["CertificateSigningRequest"]["spec"]["request"] = _signing_request()
-    by_kind["CustomResourceDefinition"] = yaml.safe_load(objects.CRAWLERS)
-    by_kind[CUSTOM] = yaml.safe_load(objects.crawler("sample"))
+    by_kind["CustomResourceDefinition"] = yaml.safe_load(objects.FERRIES)
+    by_kind[CUSTOM] = yaml.safe_load(objects.ferry("sample"))
     return by_kind
 
 

@@ -70,7 +70,7 @@ spec: {source: {persistentVolumeClaimName: absent}}
 """
     assert "created" in team.run("apply", "-f", "-", EDITOR, stdin=snapshot)
     assert "early" in team.run("get", "volumesnapshots,httproutes", VIEWER)
-    assert "you may not list CRDs" in team.refused("get", "crawlers", EDITOR)
+    assert "you may not list CRDs" in team.refused("get", "ferries", EDITOR)
     other = snapshot.replace("snapshot.storage.k8s.io", "example.com")
     assert "you may not list CRDs" in team.refused("apply", "-f", "-", EDITOR, stdin=other)
 

@@ -50,22 +50,20 @@ def crd_errors(schema: Tree) -> list[str]:
 
 
 INTEGER: Tree = {"type": "integer"}
-TABLE = {"guests": INTEGER, "seats": INTEGER}
+TABLE = {"seats": INTEGER}
 
 
 def test_failed_rule_reports_its_message() -> None:
-    rule = {"rule": "self.guests <= self.seats"}
-    assert object_errors(schema(rule, **TABLE), {"guests": 1, "seats": 2}) == []
-    assert object_errors(schema(rule, **TABLE), {"guests": 3, "seats": 2}) == [
-        "spec: Invalid value: failed rule: self.guests <= self.seats"
+    rule = {"rule": "!self.benches || self.seats % 2 == 0"}
+    fields = TABLE | {"benches": {"type": "boolean"}}
+    uneven = {"benches": True, "seats": 7}
+    assert object_errors(schema(rule, **fields), uneven | {"benches": False}) == []
+    assert object_errors(schema(rule, **fields), uneven) == [
+        f"spec: Invalid value: failed rule: {rule['rule']}"
     ]
-    custom_rule = {
-        **rule,
-        "messageExpression": "'not ' + string(self.seats)",
-        "fieldPath": ".seats",
-    }
-    assert object_errors(schema(custom_rule, **TABLE), {"guests": 3, "seats": 2}) == [
-        "spec.seats: Invalid value: not 2"
+    advice = {"messageExpression": "self.seats > 1 ? 'remove one' : 'add one'"}
+    assert object_errors(schema(rule | advice | {"fieldPath": ".seats"}, **fields), uneven) == [
+        "spec.seats: Invalid value: remove one"
     ]
 
 
