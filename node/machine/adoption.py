@@ -304,6 +304,7 @@ def _adopt_running(
     record: ContainerRecord, container: RuntimeContainer, status: core.ContainerStatus | None
 ) -> None:
     record.stage = ContainerStage.RUNNING
+    record.disrupted = True  # The previous agent may have sent it the stop signal.
     record.restarts = container.attempt
     record.id, record.image_ref, record.started_at = (
         container.id,

@@ -162,6 +162,7 @@ class ContainerRecord:
         "crash_delay_s",
         "crash_first_s",
         "crash_max_s",
+        "disrupted",
         "ended",
         "ended_before",
         "hook_failure",
@@ -235,6 +236,7 @@ class ContainerRecord:
         # The last run was cut short, for example by `holdfast down`. The container starts again
         # whatever its exit code was.
         self.interrupted = False
+        self.disrupted = False  # This run may have been asked to exit, even without `stopping`.
         self.out_of_memory = False  # The kernel OOM-killed a process in this run.
         self.replace = False  # Its spec changed, so it restarts whatever the policy.
         self.restart_announced = False  # An Operation restarts this run, which is unready.
@@ -339,7 +341,7 @@ class ContainerRecord:
             ended = ended._replace(reason=OUT_OF_MEMORY)
         elif self.restart_announced and self.replace:
             ended = ended._replace(reason=RESTARTED)
-        self.out_of_memory = self.interrupted = self.restart_announced = False
+        self.out_of_memory = self.interrupted = self.restart_announced = self.disrupted = False
         self.ended_before, self.ended = self.ended, ended
         self.probes = ()
         self.started = self.in_hook = False

@@ -187,6 +187,13 @@ class ServicesLeft(NamedTuple):
     """LeaveServices finished: the pod gets no new connections, or the wait timed out."""
 
 
+class ContainerDisrupted(NamedTuple):
+    """Something other than the state machine may end this run, so its exit is no completion."""
+
+    container: str
+    id: str
+
+
 class RestartAnnounced(NamedTuple):
     """An Operation is about to restart the container, which must leave its Services first."""
 
@@ -295,6 +302,7 @@ Event: TypeAlias = (
     | ResizeEvaluated
     | ContainerResized
     | ServicesLeft
+    | ContainerDisrupted
     | RestartAnnounced
     | RestartRequested
     | StopFailed

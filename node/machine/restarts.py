@@ -10,6 +10,7 @@ from __future__ import annotations
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import completion
 from holdfast.api.objects.pods.restarts import RESTART_ALL, action
+from holdfast.api.objects.storage import fencing
 from holdfast.node.machine.backoff import RetryBackoff, crash_delay
 from holdfast.node.machine.containers import (
     NODE_STOPPED,
@@ -57,8 +58,11 @@ def completes(record: ContainerRecord, state: PodState, exit_code: int) -> bool:
     Do not call it for an exit that the agent did not witness, because a server that was stopped
     with its machine may have exited with 0 too.
     """
+    if exit_code or record.init or not completion.may_complete(state.pod):
+        return False
     was_stopped = record.stopping is not None or state.suspend_grace_s is not None
-    return not (exit_code or was_stopped or record.init) and completion.may_complete(state.pod)
+    # The fencing watchdog stops containers without notifying the agent.
+    return not (was_stopped or record.disrupted or fencing.asks_for_fencing(state.pod))
 
 
 def cannot_start_over(state: PodState) -> bool:

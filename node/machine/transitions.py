@@ -335,6 +335,14 @@ def _services_left(state: PodState, _event: events.ServicesLeft, _now: float, _o
     state.drain = DrainState.OVER
 
 
+def _on_disrupted(
+    state: PodState, event: events.ContainerDisrupted, _now: float, _out: Out
+) -> None:
+    record = state.find(event.container)
+    if record is not None and record.stage is ContainerStage.RUNNING and record.id == event.id:
+        record.disrupted = True
+
+
 def _restart_announced(
     state: PodState, event: events.RestartAnnounced, _now: float, _out: Out
 ) -> None:
@@ -470,6 +478,7 @@ TRANSITIONS: dict[type, Callable[[PodState, Any, float, Out], None]] = {
     events.ResizeEvaluated: pod_resize.on_evaluated,
     events.ContainerResized: pod_resize.on_resized,
     events.ServicesLeft: _services_left,
+    events.ContainerDisrupted: _on_disrupted,
     events.RestartAnnounced: _restart_announced,
     events.RestartRequested: _restart_requested,
     events.StopFailed: _stop_failed,

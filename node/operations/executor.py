@@ -150,6 +150,8 @@ class OperationExecutor:
         if record.stage is not ContainerStage.RUNNING:
             message = f'container "{record.name}" is not running'
             return OperationReply(result=PodResult.SKIPPED, message=message)
+        if request.signal or request.disruptive:
+            self._deliver(machine.uid, events.ContainerDisrupted(record.name, record.id))
         try:
             if request.restart:
                 self._deliver(machine.uid, events.RestartAnnounced(record.name, record.id))

@@ -42,3 +42,19 @@ def test_an_exit_while_the_agent_was_away_is_no_completion(driver):
     after = restart_agent(driver, [sandbox()], [found(state=ContainerState.EXITED)])
     after.begin()
     assert after.status().phase == "Running"
+
+
+def test_a_run_that_an_earlier_agent_may_have_stopped_does_not_complete(driver):
+    driver.send(events.NodeStopping(10))
+    after = restart_agent(driver, [sandbox()], [found()])
+    after.begin()
+    assert "image main" in after.exited(code=0)
+    after.image()
+    after.started(attempt=1)
+    after.exited(attempt=1, code=0)
+    assert after.status().phase == "Succeeded"
+
+
+def test_a_server_that_the_fencing_watchdog_may_stop_does_not_complete(driver):
+    driver.machine.pod.metadata.annotations["holdfast.dev/self-fencing"] = "true"
+    assert "image main" in driver.exited(code=0)

@@ -40,6 +40,12 @@ class Node:
             lambda _: asyncio.sleep(0, False),
         )
 
+    def completes_on_exit(self) -> bool:
+        """Let the container exit with 0 as a Compose service, and return whether that is final."""
+        self._driver.machine.pod.metadata.annotations["holdfast.dev/may-complete"] = "true"
+        self._driver.send(events.ContainerExited("main", self.container_id, 0, "", "", 1.0, 2.0))
+        return self._driver.status().phase == "Succeeded"
+
     async def ask(self, word: str = "first", **fields: Any) -> OperationReply:
         """Request `echo WORD`, always under the same Operation UID."""
         defaults = {"operation_uid": "op", "pod_uid": "uid-1", "container": "main"}
@@ -102,3 +108,12 @@ def test_restarts_leave_services_first_and_never_back_off() -> None:
         driver.started(attempt=attempt + 1)
         assert driver.container_status().lastState.terminated.reason == "RestartedByOperation"
         assert driver.condition("Ready").status == "True"
+
+
+@pytest.mark.parametrize("disruption", [{}, {"signal": "SIGTERM"}, {"disruptive": True}])
+async def test_an_exit_after_a_disruption_is_no_completion(
+    tmp_path: Path, disruption: dict[str, Any]
+) -> None:
+    node = Node(tmp_path)
+    assert (await node.ask(timeout_s=1, **disruption)).result == "Succeeded"
+    assert node.completes_on_exit() == (not disruption)
