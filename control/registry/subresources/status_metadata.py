@@ -9,12 +9,12 @@ from typing import Any
 
 from holdfast.api.kinds import Kind
 from holdfast.api.kinds.table import declarations
-from holdfast.api.objects import configuration, dependencies
+from holdfast.api.objects import configuration, dependencies, last_good
 
 _IGNORES_METADATA = frozenset(
     kind.resource for kind in declarations() if kind.status_ignores_metadata
 )
-_CONTROLLER_OWNED = (configuration.RECORD, dependencies.STATUS)
+_CONTROLLER_OWNED = (configuration.RECORD, last_good.RECORD, dependencies.STATUS)
 """The annotations that decide which Secrets a workload's pods read, and when they start."""
 
 

@@ -6,8 +6,11 @@ from typing import Any
 
 import pytest
 
-from holdfast.api.objects import configuration, readiness, rollouts
+from holdfast.api import kinds
+from holdfast.api.apps.v1.apps_pb2 import ReplicaSet
+from holdfast.api.objects import configuration, last_good, readiness, rollouts
 from holdfast.control.controllers import create_controllers
+from holdfast.control.registry.subresources import status_metadata
 from tests.control.controllers.configuration.scenario import DEPLOYMENTS, Scenario, metadata
 from tests.control.controllers.world import World
 
@@ -215,3 +218,10 @@ async def test_a_full_quota_does_not_hold_up_the_rollback() -> None:
     await chart.upgrade("broken", "bad")
     await chart.rest()
     assert (chart.running(), len(chart.copies())) == (GOOD, 1)
+
+
+def test_a_status_update_cannot_pin_a_revision() -> None:
+    stored = ReplicaSet()
+    sent = ReplicaSet(metadata={"uid": "u", "annotations": {last_good.RECORD: "{}", "a": "b"}})
+    status_metadata.copy_metadata(stored, sent, kinds.by_resource("replicasets.apps"))
+    assert dict(stored.metadata.annotations) == {"a": "b"}
