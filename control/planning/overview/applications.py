@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError
-from holdfast.api.objects import readiness
+from holdfast.api.objects import completion, readiness
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import signals
@@ -119,9 +119,13 @@ def _suspension(entry: CacheEntry) -> str:
     spec = entry.message.spec
     if getattr(spec, "suspend", False):
         return "suspended"
-    if getattr(spec, "replicas", None) == 0:
+    if getattr(spec, "replicas", None) == 0 and not _has_completed(entry):
         return "scaled to 0"
     return "paused" if getattr(spec, "paused", False) else ""
+
+
+def _has_completed(entry: CacheEntry) -> bool:
+    return entry.key.resource == workloads.DEPLOYMENTS and completion.has_completed(entry.message)
 
 
 def _job_outcome(entry: CacheEntry) -> str:
@@ -145,6 +149,8 @@ def describe(entry: CacheEntry) -> str:
     """Return a workload's state in a few words."""
     resource, suspension = entry.key.resource, _suspension(entry)
     desired, ready, _ = pod_counts(entry)
+    if _has_completed(entry):
+        return "Complete"
     if suspension and not desired:
         return suspension
     if resource == workloads.CRON_JOBS:

@@ -315,3 +315,12 @@ async def test_nodes_are_summed_before_the_window_applies() -> None:
     assert (reply.total, node.object.name, node.object.health) == (2, "n2", "Healthy")
     assert reply.sum.cpu_cores.allocatable == 2 * node.cpu_cores.allocatable > 0
     assert node.cpu_cores.HasField("requested") and not node.cpu_cores.HasField("used")
+
+
+async def test_a_completed_deployment_is_not_suspended() -> None:
+    world = await with_web(HEALTHY, replicas=0)
+    mark = {"holdfast.dev/completed": "true"}
+    await world.change(DEPLOYMENTS, "web", lambda web: web.metadata.annotations.update(mark))
+    await world.settle(agents=False)
+    (web,) = (await OverviewLab(world).first("applications")).applications
+    assert (web.object.health, web.object.summary) == ("Healthy", "Complete")
