@@ -6,6 +6,7 @@ import contextlib
 import io
 import ipaddress
 import posixpath
+import re
 import ssl
 from collections.abc import Iterator
 from functools import partial
@@ -23,8 +24,12 @@ if TYPE_CHECKING:
     from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess
 
 TIMEOUT = urllib3.Timeout(connect=20, read=120)
-RETRIES = urllib3.Retry(6, backoff_factor=0.5, status_forcelist=(429, 500, 502, 503, 504))
+RETRIES = urllib3.Retry(
+    6, backoff_factor=0.5, status_forcelist=(429, 500, 502, 503, 504), raise_on_status=False
+)
 """The delays add up to half a minute."""
+_DASHED_AWS_HOST = re.compile(r"^s3-(?=[a-z]{2}-[a-z-]+-[0-9]+\.amazonaws\.com\b)")
+"""The start of AWS's older form s3-REGION, to which the client would append the region again."""
 
 
 class S3Backend:
@@ -38,7 +43,7 @@ class S3Backend:
         values = {key: layout.text_of(value) or None for key, value in access.credentials.items()}
         connect = partial(
             Minio,
-            endpoint=url.netloc,
+            endpoint=_DASHED_AWS_HOST.sub("s3.", url.netloc),
             secure=url.scheme == "https",
             access_key=values[layout.S3_KEY_ID],
             secret_key=values[layout.S3_SECRET_KEY],
@@ -51,8 +56,7 @@ class S3Backend:
                 try:
                     self._client.stat_object(**self._object("config"))
                 except S3Error as error:  # Like restic, do without s3:GetBucketLocation.
-                    region = error.response.headers.get("x-amz-bucket-region", "us-east-1")
-                    self._client = connect(region=region)
+                    self._client = connect(region=_expected_region(error))
 
     def names(self, directory: str) -> list[str]:
         """See `RepositoryBackend.names`."""
@@ -95,9 +99,19 @@ class S3Backend:
         return {"bucket_name": self._bucket, "object_name": f"{self._prefix}/{path}"}
 
 
+def _expected_region(error: S3Error) -> str:
+    """Return the region that a server names in its rejection of a request, or the default one."""
+    if named := re.search(rb"<Region>([\w-]+)</Region>", error.response.data):
+        return named[1].decode()
+    return error.response.headers.get("x-amz-bucket-region", "us-east-1")
+
+
 def _connections(url: SplitResult, ca_certificate: str | None) -> urllib3.PoolManager:
     """Return a connection pool that trusts the same CAs, and uses the same proxy, as restic."""
-    context = ssl.create_default_context(cadata=ca_certificate)
+    # ssl takes only ASCII, but the comments in a bundle name CAs in any language.
+    bundle = ca_certificate and ca_certificate.encode("ascii", "replace").decode()
+    context = ssl.create_default_context(cadata=bundle)
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # A trusted CA need not be a root.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     options: dict[str, Any] = {"timeout": TIMEOUT, "retries": RETRIES, "ssl_context": context}
     proxy = get_environ_proxies(url.geturl()).get(url.scheme)
