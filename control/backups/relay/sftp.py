@@ -7,9 +7,11 @@ import os
 import posixpath
 import select
 import socket
+import stat
 import subprocess
 import threading
 from collections.abc import Iterator
+from functools import cached_property
 from pathlib import Path
 from typing import cast
 
@@ -70,7 +72,7 @@ class SftpBackend:
         temporary = f"{target}-tmp-{os.getpid()}"
         with self._session():
             with contextlib.suppress(OSError):  # It usually exists.
-                self._client.mkdir(posixpath.dirname(target), 0o700)
+                self._client.mkdir(posixpath.dirname(target), 0o770 if self._is_shared else 0o700)
             try:
                 self._write(temporary, data)
                 self._client.rename(temporary, target)
@@ -86,9 +88,14 @@ class SftpBackend:
         with self._session(), contextlib.suppress(FileNotFoundError):
             self._client.remove(f"{self._root}/{path}")
 
+    @cached_property
+    def _is_shared(self) -> bool:
+        """Whether the group may read the config, and so, as in restic, all new files."""
+        return bool((self._client.stat(f"{self._root}/config").st_mode or 0) & stat.S_IRGRP)
+
     def _write(self, path: str, data: bytes) -> None:
         with self._client.open(path, "wx", bufsize=0) as file:
-            file.chmod(0o600)
+            file.chmod(0o660 if self._is_shared else 0o600)
             step = file.MAX_REQUEST_SIZE
             for start in range(0, len(data), step):
                 # A write that is not pipelined also checks the results of all earlier ones.

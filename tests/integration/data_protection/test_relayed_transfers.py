@@ -1,13 +1,15 @@
 """Backups and restores through the leader, beside prunes, locks, damage and broken streams."""
 
 import contextlib
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import backups
-from holdfast.api.restic import layout
+from holdfast.api.restic import layout, process
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.backups.restic_files import create_repository, lock_exclusively
 from tests.control.controllers.world import deployment
@@ -174,3 +176,20 @@ async def test_a_backup_names_the_volumes_that_it_leaves_out(site):
         'the emptyDir volume "journal" of Deployment default/web',
         'the nfs volume "shared" of Deployment default/web',
     ]
+
+
+@pytest.mark.parametrize("group_bits", [0, 0o040])
+def test_the_group_may_read_new_sftp_files_if_it_may_read_the_config(tmp_path, group_bits):
+    program = (  # ssh ends only with the process that has started it.
+        "import sys; from holdfast.control.backups.relay.sftp import SftpBackend, layout;"
+        "SftpBackend(sys.argv[1], layout.sftp_server(sys.argv[1])).save('index/new', b'data')"
+    )
+    with sftp_server(tmp_path / "server") as storage:
+        access = layout.objects_access(storage.url, SECRET | storage.credentials)
+        root = tmp_path / "server/backups/objects"
+        root.mkdir(parents=True)
+        (root / "config").touch()
+        (root / "config").chmod(0o600 | group_bits)
+        process.write_credentials(access, tmp_path)
+        subprocess.run([sys.executable, "-c", program, access.url], cwd=tmp_path, check=True)
+    assert (root / "index/new").stat().st_mode & 0o047 == group_bits
