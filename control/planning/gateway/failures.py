@@ -28,6 +28,8 @@ IDLE_S = 30.0
 """If no request follows, how long the last ones count, so that a user has time to ask why."""
 FAILED_MIN, FAILED_SHARE_MIN = 2, 0.01
 """Fewer failures than either of these are ignored, unless no request succeeded."""
+_SEEN_STALLED_MS = STALLED_MS + 2000
+"""A request that ends sooner may appear in no report as stalled, because gateways only sample."""
 _UPGRADE, _SERVER_ERROR = 1, 5
 
 
@@ -84,10 +86,12 @@ def _evaluate(samples: Sequence[RequestSample]) -> RequestFailure | None:
     if not failing:
         return None
     succeeded = sum(_succeeded(sample.report) for sample in samples)
+    # Requests that stall without hanging look like long polls, and only their timeouts show more.
+    stalls_unnoticed = any(sample.report.stalled > sample.report.hanging for sample in samples)
     by_controller: Counter[str] = Counter()
     by_symptom: Counter[RequestSymptom] = Counter()
     for sample in failing:
-        symptoms = _symptoms(sample.report, counts_timeouts=not succeeded)
+        symptoms = _symptoms(sample.report, counts_timeouts=stalls_unnoticed or not succeeded)
         by_controller[sample.report.controller] += symptoms.total()
         by_symptom += symptoms
     last = max(failing, key=lambda sample: sample.end)
@@ -131,7 +135,7 @@ def _symptoms(report: SeriesReport, *, counts_timeouts: bool) -> Counter[Request
 
 
 def _stalled(by_duration_ms: Mapping[int, int]) -> int:
-    return sum(count for ms, count in by_duration_ms.items() if ms >= STALLED_MS)
+    return sum(count for ms, count in by_duration_ms.items() if ms >= _SEEN_STALLED_MS)
 
 
 def _failed(report: SeriesReport) -> int:

@@ -131,6 +131,18 @@ async def test_a_hang_is_reported_before_its_timeout_and_not_after_recovery(
     await shop.assert_all_say("failed", 0)
 
 
+async def test_timeouts_count_although_the_service_once_answered_as_slowly(
+    shop: MeasuredWorld,
+) -> None:
+    shop.report(9, 4, by_duration_ms={20: 9, 10_000: 4}, stalled=4, hanging=0)
+    await shop.assert_all_say("did not answer")
+
+
+async def test_errors_count_that_end_before_they_are_seen_to_hang(shop: MeasuredWorld) -> None:
+    shop.report(9, 4, by_duration_ms={20: 9, 5_100: 4})
+    await shop.assert_all_say("4 of 13 requests")
+
+
 async def test_a_policy_that_blocks_the_gateway_is_the_cause(shop: MeasuredWorld) -> None:
     await shop.create(network_policy.RESOURCE, named("deny"))
     shop.report(0, 3)
