@@ -152,6 +152,8 @@ class BlobWriter:
         if self._replaced:
             self._retire(self._replaced)
             self._replaced = set()
+            # A lost pack may also have held blobs that the snapshot takes from its parent.
+            self._reader.reachable(encoding.root_of(snapshot))
         name = self._files.save("snapshots", snapshot)
         self._lock.confirm()
         return name

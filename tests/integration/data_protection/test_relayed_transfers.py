@@ -118,6 +118,16 @@ async def test_the_backup_after_damage_is_readable_and_repairs_the_others(site, 
     assert await site.restore(first) == files
 
 
+async def test_a_backup_that_finds_its_parents_data_lost_does_not_look_good(site):
+    files = {name: site.write_file(name, 1 << 20) for name in "ab"}
+    await site.back_up("first")
+    site.packs()[-1].unlink()
+    # Only this file is sent again, and the other one's blobs are taken from the parent.
+    (site.volume / "a").touch()
+    assert not backups.is_good(await site.back_up("second", retrySeconds=0))
+    assert await site.restore(await site.back_up("third")) == files
+
+
 async def test_a_prune_beside_a_read_is_not_damage(site):
     for number in range(40):
         site.write_file(f"file-{number:02}", 400 << 10)
