@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
+from holdfast.node.agent.completions import CompletionGuard
 from holdfast.node.machine import events
 from holdfast.runtime.interface import ContainerState
 from tests.node.machine.driver import PodDriver, pod
@@ -58,3 +61,18 @@ def test_a_run_that_an_earlier_agent_may_have_stopped_does_not_complete(driver):
 def test_a_server_that_the_fencing_watchdog_may_stop_does_not_complete(driver):
     driver.machine.pod.metadata.annotations["holdfast.dev/self-fencing"] = "true"
     assert "image main" in driver.exited(code=0)
+
+
+@pytest.mark.parametrize(("is_shutting_down", "phase"), [(True, "Running"), (False, "Succeeded")])
+async def test_an_exit_during_a_reboot_is_no_completion(driver, is_shutting_down, phase):
+    delivered = asyncio.Event()
+
+    def deliver(_, event):
+        driver.send(event)
+        delivered.set()
+
+    guard = CompletionGuard({"uid": driver.machine}, deliver, lambda: is_shutting_down)
+    run = driver.machine.find("main").id
+    guard.deliver("uid", events.ContainerExited("main", run, 0, "", "", 1.0, 2.0))
+    await delivered.wait()
+    assert driver.status().phase == phase
