@@ -121,11 +121,13 @@ async def test_the_backup_after_damage_is_readable_and_repairs_the_others(site, 
 async def test_a_backup_that_finds_its_parents_data_lost_does_not_look_good(site):
     files = {name: site.write_file(name, 1 << 20) for name in "ab"}
     await site.back_up("first")
+    (site.volume / "a").unlink()
+    await site.back_up("parent")
     site.packs()[-1].unlink()
     # Only this file is sent again, and the other one's blobs are taken from the parent.
-    (site.volume / "a").touch()
-    assert not backups.is_good(await site.back_up("second", retrySeconds=0))
-    assert await site.restore(await site.back_up("third")) == files
+    site.write_file("a", 1 << 20)
+    assert not backups.is_good(await site.back_up("incomplete", retrySeconds=0))
+    assert await site.restore(await site.back_up("next")) == files
 
 
 async def test_a_prune_beside_a_read_is_not_damage(site):
