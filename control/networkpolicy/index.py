@@ -116,9 +116,7 @@ class PolicyIndex:
         self._sources: dict[str, networking.NetworkPolicy] = {}  # has the keys of `policies`
         self._namespaces: dict[str, _Namespace] = {}
         self._groups: dict[str, _Group] = {}
-        self._gateway_addresses: dict[str, dict[str, list[str]]] = {  # by group ID and node
-            group_id: {} for group_id in inputs.NODE_GROUPS
-        }
+        self._gateway_addresses: dict[tuple[str, str], list[str]] = {}  # by group ID and node
         # The namespace selectors of the groups that select namespaces by label, by group ID.
         self._group_namespaces = SelectorIndex()
         self._pods: dict[tuple[str, str], IndexedPod] = {}  # by namespace and name
@@ -163,9 +161,9 @@ class PolicyIndex:
         yield
 
     def _set_gateway(self, group_id: str, node: str, addresses: list[str]) -> None:
-        old = self._gateway_addresses[group_id].pop(node, [])
+        old = self._gateway_addresses.pop((group_id, node), [])
         if addresses:
-            self._gateway_addresses[group_id][node] = addresses
+            self._gateway_addresses[group_id, node] = addresses
         if addresses != old and group_id in self._groups:
             self._count_gateway(group_id, addresses, True)
             self._count_gateway(group_id, old, False)
@@ -331,9 +329,10 @@ class PolicyIndex:
     def _set_coverage_everywhere(self, group_id: str, covers: bool) -> Iterator[None]:
         """Add a group to all namespaces that it selects, or remove it from them."""
         if group_id in inputs.NODE_GROUPS:
-            for addresses in self._gateway_addresses[group_id].values():
-                self._count_gateway(group_id, addresses, covers)
-                yield
+            for (owner, _), addresses in self._gateway_addresses.items():
+                if owner == group_id:
+                    self._count_gateway(group_id, addresses, covers)
+                    yield
             return
         namespaces = self._groups[group_id].selector.namespaces
         if isinstance(namespaces, str):

@@ -78,6 +78,6 @@ def test_go_durations() -> None:
     texts = ("90", "1m30s", "1.5m", "500ms", "1h0m0s", "0")
     assert [parse_duration(text) for text in texts] == [90, 90, 90, 0.5, 3600, 0]
     assert parse_timeout("-1s") is None and parse_timeout("-1") is None
-    for text in ("", "5 minutes", "1d", "-1s"):
+    for text in ("", "5 minutes", "1y", "-1s"):
         with pytest.raises(click.BadParameter):
             parse_duration(text)
