@@ -89,7 +89,7 @@ class RequestAggregator:
         held: Mapping[str, int],
         reachable: Container[tuple[str, int]] | None = None,
     ) -> TrafficReport:
-        """Return the report without its period, and start counting anew.
+        """Return the report without its period, and start counting again.
 
         `reachable` has those of `unconnected_endpoints` that the network reaches. None means all.
         """

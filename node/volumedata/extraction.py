@@ -5,7 +5,7 @@ restic allocates the whole size of a file, which for a sparse one can exceed the
 1. The files with the largest holes are streamed to a scratch directory in the volume.
 2. restic restores all other files.
 3. The streamed files are linked into place, other sparse files get their holes punched, and the
-   supplement's symlinks and special files are created anew.
+   supplement's symlinks and special files are created again.
 
 If files changed during the backup, the supplement can be older than the data. The contents of a
 regular file always come from the snapshot, and an entry that no longer matches it is skipped.

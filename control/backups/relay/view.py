@@ -108,5 +108,5 @@ class TaskRepository:
         blobs = self._reader.read(entry.handle for entry in entries)
         encrypted = {blob.entry.handle: self.key.encrypt(blob.payload) for blob in blobs}
         if any(len(encrypted[entry.handle]) != entry.length for entry in entries):
-            raise self._reader.files.error(ResticCause.CHANGED)  # A prune has compressed it anew.
+            raise self._reader.files.error(ResticCause.CHANGED)  # A prune has compressed it again.
         return b"".join(encrypted[entry.handle] for entry in entries)
