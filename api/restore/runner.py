@@ -40,8 +40,10 @@ from holdfast.api.restore.plan import (
 if TYPE_CHECKING:
     from holdfast.api.client import Client
 
-CONFLICTS_MAX = 5
-"""How often an update is tried while others change the object."""
+CONFLICTS_MAX = 20
+"""How often an update is tried while others change the object, as they do to bind a new claim."""
+CONFLICT_PAUSE_S = 0.05
+"""How much the pause before the next attempt grows with each conflict."""
 SUSPENSION_WAIT_S = 60.0
 """How long the Job controller may take to notice a new, suspended Job."""
 _CLUSTER_ERRORS = (Reason.UNAUTHORIZED, Reason.NOT_LEADER, Reason.UNAVAILABLE)
@@ -249,6 +251,7 @@ class RestoreRunner:
             except ApiError as error:
                 if error.reason is not Reason.CONFLICT or attempt == CONFLICTS_MAX:
                     raise
+            await asyncio.sleep(attempt * CONFLICT_PAUSE_S)
         return stored
 
 

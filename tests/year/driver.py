@@ -47,6 +47,8 @@ def run(steps: Sequence[YearStep], evidence: Path, report: Callable[[str], None]
     image = public_images.build_archive("localhost/year:1", IMAGE)
     conda.program("helm")
     with cluster() as lab, lab.home.entered(), contextlib.ExitStack() as loads:
+        # With this many pods, it can take longer than `cluster` waits.
+        loads.callback(lab.attempt, HOLDFAST, "down", "--purge", timeout_s=COMMAND_S)
         teams = [YearTeam(lab, name) for name in TEAMS]
         try:
             with _checking(0, "the installation"):

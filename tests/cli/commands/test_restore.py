@@ -18,7 +18,7 @@ from holdfast.cli.commands.restore import _backup_warnings
 POD_SPEC = "{restartPolicy: Never, containers: [{name: main, image: busybox}]}"
 
 
-def restore(cluster, text):
+def restore(cluster, text, client_class=Client):
     """Restore the objects of a manifest into the cluster's namespace, and return the outcome."""
     objects = {}
     for tree in yaml.safe_load_all(text):
@@ -29,7 +29,7 @@ def restore(cluster, text):
     prepared = plan.prepare(BackupContents("nightly", objects, {}), RestoreScope())
 
     async def run():
-        async with Client.connect(kubeconfig.load([cluster.kubeconfig], None)) as client:
+        async with client_class.connect(kubeconfig.load([cluster.kubeconfig], None)) as client:
             messages = await lookups.get_existing(client, objects)
             existing = {key: codec.to_json(message) for key, message in messages.items()}
             decided = plan.decide(prepared, RestoreScope(), existing, ())
@@ -138,3 +138,23 @@ def test_a_server_side_apply_continues_after_a_restore(local_cluster):
     local_cluster.run("delete", "configmap/applied")
     assert not restore(local_cluster, saved).failures
     local_cluster.run("apply", "--server-side", "-f-", stdin=text.replace("red", "blue"))
+
+
+def test_a_restore_outlasts_the_writes_that_bind_a_new_claim(local_cluster):
+    writes = list(range(7))
+
+    class OvertakenClient(Client):
+        """A client before whose updates somebody else changes the object, as controllers do."""
+
+        async def update(self, resource, message, **options):
+            if writes:
+                patch = b'{"metadata": {"labels": {"write": "%d"}}}' % writes.pop()
+                await self.patch(resource, "busy", local_cluster.namespace, "merge", patch)
+            return await super().update(resource, message, **options)
+
+    text = "{apiVersion: v1, kind: ConfigMap, metadata: {name: busy}, data: {color: red}}"
+    local_cluster.run("apply", "--server-side", "-f-", stdin=text)
+    saved = local_cluster.run("get", "configmap/busy", "-oyaml", "--show-managed-fields")
+    local_cluster.run("delete", "configmap/busy")
+    assert not restore(local_cluster, saved, OvertakenClient).failures
+    assert not writes
