@@ -28,7 +28,7 @@ from holdfast.api.rpc.v1.usage_pb2 import Followed, NodeUsage
 from holdfast.node import admission, checkpoints, directories, host
 from holdfast.node.agent import reclaim, shutdown, volume_requests
 from holdfast.node.agent.cni import CniConfigurator, PodNetwork
-from holdfast.node.agent.completions import CompletionGuard
+from holdfast.node.agent.completions import CompletionGuard, EventDelivery
 from holdfast.node.agent.executor import InstructionExecutor
 from holdfast.node.agent.image_maintenance import ImageMaintenance
 from holdfast.node.agent.observability import AgentObservability
@@ -132,8 +132,7 @@ class NodeAgent:
         self.pods = PodManager(
             timers, self._execute, self._on_pod_changed, self._new_pod_machine, deps.allocatable
         )
-        guard = CompletionGuard(self.pods.machines, self.pods.deliver, host.is_shutting_down)
-        deliver = TerminationMessages(deps, timers, self.pods.machines, guard.deliver).deliver
+        deliver = self._event_delivery(deps, timers)
         self.pleg = Pleg(
             deps, self.pods.machines, deliver, self._set_runtime_error, self._pods_synced
         )
@@ -200,6 +199,10 @@ class NodeAgent:
         return ProxyListener(
             socket, applied, self._network_problems_changed, partial(applied, is_urgent=False)
         )
+
+    def _event_delivery(self, deps: NodeDependencies, timers: TimerHeap) -> EventDelivery:
+        guard = CompletionGuard(self.pods.machines, self.pods.deliver, host.is_shutting_down)
+        return TerminationMessages(deps, timers, self.pods.machines, guard.deliver).deliver
 
     def _fencing_manager(self, deps: NodeDependencies) -> FencingManager:
         return FencingManager(

@@ -12,6 +12,9 @@ from collections.abc import Callable, Mapping
 from holdfast.node.machine import events, restarts
 from holdfast.node.machine.pod import PodMachine
 
+EventDelivery = Callable[[str, events.Event], None]
+"""Passes an event to the state machine of the pod with a UID."""
+
 
 class CompletionGuard:
     """Passes events on to the state machines. `is_shutting_down` may block."""
@@ -19,7 +22,7 @@ class CompletionGuard:
     def __init__(
         self,
         machines: Mapping[str, PodMachine],
-        deliver: Callable[[str, events.Event], None],
+        deliver: EventDelivery,
         is_shutting_down: Callable[[], bool],
     ) -> None:
         self._machines = machines
