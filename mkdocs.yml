@@ -19,85 +19,68 @@ not_in_nav: |
 
 nav:
   - Overview: index.md
-  - Quick start: repository/README.md
-  - Tutorial: tutorial.md
-  - Comparison: comparison.md
-  - Running a cluster:
-      - guides/install.md
-      - guides/high-availability.md
-      - guides/etcd.md
-      - guides/upgrade.md
-      - guides/node-failure.md
-      - guides/troubleshooting.md
-  - Running applications:
+  - Start:
+      - Quick start: repository/README.md
+      - Tutorial: tutorial.md
       - guides/shop.md
+      - Comparison: comparison.md
+      - guides/install.md
       - guides/cli.md
-      - guides/kubectl.md
-      - guides/plan.md
-      - guides/workloads.md
-      - guides/scheduling.md
-      - guides/resources.md
-      - guides/images.md
-      - guides/compose.md
-      - guides/networking.md
-      - guides/services.md
-      - guides/dns.md
-      - guides/network-policy.md
-      - guides/extending.md
-  - Storing and protecting data:
-      - guides/volumes.md
-      - guides/storage.md
-      - guides/snapshots.md
-      - guides/backup.md
-      - guides/restore.md
-      - guides/standby.md
-  - Releasing and scaling:
+  - Deploy:
       - guides/apply.md
+      - guides/compose.md
+      - guides/workloads.md
+      - guides/images.md
+      - guides/storage.md
       - guides/rollouts.md
       - guides/configuration.md
       - guides/dependencies.md
-      - guides/operations.md
-      - guides/slo.md
+      - guides/resources.md
       - guides/autoscaling.md
-      - guides/cost.md
-  - Serving HTTP and TLS:
+      - guides/slo.md
+      - guides/services.md
+      - guides/network-policy.md
       - guides/gateway.md
       - guides/ingress.md
       - guides/gateway-api.md
       - guides/certificates.md
-  - Several clusters:
-      - guides/federation.md
-      - guides/federation-network.md
       - guides/placement.md
       - guides/multicluster-services.md
-  - Observing:
-      - guides/dashboard.md
+      - guides/extending.md
+  - Operate:
+      - guides/troubleshooting.md
       - guides/logs.md
-      - guides/usage.md
       - guides/changes.md
       - guides/traces.md
+      - guides/dashboard.md
+      - guides/usage.md
       - guides/monitoring.md
-  - Security:
+      - guides/operations.md
+      - guides/high-availability.md
+      - guides/node-failure.md
+      - guides/backup.md
+      - guides/restore.md
+      - guides/upgrade.md
+      - guides/networking.md
+      - guides/federation.md
       - guides/security.md
       - guides/admission.md
-      - guides/pod-isolation.md
-      - guides/audit.md
-  - Reference:
+  - Look up:
       - reference/differences.md
-      - reference/commands.md
-      - reference/programs.md
-      - reference/grpc.md
-      - reference/python.md
-      - reference/annotations.md
-      - reference/limits.md
       - reference/pod-support.md
       - reference/conformance.md
       - reference/addons.md
+      - reference/commands.md
+      - reference/programs.md
+      - reference/annotations.md
+      - reference/limits.md
+      - reference/grpc.md
+      - reference/python.md
+      - repository/bench/README.md
       - reference/glossary.md
       - repository/CHANGELOG.md
-  - Internals:
+  - Contribute:
+      - repository/CONTRIBUTING.md
+      - internals/testing.md
       - ARCHITECTURE.md
       - decisions.md
-      - internals/testing.md
-      - repository/bench/README.md
-      - repository/CONTRIBUTING.md

@@ -11,11 +11,11 @@ sections:
       canary-steps: Workload | A [canary's](../guides/rollouts.md) shares of the requests and their durations, such as `5%:30s, 25%:manual`.
       certificate-issuer: Ingress, Gateway | The issuer of its [certificates](../guides/certificates.md).
       colocate-with: Claim | The claims whose volumes must be [on the same node](../guides/compose.md).
-      cost: Node | Its [price](../guides/cost.md), such as `0.12$/h`.
+      cost: Node | Its [price](../guides/usage.md#prices-and-cost), such as `0.12$/h`.
       delete-data: Backup | `true` allows deleting a completed [backup](../guides/backup.md) with its data.
       depends-on: Workload | The [objects that its pods wait for](../guides/dependencies.md), such as `service/db, job/migrate`.
-      dns-aliases: Service | More [DNS names](../guides/dns.md) in its namespace.
-      dns-forward: Service `kube-system/kube-dns` | The [DNS servers](../guides/dns.md) for some domains.
+      dns-aliases: Service | More [DNS names](../guides/services.md#dns) in its namespace.
+      dns-forward: Service `kube-system/kube-dns` | The [DNS servers](../guides/services.md#dns) for some domains.
       egress-domains: NetworkPolicy | The [DNS names](../guides/network-policy.md#egress-by-dns-name) that its pods may reach.
       external-ip-ranges: Namespace `kube-system` | The addresses that [Services](../guides/services.md) may use as external IPs.
       extra-create-metadata: CSIDriver | `false` keeps the claim's name out of the [driver's](../guides/storage.md) parameters.
@@ -71,7 +71,7 @@ sections:
     rows:
       api-approved.kubernetes.io: CustomResourceDefinition | Required in Kubernetes' own API groups.
       cert-manager.io/* acme.cert-manager.io/*: Ingress, Gateway | Leave its [certificates](../guides/certificates.md) to cert-manager.
-      cluster-autoscaler.kubernetes.io/safe-to-evict: Pod | `false` keeps [rebalancing](../guides/scheduling.md) from moving it.
+      cluster-autoscaler.kubernetes.io/safe-to-evict: Pod | `false` keeps [rebalancing](../guides/resources.md#scheduling) from moving it.
       container.apparmor.security.beta.kubernetes.io/*: Pod | The older form of a container's `appArmorProfile`.
       controller.kubernetes.io/pod-deletion-cost: Pod | Pods with a lower cost are removed first when a ReplicaSet shrinks.
       hollow.holdfast.dev/cpu hollow.holdfast.dev/memory hollow.holdfast.dev/metrics: Pod | Its [usage on a hollow node](../guides/autoscaling.md).
