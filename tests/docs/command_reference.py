@@ -5,8 +5,10 @@ from __future__ import annotations
 import importlib
 import inspect
 import os
-from collections.abc import Iterator, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 import click
 
@@ -15,27 +17,49 @@ from holdfast.cli.main import cli
 from holdfast.runtime.images.__main__ import command as image_program
 from tests.docs.markup import GENERATED, code, document, prose, table
 
-HEADER = ("Flag", "Description", "Default")
 SOURCE = GENERATED.format(source="the definitions that `--help` prints")
+COMMON_USES_MIN = 8
+"""A flag is common if this many commands define it in the same words."""
+COMMON = "[Common flags](#common-flags)"
+
+
+class _Flag(NamedTuple):
+    """A flag's shortest name, its full syntax and its description, all as Markdown."""
+
+    name: str
+    syntax: str
+    description: str
 
 
 def commands_text() -> str:
     """Return the page of the command line's verbs."""
     root = click.Context(cli, info_name="holdfast")
     verbs = [verb for verb in _subcommands(root) if not _is_program(str(verb.info_name))]
-    shared = _flags(root)
+    commands = {
+        command: [flag for flag in _flags(command) if flag not in _flags(root)]
+        for command in _with_subcommands(verbs)
+    }
+    uses = Counter(flag for flags in commands.values() for flag in flags)
+    common = [flag for flag, count in uses.items() if count >= COMMON_USES_MIN]
+    assert len({flag.name for flag in common}) == len(common), "a common flag has two meanings"
     introduction = (
         "[Using the command line](../guides/cli.md) explains input, output and exit codes."
         " `holdfast control`, `node`, `netproxy` and `gateway` are"
         " [on their own page](programs.md)."
     )
     blocks = [
-        *("# Commands", SOURCE, introduction, _index(verbs)),
+        *("# Commands", SOURCE, introduction, ", ".join(map(_link, verbs))),
         "## Global flags",
         "Every command that connects to a cluster accepts these flags, before or after the verb.",
-        table(HEADER, shared),
-        *(block for verb in verbs for block in _section(verb, "##", shared)),
+        _table(_flags(root)),
+        "## Common flags",
+        "Each command below names the common flags that it accepts.",
+        _table(common),
     ]
+    described = dict.fromkeys(common, COMMON)
+    for command, flags in commands.items():
+        blocks += [*_synopsis(command), *_flag_blocks(flags, described)]
+        described = dict.fromkeys(flags, f"As in {_link(command)}") | described
     return document(blocks)
 
 
@@ -52,8 +76,10 @@ def programs_text() -> str:
         " [Installing a cluster](../guides/install.md#on-several-machines) shows how to start"
         " them by hand."
     )
-    sections = (block for program in programs for block in _section(program, "##", ()))
-    return document(["# Programs", SOURCE, introduction, _index(programs), *sections])
+    blocks = ["# Programs", SOURCE, introduction]
+    for program in _with_subcommands(programs):
+        blocks += [*_synopsis(program), _table(_flags(program))]
+    return document(blocks)
 
 
 def _is_program(name: str) -> bool:
@@ -75,34 +101,56 @@ def _title(context: click.Context) -> str:
     return f"{_title(context.parent)} {context.info_name}" if context.parent else "holdfast"
 
 
-def _index(commands: Sequence[click.Context]) -> str:
-    rows = [
-        (
-            f"[{context.info_name}](#holdfast-{context.info_name})",
-            prose(context.command.get_short_help_str(limit=200)),
-        )
-        for context in commands
-    ]
-    return table(("Command", "Description"), rows)
+def _with_subcommands(commands: Iterable[click.Context]) -> Iterator[click.Context]:
+    for command in commands:
+        yield command
+        yield from _with_subcommands(_subcommands(command))
 
 
-def _section(context: click.Context, level: str, shared: Sequence[Sequence[str]]) -> Iterator[str]:
-    """Yield the blocks for a command and its subcommands, without the flags in `shared`."""
+def _link(context: click.Context) -> str:
+    title = _title(context)
+    return f"[{title.removeprefix('holdfast ')}](#{title.replace(' ', '-')})"
+
+
+def _synopsis(context: click.Context) -> Iterator[str]:
+    """Yield a command's heading, its arguments if it has any, and its help text."""
     command, title = context.command, _title(context)
-    yield f"{level} {title}"
-    yield f"```\n{' '.join([title, *command.collect_usage_pieces(context)])}\n```"
+    yield f"{'##' if context.parent is context.find_root() else '###'} {title}"
+    arguments = [piece for param in command.params for piece in param.get_usage_pieces(context)]
+    if arguments:
+        yield f"Arguments: `{' '.join(arguments)}`"
     for paragraph in inspect.cleandoc(command.help or "").split("\n\n"):
         # In click, a paragraph that starts with \b is not rewrapped.
         is_verbatim = paragraph.startswith("\b")
         yield f"```{paragraph[1:]}\n```" if is_verbatim else prose(paragraph)
-    yield table(HEADER, [row for row in _flags(context) if row not in shared])
-    for subcommand in _subcommands(context):
-        yield from _section(subcommand, "###", shared)
 
 
-def _flags(context: click.Context) -> list[tuple[str, str, str]]:
+def _flag_blocks(flags: Sequence[_Flag], described: dict[_Flag, str]) -> Iterator[str]:
+    """Yield a table of a command's own flags, and references to those described earlier.
+
+    `described` maps a flag to the reference to its description. One or two flags of another
+    command are repeated, because they are quicker to read than to look up.
+    """
+    by_place = defaultdict[str, list[_Flag]](list)
+    for flag in flags:
+        if flag in described:
+            by_place[described[flag]].append(flag)
+    shared = {place: same for place, same in by_place.items() if place == COMMON or len(same) > 2}
+    yield _table(flag for flag in flags if described.get(flag) not in shared)
+    yield " ".join(
+        f"{place}: {', '.join(flag.name for flag in same)}." for place, same in shared.items()
+    )
+
+
+def _table(flags: Iterable[_Flag]) -> str:
+    return table(("Flag", "Description"), ((flag.syntax, flag.description) for flag in flags))
+
+
+def _flags(context: click.Context) -> list[_Flag]:
     return [
-        (_option_syntax(option, context), _description(option), _default(option))
+        _Flag(
+            code(min(option.opts, key=len)), _option_syntax(option, context), _description(option)
+        )
         for option in context.command.params
         if isinstance(option, click.Option) and not option.hidden and "--help" not in option.opts
     ]
@@ -110,12 +158,17 @@ def _flags(context: click.Context) -> list[tuple[str, str, str]]:
 
 def _option_syntax(option: click.Option, context: click.Context) -> str:
     names = ", ".join([*sorted(option.opts, key=len), *option.secondary_opts])
-    return code(names if option.is_flag else f"{names} {option.make_metavar(context)}")
+    if option.is_flag:
+        return code(names)
+    if isinstance(option.type, click.Choice) and not option.metavar:
+        return code(f"{names} {{{','.join(map(str, option.type.choices))}}}")
+    return code(f"{names} {option.make_metavar(context).removesuffix(' RANGE')}")
 
 
 def _description(option: click.Option) -> str:
     sentences = [
         option.help or "",
+        f"Default: {default}." if (default := _default(option)) else "",
         "Required." if option.required else "",
         "May be repeated." if option.multiple and "repeat" not in (option.help or "") else "",
         f"Environment variable: `{option.envvar}`." if option.envvar else "",
@@ -126,9 +179,9 @@ def _description(option: click.Option) -> str:
 def _default(option: click.Option) -> str:
     """Return the default that `--help` shows. Computed defaults depend on the machine."""
     if isinstance(option.show_default, str):
-        return prose(option.show_default)
+        return option.show_default
     values = option.default if isinstance(option.default, tuple | list) else [option.default]
     defaults = [
         str(value) for value in values if isinstance(value, str | int | float | os.PathLike)
     ]
-    return ", ".join(code(value) for value in defaults if value) if option.show_default else ""
+    return ", ".join(f"`{value}`" for value in defaults if value) if option.show_default else ""

@@ -7,12 +7,12 @@ fields that are accepted but have no effect.
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterator
+from collections import Counter, defaultdict
 from pathlib import Path
 
 from tests.api.support import fields, shown
 from tests.api.support.fields import Row
+from tests.docs import markup
 
 ROOT = Path(__file__).parents[3]
 PAGE = ROOT / "docs" / "reference" / "pod-support.md"
@@ -25,14 +25,14 @@ HEAD = """\
 and {idle} are accepted without effect.**
 
 A manifest that sets an unsupported field or value is rejected with an error that names the field.
-A linked field has its own table. Fields nested in a rejected field are not listed or counted.
+Fields nested in a rejected field are not listed or counted.
 
 The in-tree cloud volume types (`awsElasticBlockStore`, `azureDisk`, `azureFile`, `cinder`,
 `gcePersistentDisk`, `portworxVolume` and `vsphereVolume`) and their fields work only if you
 [install their CSI driver](../guides/storage.md#in-tree-cloud-volumes).
 
-`{command}` generates this page from the schema, the API's responses to pods that set
-each field, and the tests listed in `tests/api/support/shown.py`."""
+`{command}` generates this page from the schema and the API's responses to pods that set
+each field. [shown.py](../../tests/api/support/shown.py) names a test for every field that works."""
 
 
 def text() -> str:
@@ -47,7 +47,8 @@ def text() -> str:
         idle=count["no effect"],
         command=COMMAND,
     )
-    return "\n".join([head, *(_table(name, table) for name, table in tables.items()), ""])
+    sections = ["## Restrictions", _restrictions(tables), "## Fields that work", _working(tables)]
+    return markup.document([head, *sections])
 
 
 def _outcome(table: str, row: Row) -> str:
@@ -59,25 +60,31 @@ def _outcome(table: str, row: Row) -> str:
     return "only" if row.values else "works"
 
 
-def _table(name: str, rows: list[Row]) -> str:
-    return "\n".join(
-        [
-            f"\n## {name}\n",
-            "| Field | Status | Test, or error message |",
-            "|---|---|---|",
-            *_lines(name, rows),
-        ]
-    )
+def _restrictions(tables: dict[str, list[Row]]) -> str:
+    """Return a table of the fields that do not fully work, grouped by their restriction."""
+    groups = defaultdict[str, list[str]](list)
+    for name, rows in tables.items():
+        for row in rows:
+            if _outcome(name, row) != "works":
+                groups[_restriction(name, row)].append(f"`{name}.{row.name}`")
+    lines = [(", ".join(sorted(groups[text])), text) for text in sorted(groups)]
+    return markup.table(("Fields", "Restriction"), lines)
 
 
-def _lines(name: str, rows: list[Row]) -> Iterator[str]:
-    for row in sorted(rows, key=lambda row: row.name.lower()):
-        field = f"[`{row.name}`](#{row.type.lower()})" if row.type else f"`{row.name}`"
-        outcome = _outcome(name, row)
-        if outcome in ("rejected", "no effect"):
-            yield f"| {field} | **{outcome}** | {row.refused or shown.IDLE[name, row.name]} |"
-            continue
-        path, _, test = shown.test_of(name, row.name).partition("::")
-        allowed = ", ".join(f"`{str(v).lower() if isinstance(v, bool) else v}`" for v in row.values)
-        label = test if test.startswith("test_") else f"scenario `{test}`"
-        yield f"| {field} | {f'{outcome} {allowed}'.rstrip()} | [{label}](../../{path}) |"
+def _restriction(table: str, row: Row) -> str:
+    if row.refused:
+        return f'Rejected with the error "{row.refused}"'
+    if (table, row.name) in shown.IDLE:
+        return f"No effect: {shown.IDLE[table, row.name]}"
+    values = (str(value).lower() if isinstance(value, bool) else value for value in row.values)
+    return "Only " + ", ".join(f"`{value}`" for value in values)
+
+
+def _working(tables: dict[str, list[Row]]) -> str:
+    """Return a table of each type's fields that work without a restriction."""
+    working = {
+        name: sorted(f"`{row.name}`" for row in rows if _outcome(name, row) == "works")
+        for name, rows in tables.items()
+    }
+    lines = [(name, ", ".join(names)) for name, names in working.items() if names]
+    return markup.table(("Type", "Fields"), lines)

@@ -1,4 +1,4 @@
-"""Test that docs/reference/pod-support.md is up to date and cites a test for each working field.
+"""Test that docs/reference/pod-support.md is up to date and that each working field has a test.
 
 `shown.SHOWN` names the test that demonstrates each field, and the field name `shown.REST` stands
 for all remaining fields of a type. `shown.IDLE` lists the fields that are accepted but have no
