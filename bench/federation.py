@@ -21,7 +21,8 @@ from holdfast.api import codec, kubeconfig
 from holdfast.api.client import Client
 from holdfast.api.client.events import Event
 from holdfast.api.client.reflector import Reflector
-from holdfast.api.objects import conditions, placements
+from holdfast.api.features.federation import placements
+from holdfast.api.objects import conditions
 from tests.cli.federated import FederatedClusters, federated_clusters
 from tests.sim.federation.clusters import TARGET, TEMPLATES, deployment, manifest, placement
 

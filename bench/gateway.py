@@ -47,14 +47,14 @@ from bench.results import emit, python_speed
 from holdfast.api import codec, gateway_files, kinds, kubeconfig
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.identity import for_gateway
-from holdfast.api.objects.gateway import (
+from holdfast.api.features.gateway.gateway import (
     GATEWAYS,
     HTTP_ROUTES,
     INGRESS_SERVICE,
     NODE_LABEL,
     SETTINGS_NAMESPACE,
 )
+from holdfast.api.identity import for_gateway
 from holdfast.api.tls import credentials, keys
 from holdfast.control.access.ca import open_ca
 from holdfast.gateway.haproxy.plane import stop

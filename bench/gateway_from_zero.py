@@ -7,7 +7,7 @@ import json
 
 from bench.gateway_clients import ANSWER_S, WAIT_S, send_burst, wait_for
 from bench.results import emit
-from holdfast.api.objects.gateway import INGRESS_SERVICE, SETTINGS_NAMESPACE
+from holdfast.api.features.gateway.gateway import INGRESS_SERVICE, SETTINGS_NAMESPACE
 from tests.machines.light.clusters import Cluster, cluster, node_address
 from tests.machines.light.waiting import until
 

@@ -9,7 +9,7 @@ import base64
 from typing import Any
 
 from bench.gateway_servers import BACKEND_PORT, BACKENDS
-from holdfast.api.objects.gateway import CLASS_NAME
+from holdfast.api.features.gateway.gateway import CLASS_NAME
 from tests.control.controllers.gateway.ingress.cluster import key_pair
 
 GATEWAY = "main"

@@ -47,8 +47,8 @@ from holdfast.api.rpc.v1.sessions_pb2 import PolicyCheck
 from holdfast.api.tls import credentials, keys
 from holdfast.control.access.ca import open_ca
 from holdfast.control.cache import CacheEntry
-from holdfast.control.networkpolicy.feeds import PolicyFeeds
-from holdfast.control.networkpolicy.index import PolicyIndex
+from holdfast.control.features.networkpolicy.feeds import PolicyFeeds
+from holdfast.control.features.networkpolicy.index import PolicyIndex
 from holdfast.control.store.commands import Key
 from holdfast.netproxy import modes
 from holdfast.netproxy.config import ProxyMode

@@ -35,8 +35,8 @@ from bench.results import emit
 from bench.slo_load import SHAPES, LoadClient, SentRequest, arrivals
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client
-from holdfast.api.objects.gateway import INGRESS_SERVICE, SETTINGS_NAMESPACE
-from holdfast.control.controllers.slo.ledger import BURN_WINDOWS_S
+from holdfast.api.features.gateway.gateway import INGRESS_SERVICE, SETTINGS_NAMESPACE
+from holdfast.control.features.objectives.ledger import BURN_WINDOWS_S
 from holdfast.runtime.images.archive import ImageConfig, LayerEntry, build
 from tests.machines.light.clusters import Cluster, cluster, node_address
 from tests.machines.light.waiting import until

@@ -16,7 +16,7 @@ from bench.programs import cpu_s
 from bench.results import emit
 from holdfast.api import codec, kubeconfig
 from holdfast.api.client import Client
-from holdfast.api.objects import slo
+from holdfast.api.features.objectives import slo
 from holdfast.api.objects.dependencies import DEPENDS_ON
 
 NODES = 50

@@ -42,12 +42,15 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "attach": ("holdfast.cli.commands.attach", "Attach to the main process of a container."),
     "auth": ("holdfast.cli.commands.auth", "Inspect authorization."),
     "autoscale": ("holdfast.cli.commands.autoscale", "Create an autoscaler for a workload."),
-    "backup": ("holdfast.cli.commands.backup", "Take, schedule and verify backups."),
+    "backup": ("holdfast.cli.features.backups.backup", "Take, schedule and verify backups."),
     "certificate": (
         "holdfast.cli.commands.certificate",
         "Approve, deny or revoke certificates.",
     ),
-    "changes": ("holdfast.cli.commands.history:changes", "List who changed what in a namespace."),
+    "changes": (
+        "holdfast.cli.features.changes.history:changes",
+        "List who changed what in a namespace.",
+    ),
     "check": ("holdfast.cli.commands.check", "Check this machine and the cluster for problems."),
     "cluster": (
         "holdfast.cli.commands.cluster",
@@ -57,7 +60,10 @@ COMMANDS: dict[str, tuple[str, str]] = {
         "holdfast.cli.commands.completion",
         "Print shell completion for bash, zsh or fish.",
     ),
-    "compose": ("holdfast.cli.commands.compose", "Run a Docker Compose project on the cluster."),
+    "compose": (
+        "holdfast.cli.features.compose.compose",
+        "Run a Docker Compose project on the cluster.",
+    ),
     "config": ("holdfast.cli.commands.config", "View and modify kubeconfig files."),
     "cordon": ("holdfast.cli.commands.cordon:cordon", "Mark a node as unschedulable."),
     "cost": ("holdfast.cli.commands.cost", "Show what pods cost, and their unused requests."),
@@ -69,7 +75,10 @@ COMMANDS: dict[str, tuple[str, str]] = {
         "Create debugging containers for pods and nodes.",
     ),
     "delete": ("holdfast.cli.commands.delete", "Delete resources."),
-    "deps": ("holdfast.cli.commands.deps", "Show what workloads depend on and wait for."),
+    "deps": (
+        "holdfast.cli.features.dependencies.deps",
+        "Show what workloads depend on and wait for.",
+    ),
     "describe": (
         "holdfast.cli.commands.describe",
         "Show the details and events of resources.",
@@ -88,9 +97,15 @@ COMMANDS: dict[str, tuple[str, str]] = {
         "Show the documentation of a resource's fields.",
     ),
     "expose": ("holdfast.cli.commands.expose", "Create a Service for a workload."),
-    "federation": ("holdfast.cli.commands.federation", "Manage a federation of clusters."),
+    "federation": (
+        "holdfast.cli.features.federation.federation",
+        "Manage a federation of clusters.",
+    ),
     "get": ("holdfast.cli.commands.get", "Display resources."),
-    "history": ("holdfast.cli.commands.history:history", "List who changed an object, and how."),
+    "history": (
+        "holdfast.cli.features.changes.history:history",
+        "List who changed an object, and how.",
+    ),
     "image": (
         "holdfast.cli.commands.image",
         "Import images into nodes, or manage this machine's images.",
@@ -99,7 +114,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "logs": ("holdfast.cli.commands.logs", "Print the logs of containers."),
     "member": ("holdfast.cli.commands.member", "Manage the control nodes."),
     "operation": (
-        "holdfast.cli.commands.operation",
+        "holdfast.cli.features.operations.operation",
         "Run a command, restart or signal once in each of some pods.",
     ),
     "patch": ("holdfast.cli.commands.patch", "Update fields of a resource."),
@@ -114,11 +129,14 @@ COMMANDS: dict[str, tuple[str, str]] = {
         "Recover a cluster that lost most of its control nodes.",
     ),
     "replace": ("holdfast.cli.commands.replace", "Replace resources from files."),
-    "restore": ("holdfast.cli.commands.restore", "Restore objects and volume data from a backup."),
+    "restore": (
+        "holdfast.cli.features.backups.restore",
+        "Restore objects and volume data from a backup.",
+    ),
     "rollout": ("holdfast.cli.commands.rollout", "Manage the rollout of a workload."),
     "run": ("holdfast.cli.commands.run", "Run an image in a new pod."),
     "scale": ("holdfast.cli.commands.scale", "Set the number of replicas."),
-    "standby": ("holdfast.cli.commands.standby", "Keep restoring backups, and take over."),
+    "standby": ("holdfast.cli.features.backups.standby", "Keep restoring backups, and take over."),
     "set": ("holdfast.cli.commands.set", "Change images, environment or resources."),
     "store": (
         "holdfast.cli.commands.store",
@@ -127,12 +145,12 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "taint": ("holdfast.cli.commands.taint", "Set or remove taints of nodes."),
     "token": ("holdfast.cli.commands.token", "Create, list and revoke join tokens."),
     "top": ("holdfast.cli.commands.top", "Display the usage of nodes, pods and workloads."),
-    "trace": ("holdfast.cli.commands.trace", "Show how long each step of a change took."),
+    "trace": ("holdfast.cli.features.tracing.trace", "Show how long each step of a change took."),
     "uncordon": ("holdfast.cli.commands.cordon:uncordon", "Mark a node as schedulable again."),
     "up": ("holdfast.cli.commands.up", "Start a cluster on this machine."),
     "version": ("holdfast.cli.commands.version", "Print the client and server versions."),
     "volume": (
-        "holdfast.cli.commands.volume",
+        "holdfast.cli.features.volumes.volume",
         "List built-in volumes, or move one to another node.",
     ),
     "wait": ("holdfast.cli.commands.wait", "Wait for a condition on resources."),

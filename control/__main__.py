@@ -21,6 +21,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.network_defaults import POD_CIDR, SERVICE_CIDR
 from holdfast.api.objects import unreachable
 from holdfast.control import flags
+from holdfast.control import trace_settings as tracing_settings
 from holdfast.control.config import (
     CHANGE_HISTORY_HOURS,
     CHANGE_HISTORY_MIB,
@@ -32,7 +33,6 @@ from holdfast.control.registry import AddressRanges
 from holdfast.control.rpc.server import ListenError
 from holdfast.control.store.engine import StoreError
 from holdfast.control.store.etcd.target import EtcdUrlError, parse
-from holdfast.control.tracing import settings as tracing_settings
 from holdfast.control.workers import sizing
 
 TOLERATION_S_MAX = 365 * 24 * 3600

@@ -13,7 +13,7 @@ from holdfast.api.objects import unreachable
 from holdfast.control.access.oidc.settings import OidcIssuer
 from holdfast.control.audit.settings import AuditConfig
 from holdfast.control.registry.addresses.ranges import AddressRanges
-from holdfast.control.tracing.settings import CollectorSettings
+from holdfast.control.trace_settings import CollectorSettings
 
 PORT = 6444
 DEFAULT_NAME = "control-1"

@@ -42,7 +42,6 @@ from holdfast.control.aggregation.frontproxy import FrontProxy
 from holdfast.control.audit import auditor
 from holdfast.control.audit.auditor import Auditor
 from holdfast.control.audit.interceptor import with_auditing
-from holdfast.control.backups.relay.agents import RelayingAgents
 from holdfast.control.cache import Cache
 from holdfast.control.cache.hub import WatchHub
 from holdfast.control.cluster import admin_kubeconfig, backends, joiner
@@ -59,17 +58,19 @@ from holdfast.control.config import ControlConfig
 from holdfast.control.controllers.tainteviction import DefaultTolerations
 from holdfast.control.dashboard.setup import DashboardSetup
 from holdfast.control.event_budget import EventBudget
-from holdfast.control.federation.local_cluster import LocalCluster
-from holdfast.control.federation.membership import Membership
-from holdfast.control.gateway.distributor import RoutingDistributor
-from holdfast.control.gateway.metrics.monitor import TrafficMonitor
+from holdfast.control.features.backups.relay.agents import RelayingAgents
+from holdfast.control.features.federation.local_cluster import LocalCluster
+from holdfast.control.features.federation.membership import Membership
+from holdfast.control.features.federation.service import FederationService
+from holdfast.control.features.gateway.distributor import RoutingDistributor
+from holdfast.control.features.gateway.traffic.monitor import TrafficMonitor
+from holdfast.control.features.networkpolicy.distributor import PolicyDistributor
+from holdfast.control.features.operations.agents import OperationAgents
 from holdfast.control.loop_lag import LoopLag
 from holdfast.control.manager import Component, ComponentManager, Hook
 from holdfast.control.monitoring.collector import MetricSources, create_collector
 from holdfast.control.monitoring.raft_metrics import RaftMetrics
 from holdfast.control.monitoring.state.endpoint import StateEndpoint
-from holdfast.control.networkpolicy.distributor import PolicyDistributor
-from holdfast.control.operations.agents import OperationAgents
 from holdfast.control.planning.planner import Planner, SimulationDependencies
 from holdfast.control.planning.readiness.waiter import ReadinessWaiter
 from holdfast.control.readiness import ReadinessGate
@@ -84,7 +85,6 @@ from holdfast.control.rest.streams.dialer import ControlNodeDialer
 from holdfast.control.rest.streams.proxy_targets import ProxyTargets
 from holdfast.control.rpc import members, services
 from holdfast.control.rpc.access_monitoring import with_access_monitor
-from holdfast.control.rpc.federation import FederationService
 from holdfast.control.rpc.interceptors import context_authenticator, credentials_from_context
 from holdfast.control.rpc.kubelet_relay import KubeletAccess
 from holdfast.control.rpc.leader_gate import LeaderGate

@@ -7,7 +7,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from holdfast.api.routing.keys import STANDBY_KEY
+from holdfast.api.features.gateway.routing.keys import STANDBY_KEY
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem, RoutingUpdate
 
 

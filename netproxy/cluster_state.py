@@ -18,7 +18,8 @@ from google.protobuf.message import Message
 from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.objects import load_balancer_pool, peer_nodes, topology, unreachable
+from holdfast.api.features.federation import peer_nodes
+from holdfast.api.objects import load_balancer_pool, topology, unreachable
 from holdfast.api.peernodes.v1 import peernodes_pb2
 from holdfast.netproxy.address_holder import holder_rank
 from holdfast.netproxy.dns.zone import DnsZone

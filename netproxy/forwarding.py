@@ -21,7 +21,7 @@ from typing import NamedTuple
 from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.objects import multicluster
+from holdfast.api.features.federation import multicluster
 from holdfast.api.objects.external_ips import is_externally_accessible
 from holdfast.api.objects.service_proxy import HEADLESS_LABEL, PROXY_NAME_LABEL
 

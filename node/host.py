@@ -11,8 +11,9 @@ import subprocess
 from collections.abc import Iterable
 from pathlib import Path
 
-from holdfast.api.objects import backups
-from holdfast.api.objects.storage import fencing, moves
+from holdfast.api.features.backups import backups
+from holdfast.api.features.volumes import moves
+from holdfast.api.objects.storage import fencing
 from holdfast.node.admission import NodeFeatures
 from holdfast.node.nodestatus import NodeDescription, NodeTaint
 from holdfast.node.specs import node_allocatable

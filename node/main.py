@@ -37,7 +37,7 @@ from holdfast.node.cgroups import CgroupManager
 from holdfast.node.config import NodeConfig
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.eviction.thresholds import EvictionSignal
-from holdfast.node.gateway_credentials import GatewayCredentialsKeeper
+from holdfast.node.features.gateway.credentials import GatewayCredentialsKeeper
 from holdfast.node.hollow import HollowFleet
 from holdfast.node.metrics import relay
 from holdfast.node.metrics.runtime_operations import instrument

@@ -82,8 +82,8 @@ def _ingress_rules() -> KindRules:
 
 def _ingress_indexes() -> CacheIndexes:
     def hosts_and_domains(ingress: Any) -> list[str]:
-        from holdfast.api.objects.ingress import claims
-        from holdfast.api.objects.ingress.annotations import parse_options
+        from holdfast.api.features.gateway.ingress import claims
+        from holdfast.api.features.gateway.ingress.annotations import parse_options
 
         hosts = claims.claimed_hosts(ingress, parse_options(ingress))
         domains = {wildcard[1:] for wildcard in map(claims.covering_wildcard, hosts) if wildcard}

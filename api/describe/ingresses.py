@@ -11,7 +11,7 @@ from holdfast.api.describe import parts
 from holdfast.api.describe.layout import NONE, DescribeTable, Fields
 from holdfast.api.describe.related import SERVICE_LABEL, RelatedObjects
 from holdfast.api.describe.services import format_endpoints
-from holdfast.api.objects.ingress.classes import class_name
+from holdfast.api.features.gateway.ingress.classes import class_name
 
 
 def describe_ingress(ingress: Any, related: RelatedObjects, now: float) -> Fields:

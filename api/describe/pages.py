@@ -12,17 +12,12 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api import escapes
 from holdfast.api.describe import (
     autoscalers,
-    backups,
     configs,
-    federation,
     generic,
     ingresses,
     layout,
     network_policies,
     nodes,
-    objectives,
-    operations,
-    placements,
     pods,
     quotas,
     services,
@@ -31,6 +26,11 @@ from holdfast.api.describe import (
 )
 from holdfast.api.describe.layout import Fields
 from holdfast.api.describe.related import RelatedObjects
+from holdfast.api.features.backups import describe as backups
+from holdfast.api.features.federation import describe as federation
+from holdfast.api.features.federation import placement_describe as placements
+from holdfast.api.features.objectives import describe as objectives
+from holdfast.api.features.operations import describe as operations
 
 if TYPE_CHECKING:
     from holdfast.api.kinds import Kind

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import selectors
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.objects import network_policy, owners, readiness
-from holdfast.api.objects.ingress.classes import INGRESSES
 from holdfast.api.objects.storage import claims
 
 if TYPE_CHECKING:

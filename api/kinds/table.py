@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.feature_table import register_features
 from holdfast.api.kinds.declaration import BuiltinKind, VersionConversion
 from holdfast.api.kinds.kind import Kind, split_version
 from holdfast.api.kinds.subresources import SUBRESOURCES
@@ -45,7 +46,8 @@ def declarations() -> tuple[BuiltinKind, ...]:
         if file.suffix == ".py" and not file.name.startswith(("_", "."))
     ]
     modules.sort(key=lambda module: (vars(module).get("ORDER", sys.maxsize), module.__name__))
-    return tuple(kind for module in modules for kind in module.KINDS)
+    core = [kind for module in modules for kind in module.KINDS]
+    return tuple(register_features("api", "kinds", core))
 
 
 @cache

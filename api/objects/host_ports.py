@@ -11,8 +11,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from holdfast.api.features.gateway.gateway import HOST_PORTS_ANNOTATION, SETTINGS_NAMESPACE
 from holdfast.api.objects.conditions import is_true
-from holdfast.api.objects.gateway import HOST_PORTS_ANNOTATION, SETTINGS_NAMESPACE
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable

@@ -16,7 +16,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import names, selectors
-from holdfast.api.objects import gateway
+from holdfast.api.features.gateway import gateway
 from holdfast.api.selectors.labels import Operator
 
 if TYPE_CHECKING:

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import operations, readiness
+from holdfast.api.features.operations import operations
+from holdfast.api.objects import readiness
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -19,7 +19,7 @@ from holdfast.api.client import Client
 from holdfast.api.client.failover import FailoverProxy
 from holdfast.api.client.readyz import ReadinessCheck
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects.gateway import NODE_LABEL
+from holdfast.api.features.gateway.gateway import NODE_LABEL
 from holdfast.cli import access
 from holdfast.cli.cluster import plan, startup_timeout
 from holdfast.cli.cluster.console import print_line

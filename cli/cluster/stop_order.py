@@ -15,10 +15,10 @@ from holdfast.api.client import Client
 from holdfast.api.errors import ApiError
 from holdfast.api.objects import dependencies, readiness
 from holdfast.api.objects.dependencies import SERVICES, DependencyNode
-from holdfast.cli import dependency_graph
 from holdfast.cli.cluster.console import print_line
 from holdfast.cli.cluster.settings import LocalClusterSettings
-from holdfast.cli.dependency_graph import ListedNamespace
+from holdfast.cli.features.dependencies import dependency_graph
+from holdfast.cli.features.dependencies.dependency_graph import ListedNamespace
 
 FETCH_S = 5.0
 """How long to wait for a control node. Without one, pods stop in no particular order."""

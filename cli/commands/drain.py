@@ -130,7 +130,7 @@ async def _move_volumes(
 ) -> None:
     """Move the claims one after the other. Raises ApiError at the first that fails."""
     from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMoveSpec
-    from holdfast.cli.commands.volume import move_and_report
+    from holdfast.cli.features.volumes.volume import move_and_report
 
     moved: set[tuple[str, str]] = set()
     for namespace, claim in await _claims_to_move(client, node, pods, options):
@@ -144,7 +144,7 @@ async def _move_volumes(
 async def _claims_to_move(
     client: Client, node: str, pods: list[Any], options: drain.DrainOptions
 ) -> list[tuple[str, str]]:
-    from holdfast.api import volume_moves
+    from holdfast.api.features.volumes import volume_moves
 
     include_unused = not options.pod_selector
     return await volume_moves.claims_to_move(client, node, pods, include_unused=include_unused)
@@ -154,7 +154,7 @@ async def _offer_moves(client: Client, node: str, pods: list[Any]) -> None:
     """Name the claims that would keep the replacements of these pods from running elsewhere."""
     if not any(name for pod in pods for name in claims.used_by(pod)):
         return
-    from holdfast.api import volume_moves
+    from holdfast.api.features.volumes import volume_moves
 
     with contextlib.suppress(ApiError):  # A drain needs no permission to list volumes.
         if stranded := await volume_moves.claims_to_move(client, node, pods, include_unused=False):

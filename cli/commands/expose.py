@@ -114,7 +114,7 @@ def command(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
                 tree["metadata"]["namespace"] = namespace
                 services.append(creation.from_tree(tree))
         if opts["host"]:
-            from holdfast.cli.exposed_hosts import expose_host
+            from holdfast.cli.features.gateway.exposed_hosts import expose_host
 
             await expose_host(client, services[0], opts)
         else:

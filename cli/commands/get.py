@@ -107,7 +107,7 @@ def command(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
     if has_names and opts["all_namespaces"]:
         raise click.UsageError("an object cannot be named across all namespaces: give -n, not -A")
     if opts["all_clusters"]:
-        from holdfast.cli.commands.get_all_clusters import show as show_all
+        from holdfast.cli.features.federation.get_all_clusters import show as show_all
 
         if opts["watch"] or opts["watch_only"]:
             raise click.UsageError("--all-clusters cannot be combined with -w")

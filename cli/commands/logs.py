@@ -133,7 +133,7 @@ def command(target: ClusterTarget, word: str, container_word: str, **opts: Any) 
 async def _show(
     client: Client, target: ClusterTarget, pod_argument: str, opts: dict[str, Any]
 ) -> None:
-    from holdfast.cli import route_logs
+    from holdfast.cli.features.gateway import route_logs
 
     if route := route_logs.parse_route(pod_argument, target.namespace):
         await route_logs.print_log(client, route, opts)

@@ -21,7 +21,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity, for_node, with_authenticated_group
 from holdfast.api.tls import assertion, certificates
 from holdfast.api.tls.certificates import Certificate
-from holdfast.control.access import federation_tokens, long_running
+from holdfast.control.access import long_running
 from holdfast.control.access.attributes import AuthorizerCache
 from holdfast.control.access.dashboard_sessions import (
     TOKEN_PREFIX,
@@ -35,6 +35,7 @@ from holdfast.control.access.revocations import RESOURCE as REVOCATIONS
 from holdfast.control.access.revocations import Revocations
 from holdfast.control.access.service_accounts import ServiceAccountTokens
 from holdfast.control.audit import recording
+from holdfast.control.features.federation import federation_tokens
 from holdfast.control.store import formats
 
 CACHE_SIZE = 16_384

@@ -19,8 +19,8 @@ from dataclasses import dataclass
 from typing import Any, TypedDict, Unpack
 
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.federation import federation, placements
 from holdfast.api.identity import ADMINS, Identity
-from holdfast.api.objects import federation, placements
 from holdfast.control.access.attributes import AccessAttributes, AuthorizerCache
 from holdfast.control.access.node_authorizer import denial_reason
 from holdfast.control.access.rbac.authorizer import allowed_by, allows_any_name

@@ -9,10 +9,10 @@ if TYPE_CHECKING:
     from holdfast.control.aggregation.catalog import DiscoveryCatalog
     from holdfast.control.cluster.member_list import MemberList
     from holdfast.control.event_budget import EventBudget
-    from holdfast.control.federation.membership import Membership
-    from holdfast.control.gateway.distributor import RoutingDistributor
-    from holdfast.control.gateway.metrics.monitor import TrafficMonitor
-    from holdfast.control.networkpolicy.distributor import PolicyDistributor
+    from holdfast.control.features.federation.membership import Membership
+    from holdfast.control.features.gateway.distributor import RoutingDistributor
+    from holdfast.control.features.gateway.traffic.monitor import TrafficMonitor
+    from holdfast.control.features.networkpolicy.distributor import PolicyDistributor
     from holdfast.control.planning.planner import Planner
     from holdfast.control.registry import Registry
     from holdfast.control.rpc.leader_gate import LeaderGate

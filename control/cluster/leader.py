@@ -19,27 +19,27 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.control.access.client_signer import issue_certificate
 from holdfast.control.aggregation.autoregister import REGISTRATION as AUTOREGISTER
 from holdfast.control.aggregation.reconciler import ApiServiceReconciler
-from holdfast.control.backups.cluster_file import ClusterFile
-from holdfast.control.backups.component import BackupComponent
-from holdfast.control.backups.populate_start import run_populator
-from holdfast.control.certificates.loop import CertificateLoop
 from holdfast.control.cluster.format_upgrade import FormatUpgrader
 from holdfast.control.controllers import create_controllers, tainteviction
 from holdfast.control.controllers.hpa import HpaController
 from holdfast.control.controllers.registration import ControllerCredentials, ControllerRegistration
 from holdfast.control.controllers.runner import ControllerRunner
-from holdfast.control.controllers.slo import ObjectiveController, exposition
+from holdfast.control.features.backups.cluster_file import ClusterFile
+from holdfast.control.features.backups.component import BackupComponent
+from holdfast.control.features.backups.populate_start import run_populator
+from holdfast.control.features.gateway.certificates.loop import CertificateLoop
+from holdfast.control.features.objectives import ObjectiveController, exposition
+from holdfast.control.features.operations.dispatcher import OperationDispatcher
+from holdfast.control.features.volumes import snapshot_class
+from holdfast.control.features.volumes.local_driver import LocalCsiDriver
+from holdfast.control.features.volumes.moves.component import MoveDependencies, run_moves
 from holdfast.control.manager import Component
-from holdfast.control.operations.dispatcher import OperationDispatcher
 from holdfast.control.planning.advice import SmallestChangeAdvisor
 from holdfast.control.planning.rebalancer import Rebalancer
 from holdfast.control.registry import bootstrap
 from holdfast.control.registry.shipped_crds import GATEWAY_API, VOLUME_SNAPSHOTS, install_crds
 from holdfast.control.scheduler.loop import SchedulerLoop
 from holdfast.control.store.engine import StoreError
-from holdfast.control.volumes import snapshot_class
-from holdfast.control.volumes.local_driver import LocalCsiDriver
-from holdfast.control.volumes.moves.component import MoveDependencies, run_moves
 
 if TYPE_CHECKING:
     import numpy as np
@@ -55,11 +55,11 @@ if TYPE_CHECKING:
     from holdfast.control.cluster.member_list import MemberList
     from holdfast.control.config import ControlConfig
     from holdfast.control.controllers.workqueue import WorkQueue
-    from holdfast.control.federation.membership import Membership
-    from holdfast.control.gateway.distributor import RoutingDistributor
-    from holdfast.control.gateway.metrics.monitor import TrafficMonitor
-    from holdfast.control.networkpolicy.distributor import PolicyDistributor
-    from holdfast.control.operations.agents import OperationAgents
+    from holdfast.control.features.federation.membership import Membership
+    from holdfast.control.features.gateway.distributor import RoutingDistributor
+    from holdfast.control.features.gateway.traffic.monitor import TrafficMonitor
+    from holdfast.control.features.networkpolicy.distributor import PolicyDistributor
+    from holdfast.control.features.operations.agents import OperationAgents
     from holdfast.control.planning.planner import Planner
     from holdfast.control.recorder import EventRecorder
     from holdfast.control.registry import Registry

@@ -9,14 +9,14 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from holdfast.control.cache import Cache
-from holdfast.control.changes.recorder import ChangeRecorder
 from holdfast.control.config import ControlConfig
+from holdfast.control.features.changes.recorder import ChangeRecorder
+from holdfast.control.features.tracing.exporter import SpanExporter
+from holdfast.control.features.tracing.tracer import ChangeTracer
+from holdfast.control.features.usage.ledger import UsageLedger
 from holdfast.control.manager import Component
 from holdfast.control.registry import Registry
 from holdfast.control.sessions.sessions import NodeSessions
-from holdfast.control.tracing.exporter import SpanExporter
-from holdfast.control.tracing.tracer import ChangeTracer
-from holdfast.control.usage.ledger import UsageLedger
 
 if TYPE_CHECKING:
     from random import Random

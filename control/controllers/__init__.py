@@ -13,7 +13,9 @@ Their order depends only on the source code, which makes seeded simulation tests
 import importlib
 import pkgutil
 from collections.abc import Iterable
+from functools import cache
 
+from holdfast.api.feature_table import register_features
 from holdfast.control.controllers.pod_tally import PodTally
 from holdfast.control.controllers.reconcile import Controller
 from holdfast.control.controllers.registration import (
@@ -47,7 +49,10 @@ def _sort_by_order(
     return tuple(sorted(registrations, key=lambda registration: registration.order))
 
 
-_REGISTRATIONS = discover(__name__)
+@cache
+def registrations() -> tuple[ControllerRegistration, ...]:
+    """Import the controllers of the core and of all features, and return them in running order."""
+    return _sort_by_order(register_features("control", "controllers", list(discover(__name__))))
 
 
 def create_controllers(
@@ -72,7 +77,7 @@ def create_controllers(
         dns_ip=dns_ip,
         requests=requests,
     )
-    return _create(_sort_by_order((*_REGISTRATIONS, *extra)), context)
+    return _create(_sort_by_order((*registrations(), *extra)), context)
 
 
 def create_plan_controllers() -> list[Controller]:
@@ -81,7 +86,7 @@ def create_plan_controllers() -> list[Controller]:
         tally=PodTally(), pod_metrics=no_metrics, tolerations=DEFAULTS, credentials=None
     )
     return _create(
-        (registration for registration in _REGISTRATIONS if registration.runs_in_plan), context
+        (registration for registration in registrations() if registration.runs_in_plan), context
     )
 
 

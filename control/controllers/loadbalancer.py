@@ -17,7 +17,8 @@ from typing import TYPE_CHECKING
 from holdfast.api import kinds
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.objects import events, load_balancer_pool, placements
+from holdfast.api.features.federation import placements
+from holdfast.api.objects import events, load_balancer_pool
 from holdfast.api.objects.conditions import condition, set_condition
 from holdfast.control.controllers.reconcile import (
     WRITES_MAX,

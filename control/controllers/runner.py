@@ -24,7 +24,7 @@ import structlog
 from holdfast.api import identity, kinds
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.objects import placements
+from holdfast.api.features.federation import placements
 from holdfast.api.objects.events import EventInfo
 from holdfast.control.controllers.reconcile import (
     NOTHING,

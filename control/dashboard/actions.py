@@ -14,9 +14,9 @@ from holdfast.api.kinds import Kind
 from holdfast.api.rollout import history
 from holdfast.api.rollout.status import CHANGE_CAUSE
 from holdfast.control.cache.served_kinds import by_resource
-from holdfast.control.dashboard.backups import list_backups
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.viewer import DashboardViewer, Send
+from holdfast.control.features.backups.dashboard import list_backups
 
 
 async def run_action(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
@@ -114,7 +114,7 @@ async def _drain(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
 
 async def _stranded_claims(client: Client, node: str, pods: list[Any]) -> list[str]:
     """Return the claims of these pods whose data stays on the node, as NAMESPACE/NAME."""
-    from holdfast.api import volume_moves
+    from holdfast.api.features.volumes import volume_moves
 
     try:
         claims = await volume_moves.claims_to_move(client, node, pods, include_unused=False)

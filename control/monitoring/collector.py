@@ -9,14 +9,10 @@ from typing import TYPE_CHECKING
 
 from prometheus_client.process_collector import ProcessCollector
 
+from holdfast.control.features.backups import metrics as backup_metrics
+from holdfast.control.features.backups.standby import metrics as standby_metrics
 from holdfast.control.metrics import ControlCollector, MetricDefinition
-from holdfast.control.monitoring import (
-    apiserver,
-    backup_metrics,
-    leader_metrics,
-    raft_metrics,
-    standby_metrics,
-)
+from holdfast.control.monitoring import apiserver, leader_metrics, raft_metrics
 from holdfast.control.monitoring.families import gauge
 
 if TYPE_CHECKING:
@@ -31,12 +27,12 @@ if TYPE_CHECKING:
     from holdfast.control.cluster.leader import LeaderComponents
     from holdfast.control.cluster.member_list import MemberList
     from holdfast.control.event_budget import EventBudget
-    from holdfast.control.gateway.distributor import RoutingDistributor
-    from holdfast.control.gateway.metrics.monitor import TrafficMonitor
+    from holdfast.control.features.gateway.distributor import RoutingDistributor
+    from holdfast.control.features.gateway.traffic.monitor import TrafficMonitor
+    from holdfast.control.features.tracing.exporter import SpanExporter
     from holdfast.control.loop_lag import LoopLag
     from holdfast.control.sessions.sessions import NodeSessions
     from holdfast.control.store.engine import Engine
-    from holdfast.control.tracing.exporter import SpanExporter
     from holdfast.control.verbs.verbs import ApiVerbs
 
 

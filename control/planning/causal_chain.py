@@ -30,7 +30,7 @@ from holdfast.api.objects import (
 )
 from holdfast.api.objects.pods import sources
 from holdfast.api.rpc.v1 import planning_pb2 as wire
-from holdfast.control.changes import backlog, reader, rows
+from holdfast.control.features.changes import backlog, reader, rows
 from holdfast.control.planning import snippets
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 

@@ -24,9 +24,9 @@ if TYPE_CHECKING:
     from holdfast.api.identity import Identity
     from holdfast.api.rpc.v1 import planning_pb2 as wire
     from holdfast.control.cache import Cache
-    from holdfast.control.gateway.distributor import RoutingDistributor
-    from holdfast.control.gateway.metrics.monitor import TrafficMonitor
-    from holdfast.control.gateway.metrics.series import SeriesTable
+    from holdfast.control.features.gateway.distributor import RoutingDistributor
+    from holdfast.control.features.gateway.traffic.monitor import TrafficMonitor
+    from holdfast.control.features.gateway.traffic.series import SeriesTable
     from holdfast.control.planning.why import Readable
     from holdfast.control.registry import AddressRanges, IdGenerator
     from holdfast.control.scheduler.table import NodeTable, PodKey
@@ -96,8 +96,10 @@ class Planner:
 
         Raises ApiError if the source or the destination is invalid, missing or not readable.
         """
-        await imports.preload("holdfast.control.planning.connections.explanation")
-        from holdfast.control.planning.connections.explanation import explain_connection
+        await imports.preload("holdfast.control.features.networkpolicy.connections.explanation")
+        from holdfast.control.features.networkpolicy.connections.explanation import (
+            explain_connection,
+        )
 
         context = DiagnosisContext(self._cache, self._dependencies.clock(), permits)
         return await explain_connection(context, request, self._dependencies.ranges.dns_ip)
@@ -109,8 +111,8 @@ class Planner:
 
         Raises ApiError if the request is invalid, or if the routing table is not complete yet.
         """
-        await imports.preload("holdfast.control.planning.gateway.urls")
-        from holdfast.control.planning.gateway.urls import explain_url
+        await imports.preload("holdfast.control.features.gateway.health.urls")
+        from holdfast.control.features.gateway.health.urls import explain_url
 
         term = self._routing.term if self._routing else None
         if term is None or not term.is_synced:

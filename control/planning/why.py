@@ -24,8 +24,9 @@ from holdfast.api.objects import dependencies, readiness, requests, taints
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.control.cache.indexes import NODE_AT
 from holdfast.control.controllers.tainteviction import DEFAULTS, DefaultTolerations
+from holdfast.control.features.dependencies import health as dependency_diagnosis
+from holdfast.control.features.gateway.health.failing_requests import SHOWN_MAX, FailingRequests
 from holdfast.control.planning import candidates, causal_chain, snippets, workloads
-from holdfast.control.planning.diagnosis import dependencies as dependency_diagnosis
 from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis import pods as pod_diagnosis
 from holdfast.control.planning.diagnosis import table as table_of_kinds
@@ -35,7 +36,6 @@ from holdfast.control.planning.diagnosis.context import (
     Permits,
     permit_all,
 )
-from holdfast.control.planning.diagnosis.requests import SHOWN_MAX, FailingRequests
 from holdfast.control.planning.steps import AddNode, DeletePods, FixStep
 from holdfast.control.planning.trials import PlacementTrials, copy_table
 from holdfast.control.scheduler import filters, intents, volumebinding
@@ -46,9 +46,9 @@ from holdfast.control.timeslice import Slices, collect
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.control.cache import Cache, CacheEntry
-    from holdfast.control.gateway.metrics.series import SeriesTable
+    from holdfast.control.features.gateway.health.failures import RequestFailure
+    from holdfast.control.features.gateway.traffic.series import SeriesTable
     from holdfast.control.planning.candidates import CandidateFix
-    from holdfast.control.planning.gateway.failures import RequestFailure
     from holdfast.control.scheduler.columns import Slots
     from holdfast.control.scheduler.placement import RejectedNodes
     from holdfast.control.scheduler.shapes import PodShape

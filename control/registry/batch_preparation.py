@@ -19,8 +19,8 @@ from dataclasses import replace
 from holdfast.api.crd import definitions
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.errors import ApiError
+from holdfast.api.features.gateway import gateway
 from holdfast.api.kinds import is_custom
-from holdfast.api.objects import gateway
 from holdfast.control import offload
 from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.registry import outcomes

@@ -25,8 +25,8 @@ from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.metadata import validate as validate_metadata
 from holdfast.api.objects.pods import security
 from holdfast.api.protowire import first_field_end
-from holdfast.control.registry.dependencies import admission as dependency_admission
-from holdfast.control.registry.dependencies.gates import PodGates
+from holdfast.control.features.dependencies.admission import validation as dependency_admission
+from holdfast.control.features.dependencies.admission.gates import PodGates
 from holdfast.control.registry.drafts import Draft, RequestContext
 from holdfast.control.registry.intents import Intent
 from holdfast.control.registry.reference_warnings import WriteWarner

@@ -15,11 +15,11 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Protocol
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.features.gateway.ingress import classes
 from holdfast.api.objects import owners, references
-from holdfast.api.objects.ingress import classes
 from holdfast.api.objects.references import COMPARED_MAX, ObjectDependency
 from holdfast.control.access.authorization import decide
-from holdfast.control.registry.strategies import configuration
+from holdfast.control.features.configuration import admission as configuration
 
 if TYPE_CHECKING:
     from holdfast.api.kinds import Kind

@@ -25,6 +25,7 @@ from holdfast.api.kinds import is_custom
 from holdfast.api.objects.quotas.names import QUOTAS
 from holdfast.api.side_work import log_failure
 from holdfast.control.cache import Cache, CacheEntry
+from holdfast.control.features.gateway.admission.gateway_warnings import GatewayWarner
 from holdfast.control.registry import batch_preparation, batches, outcomes, prepared
 from holdfast.control.registry.addresses.ranges import AddressRanges
 from holdfast.control.registry.addresses.services import ip_pool
@@ -33,7 +34,6 @@ from holdfast.control.registry.admission.conversion import WebhookConverter
 from holdfast.control.registry.admission.transport import WebhookTransport
 from holdfast.control.registry.commit_request import WriteBatch
 from holdfast.control.registry.drafts import Draft, RequestContext, probe, rejected
-from holdfast.control.registry.gateway_warnings import GatewayWarner
 from holdfast.control.registry.ids import IdGenerator
 from holdfast.control.registry.intents import CREATING, Intent, WriteResult
 from holdfast.control.registry.metadata import MANAGER_CHARACTERS_MAX

@@ -14,8 +14,8 @@ import structlog
 from holdfast.api.crd import bundles
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import gateway
-from holdfast.api.objects.storage import snapshots
+from holdfast.api.features.gateway import gateway
+from holdfast.api.features.volumes import snapshots
 from holdfast.control.registry.bootstrap import IDENTITY
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.store import formats

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import names
 from holdfast.api.errors import ApiError, Cause, Reason, invalid
-from holdfast.api.objects import federation, placements
+from holdfast.api.features.federation import federation, placements
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.access.authorization import decide
 from holdfast.control.store import formats

@@ -21,7 +21,7 @@ from holdfast.api import codec
 from holdfast.api.crd.kind import CustomKind
 from holdfast.api.errors import ApiError, Reason, conflict, invalid, not_found
 from holdfast.api.kinds import Kind
-from holdfast.control.registry.dependencies import admission as dependency_admission
+from holdfast.control.features.dependencies.admission import validation as dependency_admission
 from holdfast.control.registry.drafts import Draft, RequestContext, unchanged
 from holdfast.control.registry.intents import Intent
 from holdfast.control.registry.ownership import managed_fields

@@ -21,7 +21,7 @@ from holdfast.api.identity import Identity, for_member
 from holdfast.api.tls import assertion, certificates, keys
 from holdfast.control.access.ca import CertificateAuthority
 from holdfast.control.access.request_credentials import RequestCredentials
-from holdfast.control.tracing.context import caller_trace
+from holdfast.control.trace_context import caller_trace
 
 DELEGATION_S = 300
 """The lifetime of a delegated credential. It is renewed after half of that."""

@@ -35,7 +35,7 @@ from holdfast.control.rest.http.sender import send
 from holdfast.control.rest.http.upgrades import upgrade
 from holdfast.control.rest.messages import RestRequest, RestResponse, UpgradeResponse
 from holdfast.control.rest.request_meter import RestRequestMeter
-from holdfast.control.tracing.context import continue_trace
+from holdfast.control.trace_context import continue_trace
 from holdfast.control.verbs.errors import to_api_error
 
 BACKLOG = 4096

@@ -18,8 +18,8 @@ import grpc
 import structlog
 
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.gateway.gateway import NODE_LABEL
 from holdfast.api.identity import ADMINS, Identity, for_gateway, for_node
-from holdfast.api.objects.gateway import NODE_LABEL
 from holdfast.api.rpc.v1 import cluster_pb2 as wire
 from holdfast.control.access import authorize
 from holdfast.control.access.authentication import is_session

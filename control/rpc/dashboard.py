@@ -9,8 +9,8 @@ import grpc
 from google.protobuf.message import Message
 
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.federation import federation
 from holdfast.api.identity import MEMBERS, Identity
-from holdfast.api.objects import federation
 from holdfast.api.rpc.v1 import dashboard_pb2 as wire
 from holdfast.control.access import RequestCredentials
 from holdfast.control.access.authentication import bearer_token

@@ -21,7 +21,7 @@ from holdfast.api.tls.assertion import METADATA_KEY
 from holdfast.control.access import RequestCredentials
 from holdfast.control.access.impersonation import PREFIX
 from holdfast.control.audit import recording
-from holdfast.control.tracing.context import continue_trace
+from holdfast.control.trace_context import continue_trace
 from holdfast.control.verbs.errors import to_api_error
 from holdfast.control.verbs.flowcontrol.controller import (
     AttributesFunction,

@@ -16,31 +16,38 @@ from holdfast.control.access.ca import CertificateAuthority, SecureRandom
 from holdfast.control.access.join_tokens import JoinTokens
 from holdfast.control.access.revocations import Revocations
 from holdfast.control.cache import Cache
-from holdfast.control.changes.recorder import ChangeRecorder
-from holdfast.control.gateway.distributor import RoutingDistributor
-from holdfast.control.gateway.metrics.monitor import TrafficMonitor
-from holdfast.control.networkpolicy.distributor import PolicyDistributor
+from holdfast.control.features.backups import cluster_service as backups
+from holdfast.control.features.backups.service import RepositoryBackupsService
+from holdfast.control.features.changes.recorder import ChangeRecorder
+from holdfast.control.features.changes.service import ChangeHistoryService
+from holdfast.control.features.federation.service import FederationService
+from holdfast.control.features.gateway.distributor import RoutingDistributor
+from holdfast.control.features.gateway.service import GatewaysService
+from holdfast.control.features.gateway.traffic.monitor import TrafficMonitor
+from holdfast.control.features.gateway.traffic.service import TrafficServices
+from holdfast.control.features.log_search.handler import ClusterLogNodes, LogSearchHandler
+from holdfast.control.features.log_search.service import LogSearchService
+from holdfast.control.features.networkpolicy.distributor import PolicyDistributor
+from holdfast.control.features.networkpolicy.service import PoliciesService
+from holdfast.control.features.tracing.service import TracesService
+from holdfast.control.features.tracing.tracer import ChangeTracer
+from holdfast.control.features.usage import service as usage_history
+from holdfast.control.features.usage.ledger import UsageLedger
+from holdfast.control.features.usage.node_queries import ask_by_ticket
+from holdfast.control.features.usage.queries import UsageHistoryHandler
 from holdfast.control.planning.planner import Planner
 from holdfast.control.planning.readiness.waiter import ReadinessWaiter
 from holdfast.control.registry import Registry
-from holdfast.control.rpc import access, backups, cluster, members, resources, usage_history
-from holdfast.control.rpc.changes import ChangeHistoryService
+from holdfast.control.rpc import access, cluster, members, resources
 from holdfast.control.rpc.control_join import ControlJoinHandler
 from holdfast.control.rpc.dashboard import DashboardAccess, DashboardService
-from holdfast.control.rpc.federation import FederationService
-from holdfast.control.rpc.gateways import GatewaysService
 from holdfast.control.rpc.interceptors import Authenticate
 from holdfast.control.rpc.kubelet_relay import KubeletAccess, KubeletRelayService
-from holdfast.control.rpc.log_search import LogSearchService
 from holdfast.control.rpc.node_metrics import NodeMetricsService
 from holdfast.control.rpc.overview import OverviewService
 from holdfast.control.rpc.planning import PlanningService
 from holdfast.control.rpc.pods import ImagesService, PodsService
-from holdfast.control.rpc.policies import PoliciesService
-from holdfast.control.rpc.repository_backups import RepositoryBackupsService
 from holdfast.control.rpc.sessions import SessionsService
-from holdfast.control.rpc.traces import TracesService
-from holdfast.control.rpc.traffic import TrafficServices
 from holdfast.control.rpc.usage import UsageService
 from holdfast.control.sessions.sessions import NodeSessions
 from holdfast.control.sessions.start_checks import StartChecks
@@ -48,11 +55,6 @@ from holdfast.control.sessions.streams import StreamBroker
 from holdfast.control.store import formats
 from holdfast.control.store.encryption.rotation import DataKeyManager
 from holdfast.control.store.engine import Engine
-from holdfast.control.tracing.tracer import ChangeTracer
-from holdfast.control.usage.ledger import UsageLedger
-from holdfast.control.usage.node_queries import ask_by_ticket
-from holdfast.control.usage.queries import UsageHistoryHandler
-from holdfast.control.verbs.log_search.handler import ClusterLogNodes, LogSearchHandler
 from holdfast.control.verbs.streams import PodStreams
 from holdfast.control.verbs.usage import UsageHandler
 from holdfast.control.verbs.verbs import ApiVerbs, RequireLeader, always_leader

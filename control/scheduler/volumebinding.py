@@ -20,9 +20,10 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from holdfast.api import quantity
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.features.volumes import moves
 from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects.pods import features
-from holdfast.api.objects.storage import claims, colocation, csi, csi_migration, matching, moves
+from holdfast.api.objects.storage import claims, colocation, csi, csi_migration, matching
 from holdfast.control.cache.indexes import CLAIM, FREE
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.scheduler.filters import OLD_AGENT

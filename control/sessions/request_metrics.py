@@ -1,6 +1,6 @@
 """What autoscalers may ask about the requests that pass through the built-in gateway.
 
-`control.gateway.metrics` answers these questions from the gateways' reports.
+`control.features.gateway.traffic` answers these questions from the gateways' reports.
 
 Pure module: no I/O, clock or randomness.
 """

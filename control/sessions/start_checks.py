@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from holdfast.control.registry.dependencies import restarts
+from holdfast.control.features.dependencies.admission import restarts
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -17,7 +17,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.identity import Identity
 from holdfast.control.audit import recording
 from holdfast.control.registry import Intent, IntentVerb, Registry, WriteResult
-from holdfast.control.tracing.context import caller_trace
+from holdfast.control.trace_context import caller_trace
 
 GATHER_WRITES_MIN = 4
 """With fewer concurrent writes than this, a commit never waits for more."""

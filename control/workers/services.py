@@ -23,7 +23,7 @@ from holdfast.control.audit.recording import AuditContext
 from holdfast.control.store import records
 from holdfast.control.store.commands import Commit, Key
 from holdfast.control.store.engine import NotLeaderError
-from holdfast.control.tracing.context import continue_trace
+from holdfast.control.trace_context import continue_trace
 from holdfast.control.workers import request_counts, routing
 from holdfast.control.workers.commit_gate import CommitGate
 from holdfast.control.workers.link import WorkerLink, outlive_callers, pack_error

@@ -23,7 +23,7 @@ from holdfast.control.audit.log_backend import BYTES_WAITING_MAX
 from holdfast.control.cache.hub import WatchHub
 from holdfast.control.event_budget import EventBudget
 from holdfast.control.registry import Intent, IntentVerb, Registry, WriteResult
-from holdfast.control.tracing.context import caller_trace
+from holdfast.control.trace_context import caller_trace
 from holdfast.control.verbs.flowcontrol.controller import (
     AttributesFunction,
     FlowController,

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from cryptography import x509
 
-from holdfast.api.routing.matching import matching_hostnames
+from holdfast.api.features.gateway.routing.matching import matching_hostnames
 from holdfast.gateway.haproxy.targets import digest
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api.routing.keys import backend_key
+from holdfast.api.features.gateway.routing.keys import backend_key
 from holdfast.gateway.dataplane import LOG_SOCKET, DataPlaneStatus, RequestTarget
 from holdfast.gateway.haproxy import process
 from holdfast.gateway.haproxy.certificate_store import CertificateStore

@@ -17,7 +17,7 @@ from urllib.parse import quote
 
 from google.protobuf.message import Message
 
-from holdfast.api.routing.keys import backend_key
+from holdfast.api.features.gateway.routing.keys import backend_key
 from holdfast.api.rpc.v1.gateways_pb2 import BackendReference, RouteOwner
 from holdfast.gateway.haproxy.targets import target_token
 

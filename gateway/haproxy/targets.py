@@ -11,7 +11,7 @@ import hashlib
 from collections import Counter, OrderedDict
 from typing import TYPE_CHECKING, Generic, TypeVar
 
-from holdfast.api.routing.keys import backend_key, backend_references
+from holdfast.api.features.gateway.routing.keys import backend_key, backend_references
 from holdfast.api.rpc.v1.gateways_pb2 import BackendReference, RouteOwner
 from holdfast.gateway.dataplane import RequestTarget
 

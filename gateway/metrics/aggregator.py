@@ -11,7 +11,7 @@ import re
 from collections import defaultdict, deque
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.routing.keys import backend_service
+from holdfast.api.features.gateway.routing.keys import backend_service
 from holdfast.api.rpc.v1.traffic_pb2 import SeriesReport, TrafficReport
 from holdfast.gateway.metrics.outcomes import RequestEnding, classify
 from holdfast.gateway.metrics.waiting import StalledRequest, WaitingRequests

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.objects.gateway import STALLED_MS
+from holdfast.api.features.gateway.gateway import STALLED_MS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

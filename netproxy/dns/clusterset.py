@@ -12,7 +12,7 @@ from collections.abc import Iterable
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.objects.multicluster import DOMAIN, derived_name
+from holdfast.api.features.federation.multicluster import DOMAIN, derived_name
 from holdfast.netproxy.dns.records import DnsRecord, RecordType, ServiceNames, imported_names_of
 
 _SUFFIX = f".{DOMAIN}"

@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.objects import multicluster
+from holdfast.api.features.federation import multicluster
 from holdfast.netproxy.forwarding import HEADLESS, ready, source_cluster
 
 SRV_WEIGHT = 100

@@ -21,7 +21,8 @@ from dataclasses import dataclass
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.objects import dns_service, multicluster
+from holdfast.api.features.federation import multicluster
+from holdfast.api.objects import dns_service
 from holdfast.netproxy.dns.clusterset import ClusterSetNames
 from holdfast.netproxy.dns.records import (
     DnsRecord,

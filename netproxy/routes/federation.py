@@ -14,7 +14,12 @@ from functools import cache, lru_cache, partial
 from typing import NamedTuple
 
 from holdfast.api import ip_families
-from holdfast.api.objects.peer_nodes import PeerRouting, is_subrange, parse_address, parse_range
+from holdfast.api.features.federation.peer_nodes import (
+    PeerRouting,
+    is_subrange,
+    parse_address,
+    parse_range,
+)
 from holdfast.api.peernodes.v1.peernodes_pb2 import PeerNode
 from holdfast.netproxy.routes.desired import RoutedNode
 

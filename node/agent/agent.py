@@ -41,6 +41,7 @@ from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.deviceplugins.manager import DeviceManager
 from holdfast.node.eviction.manager import EvictionCallbacks, EvictionManager
 from holdfast.node.eviction.thresholds import EvictionSignal
+from holdfast.node.features.operations.executor import OperationExecutor
 from holdfast.node.fencing.manager import FencingManager
 from holdfast.node.images import image_gc
 from holdfast.node.images.image_gc import ImageGarbageCollector
@@ -49,7 +50,6 @@ from holdfast.node.machine.instructions import RecordPodEvent
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle
 from holdfast.node.nodestatus import NETWORK_UNAVAILABLE, PRESSURE_REASONS, NodeDescription
-from holdfast.node.operations.executor import OperationExecutor
 from holdfast.node.pod_manager import PodManager
 from holdfast.node.stats.collector import StatsCollector
 from holdfast.node.stats.history import NodeHistory

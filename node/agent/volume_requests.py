@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from holdfast.node.features.volumes.moves import VolumeMover
 from holdfast.node.object_cache import NodeObjectCache
 from holdfast.node.streams.dial import Perform
 from holdfast.node.volumedata.executor import VolumeTaskExecutor
-from holdfast.node.volumedata.moves import VolumeMover
 
 
 def performers(tasks: VolumeTaskExecutor, objects: NodeObjectCache) -> dict[str, Perform]:

@@ -13,8 +13,8 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.features.operations.operations import RESTARTED
 from holdfast.api.objects import readiness, terminations
-from holdfast.api.objects.operations import RESTARTED
 from holdfast.node.machine.backoff import (
     CRASH_FIRST_S,
     CRASH_MAX_S,

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from holdfast.node.volumedata import backup, copies, restore
+from holdfast.node.features.backups import backup, restore
+from holdfast.node.volumedata import copies
 from holdfast.node.volumedata.context import Action
 
 ACTIONS: dict[str, Action] = {

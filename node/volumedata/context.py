@@ -18,8 +18,8 @@ from holdfast.node.volumemanager import pvc
 
 if TYPE_CHECKING:
     from holdfast.node.cgroups import CgroupManager
+    from holdfast.node.features.backups.repository_link import RepositoryLink
     from holdfast.node.machine.pod import PodMachine
-    from holdfast.node.volumedata.repository_link import RepositoryLink
 
 RESTIC_AT_ONCE_MAX = 2
 """The most backups and restores that run at once on a node. Others wait."""

@@ -114,7 +114,7 @@ class VolumeTaskExecutor:
         """Resume paused pods and remove credentials. Return the abandoned staging directories."""
         if not self.context.work_dir.exists():
             return []
-        from holdfast.api.restic import process
+        from holdfast.api.features.backups.restic import process
 
         process.remove_leftovers(self.context.work_dir)
         try:
@@ -139,7 +139,7 @@ class VolumeTaskExecutor:
         state.work = asyncio.create_task(self._perform(request, state.progress))
         state.work.add_done_callback(lambda _: state.ended.set())
         if state.relay_password:
-            from holdfast.node.volumedata.repository_link import RepositoryLink
+            from holdfast.node.features.backups.repository_link import RepositoryLink
 
             links = self.context.repository_links
             links[state.relay_password] = RepositoryLink()

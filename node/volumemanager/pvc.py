@@ -19,7 +19,8 @@ from pathlib import Path
 
 from holdfast.api.client import Client
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects.storage import claims, csi_migration, directories, matching, moves
+from holdfast.api.features.volumes import moves
+from holdfast.api.objects.storage import claims, csi_migration, directories, matching
 from holdfast.api.objects.storage.directories import DirectoryState
 from holdfast.api.objects.storage.size_limits import SizeLimitState
 from holdfast.node.csi import layout, records

@@ -15,8 +15,8 @@ from typing import Any
 
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client
+from holdfast.api.features.gateway.gateway import NODE_LABEL
 from holdfast.api.objects import readiness
-from holdfast.api.objects.gateway import NODE_LABEL
 from holdfast.cli import members
 from tests.chaos import remote
 from tests.chaos.checkers.convergence import SETTLE_S, unsettled

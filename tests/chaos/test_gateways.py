@@ -9,7 +9,7 @@ import pytest
 
 from holdfast.api import codec
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.objects.gateway import SERVICE_LABEL
+from holdfast.api.features.gateway.gateway import SERVICE_LABEL
 from tests.chaos import inventory
 from tests.chaos.checkers import data_plane, sample, services
 from tests.chaos.checkers.convergence import unsettled

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import yaml
 
-from holdfast.api.objects.ingress.annotations import known_annotations
+from holdfast.api.features.gateway.ingress.annotations import known_annotations
 from tests.docs import markup
 
 ROOT = Path(__file__).parents[2]

@@ -10,7 +10,7 @@ import pytest
 
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.errors import ApiError, Reason, not_leader
-from holdfast.api.routing.keys import STANDBY_KEY
+from holdfast.api.features.gateway.routing.keys import STANDBY_KEY
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem, RoutingUpdate
 from holdfast.gateway.agent import RoutingAgent
 from holdfast.gateway.dataplane import DataPlaneStatus

@@ -13,13 +13,13 @@ import pytest
 from holdfast.api import gateway_files, kubeconfig
 from holdfast.api.client import Client, Reflector
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects.gateway import NODE_LABEL, SERVICE_LABEL
+from holdfast.api.features.gateway.gateway import NODE_LABEL, SERVICE_LABEL
 from holdfast.api.rpc.v1 import cluster_pb2, cluster_pb2_grpc
 from holdfast.api.tls import bootstrap, certificates, credentials, tokens
 from holdfast.cli.cluster import control_plane
 from holdfast.control.config import ControlConfig
 from holdfast.control.main import ControlNode
-from holdfast.node.gateway_credentials import GatewayCredentialsKeeper
+from holdfast.node.features.gateway.credentials import GatewayCredentialsKeeper
 from tests.netproxy.waiting import until
 from tests.node.test_fleet import free_port
 

@@ -13,7 +13,8 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from holdfast.api import names
-from holdfast.api.objects import external_ips, gateway, host_ports, load_balancer_pool, taints
+from holdfast.api.features.gateway import gateway
+from holdfast.api.objects import external_ips, host_ports, load_balancer_pool, taints
 from holdfast.api.objects.field_errors import IMMUTABLE
 from holdfast.api.objects.pods.resources import parse_quantity
 

@@ -1,7 +1,7 @@
 """Defaulting and validation of Ingresses and IngressClasses.
 
 The rules follow Kubernetes' pkg/apis/networking/validation. What the built-in gateway makes of a
-valid Ingress is in `api.objects.ingress`.
+valid Ingress is in `api.features.gateway.ingress`.
 
 A syntax check such as those in `api.names` returns the violated rule, or "" for a valid value.
 `errors.rule` and `errors.name` report that result as a field error; `errors.name` also requires the

@@ -16,11 +16,12 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import names, quantity
+from holdfast.api.features.volumes import moves
 from holdfast.api.objects import changes, requests
 from holdfast.api.objects.field_errors import IMMUTABLE
 from holdfast.api.objects.pods import placement, volumes
 from holdfast.api.objects.storage import claim_spec as spec_rules
-from holdfast.api.objects.storage import claims, csi_migration, matching, moves
+from holdfast.api.objects.storage import claims, csi_migration, matching
 from holdfast.api.objects.storage.csi_migration import validation as cloud_rules
 
 if TYPE_CHECKING:

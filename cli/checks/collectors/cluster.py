@@ -21,9 +21,9 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import conditions, load_balancer_pool
 from holdfast.api.tls import credentials
 from holdfast.cli import access, quorum
-from holdfast.cli.backups import last_backup
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors.scope import CheckScope
+from holdfast.cli.features.backups import last_backup
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1 import cluster_pb2

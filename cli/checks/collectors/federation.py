@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError
-from holdfast.api.objects import federation
+from holdfast.api.features.federation import federation
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors.scope import CheckScope
 

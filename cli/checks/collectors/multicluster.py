@@ -5,7 +5,7 @@ from __future__ import annotations
 from holdfast.api.client import Client
 from holdfast.api.crd.objects import content_of
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import multicluster
+from holdfast.api.features.federation import multicluster
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors.scope import CheckScope
 

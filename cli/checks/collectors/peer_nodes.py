@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError
-from holdfast.api.objects import peer_nodes
+from holdfast.api.features.federation import peer_nodes
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.checks.evaluators.peer_nodes import PeerNodesFact
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from holdfast.api.client import Client
+from holdfast.api.features.backups import restores
 from holdfast.api.objects import conditions
-from holdfast.api.objects.storage import claims, restores
+from holdfast.api.objects.storage import claims
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.checks.evaluators.restores import RestoresFact
 

@@ -6,7 +6,7 @@ import time
 
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import standbys
+from holdfast.api.features.backups import standbys
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.checks.evaluators.standbys import StandbysFact
 

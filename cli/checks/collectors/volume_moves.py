@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects.storage import moves
+from holdfast.api.features.volumes import moves
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors.scope import CheckScope
 

@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.federation import federation
 from holdfast.api.identity import Identity
-from holdfast.api.objects import federation
 from holdfast.control.access.oidc.settings import OidcIssuer
 
 NOT_BEFORE_S = 300.0

@@ -33,10 +33,10 @@ from holdfast.control.controllers.reconcile import (
     set_count,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
-from holdfast.control.controllers.rollouts import reports
-from holdfast.control.controllers.rollouts.effective import effective_workload
-from holdfast.control.controllers.rollouts.revisions import RevisionedWorkload
-from holdfast.control.controllers.rollouts.supervisor import RolloutSupervisor, Supervision
+from holdfast.control.features.rollouts import reports
+from holdfast.control.features.rollouts.effective import effective_workload
+from holdfast.control.features.rollouts.revisions import RevisionedWorkload
+from holdfast.control.features.rollouts.supervisor import RolloutSupervisor, Supervision
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:

@@ -32,9 +32,9 @@ from holdfast.control.controllers.reconcile import (
     set_count,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
-from holdfast.control.controllers.rollouts.effective import effective_workload
-from holdfast.control.controllers.rollouts.revisions import RevisionedWorkload
-from holdfast.control.controllers.rollouts.supervisor import (
+from holdfast.control.features.rollouts.effective import effective_workload
+from holdfast.control.features.rollouts.revisions import RevisionedWorkload
+from holdfast.control.features.rollouts.supervisor import (
     UNSUPERVISED,
     RolloutSupervisor,
     Supervision,

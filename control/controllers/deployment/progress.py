@@ -25,8 +25,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.objects import readiness, rollouts
 from holdfast.control.controllers.reconcile import set_count
-from holdfast.control.controllers.rollouts import reports
-from holdfast.control.controllers.rollouts.supervisor import UNSUPERVISED, Supervision
+from holdfast.control.features.rollouts import reports
+from holdfast.control.features.rollouts.supervisor import UNSUPERVISED, Supervision
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry

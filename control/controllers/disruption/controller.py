@@ -19,7 +19,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import kinds
 from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.objects import events, eviction, intorstring, operations, readiness
+from holdfast.api.features.operations import operations
+from holdfast.api.objects import events, eviction, intorstring, readiness
 from holdfast.control.controllers.disruption import expected_scale
 from holdfast.control.controllers.disruption.expected_scale import UnknownScaleError
 from holdfast.control.controllers.pod_tally import PodTally, ReplicaState, TallySlot

@@ -11,7 +11,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api import selectors
-from holdfast.api.objects import gateway, owners
+from holdfast.api.features.gateway import gateway
+from holdfast.api.objects import owners
 from holdfast.api.objects.conditions import is_true
 from holdfast.control.controllers.hpa import normalization, targets
 from holdfast.control.controllers.hpa.replica_calculator import MetricUnavailableError

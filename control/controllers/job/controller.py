@@ -36,7 +36,7 @@ from holdfast.control.controllers.reconcile import (
     set_count,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
-from holdfast.control.registry.dependencies.lookup import is_awaited
+from holdfast.control.features.dependencies.admission.lookup import is_awaited
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:

@@ -21,9 +21,10 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import kinds
+from holdfast.api.features.backups import restores
 from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects import conditions
-from holdfast.api.objects.storage import claims, csi_migration, directories, matching, restores
+from holdfast.api.objects.storage import claims, csi_migration, directories, matching
 from holdfast.control.cache.indexes import CLAIM, CLAIMS_AT, FREE, NODE_AT
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.persistentvolume import data_sources, local_provisioner
@@ -319,7 +320,7 @@ def _provision(entry: CacheEntry, storage_class: CacheEntry, node: CacheEntry | 
     claim = entry.message
     is_local = storage_class.message.provisioner == claims.LOCAL
     if restores.backup_of(claim) and not is_local:
-        return NOTHING  # `control.backups.populate` brings the volume.
+        return NOTHING  # `control.features.backups.populate` brings the volume.
     if is_local and claims.needs_external_populator(claim):
         return await_populator(entry)
     if is_local and claims.needs_driver(claim):

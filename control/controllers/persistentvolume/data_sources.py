@@ -10,9 +10,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api.features.volumes import moves, snapshots
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.kinds.indexes import DATA_SOURCE
-from holdfast.api.objects.storage import claims, directories, matching, moves, snapshots
+from holdfast.api.objects.storage import claims, directories, matching
 from holdfast.control.controllers import updates
 
 if TYPE_CHECKING:

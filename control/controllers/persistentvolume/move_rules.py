@@ -10,9 +10,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api.features.volumes import moves
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.objects import conditions, owners, readiness
-from holdfast.api.objects.storage import claims, colocation, directories, moves
+from holdfast.api.objects.storage import claims, colocation, directories
 from holdfast.api.objects.storage.directories import DirectoryState
 from holdfast.control.cache.indexes import CLAIM
 from holdfast.control.controllers.persistentvolume import local_provisioner

@@ -15,8 +15,10 @@ from holdfast.api.kinds.cells import duration
 from holdfast.api.objects import readiness, terminations
 from holdfast.api.objects.rollouts import ROLLED_BACK
 from holdfast.control.cache.indexes import OWNER
-from holdfast.control.planning import event_history, rollouts, workloads
-from holdfast.control.planning.diagnosis import configuration, objectives
+from holdfast.control.features.configuration import health as configuration
+from holdfast.control.features.objectives import health as objectives
+from holdfast.control.features.rollouts import health as rollouts
+from holdfast.control.planning import event_history, workloads
 from holdfast.control.planning.diagnosis.context import (
     Diagnosis,
     DiagnosisContext,

@@ -11,13 +11,8 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api.objects import (
-    dns_service,
-    intorstring,
-    load_balancer_pool,
-    multicluster,
-    readiness,
-)
+from holdfast.api.features.federation import multicluster
+from holdfast.api.objects import dns_service, intorstring, load_balancer_pool, readiness
 from holdfast.api.objects.references import SIMILAR_MIN, format_labels, selects, similarity
 from holdfast.api.objects.service_proxy import PROXY_NAME_LABEL
 from holdfast.control.cache.indexes import SERVICE

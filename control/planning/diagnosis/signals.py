@@ -18,8 +18,8 @@ from holdfast.api.objects.fault_events import (
     reported_denial,
 )
 from holdfast.control.cache.indexes import INVOLVED
+from holdfast.control.features.networkpolicy import health as network_policies
 from holdfast.control.planning import event_history
-from holdfast.control.planning.diagnosis import network_policies
 from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext
 
 if TYPE_CHECKING:

@@ -8,14 +8,17 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
+from holdfast.api.features.backups import restores
 from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects import readiness
-from holdfast.api.objects.storage import claims, matching, restores
+from holdfast.api.objects.storage import claims, matching
 from holdfast.control.cache.indexes import CLAIM
 from holdfast.control.controllers.persistentvolume import local_provisioner
+from holdfast.control.features.backups import restore_health as restore_diagnosis
+from holdfast.control.features.volumes.moves import health as volume_moves
+from holdfast.control.features.volumes.snapshots import health as snapshots
 from holdfast.control.planning import event_history, pod_problems
-from holdfast.control.planning.diagnosis import generic, signals, snapshots, volume_moves
-from holdfast.control.planning.diagnosis import restores as restore_diagnosis
+from holdfast.control.planning.diagnosis import generic, signals
 from holdfast.control.planning.diagnosis.context import (
     NAMED_MAX,
     Diagnosis,

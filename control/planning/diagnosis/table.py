@@ -8,36 +8,39 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.objects import eviction, gateway, network_policy, placements, slo
-from holdfast.api.objects.multicluster import EXPORTS, IMPORTS
+from holdfast.api.features.federation import placements
+from holdfast.api.features.federation.multicluster import EXPORTS, IMPORTS
+from holdfast.api.features.gateway import gateway
+from holdfast.api.features.objectives import slo
+from holdfast.api.features.volumes.snapshots import SNAPSHOTS
+from holdfast.api.objects import eviction, network_policy
 from holdfast.api.objects.storage import claims
-from holdfast.api.objects.storage.snapshots import SNAPSHOTS
 from holdfast.control.cache.indexes import OWNER
-from holdfast.control.controllers.gateway.gateway_api.objects import ROUTES
+from holdfast.control.features.backups import health as backups
+from holdfast.control.features.backups.standby import health as standbys
+from holdfast.control.features.federation import health as federation
+from holdfast.control.features.federation.multicluster import health as multicluster
+from holdfast.control.features.federation.placement import health as placement_diagnosis
+from holdfast.control.features.federation.routes import health as peer_nodes
+from holdfast.control.features.gateway.controllers.gateway_api.objects import ROUTES
+from holdfast.control.features.gateway.health import gateway_api, ingresses
+from holdfast.control.features.networkpolicy import health as network_policies
+from holdfast.control.features.objectives import health as objectives
+from holdfast.control.features.operations import health as operations
+from holdfast.control.features.volumes.moves import health as volume_moves
+from holdfast.control.features.volumes.snapshots import health as snapshots
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import (
     autoscalers,
-    backups,
     deletions,
-    federation,
     generic,
-    multicluster,
-    network_policies,
     nodes,
-    objectives,
-    operations,
     owners,
-    peer_nodes,
     policies,
     services,
-    snapshots,
-    standbys,
     storage,
-    volume_moves,
 )
-from holdfast.control.planning.diagnosis import placements as placement_diagnosis
 from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext
-from holdfast.control.planning.gateway import gateway_api, ingresses
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry

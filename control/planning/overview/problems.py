@@ -14,21 +14,28 @@ from enum import IntEnum
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.errors import ApiError
+from holdfast.api.features.backups import restores
+from holdfast.api.features.objectives import slo
+from holdfast.api.features.volumes import moves, snapshots
 from holdfast.api.kinds.columns import pods as pod_columns
-from holdfast.api.objects import configuration, readiness, slo
-from holdfast.api.objects.storage import claims, moves, restores, snapshots
+from holdfast.api.objects import configuration, readiness
+from holdfast.api.objects.storage import claims
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.cache.indexes import NODE
-from holdfast.control.planning.diagnosis import deletions, objectives, signals, volume_moves
+from holdfast.control.features.backups import overview as backups
+from holdfast.control.features.federation.multicluster.overview import service_faults
+from holdfast.control.features.federation.overview import member_faults
+from holdfast.control.features.federation.placement.overview import placement_faults
+from holdfast.control.features.federation.routes.overview import unrouted_nodes
+from holdfast.control.features.gateway import overview as traffic
+from holdfast.control.features.objectives import health as objectives
+from holdfast.control.features.volumes.moves import health as volume_moves
+from holdfast.control.planning.diagnosis import deletions, signals
 from holdfast.control.planning.diagnosis import nodes as node_diagnosis
 from holdfast.control.planning.diagnosis import pods as pod_diagnosis
 from holdfast.control.planning.diagnosis.context import Diagnosis
-from holdfast.control.planning.overview import applications, backups, faults, nodes, traffic
+from holdfast.control.planning.overview import applications, faults, nodes
 from holdfast.control.planning.overview.applications import ApplicationState, SuspectPods
-from holdfast.control.planning.overview.federation import member_faults
-from holdfast.control.planning.overview.multicluster import service_faults
-from holdfast.control.planning.overview.peer_nodes import unrouted_nodes
-from holdfast.control.planning.overview.placements import placement_faults
 from holdfast.control.planning.overview.scope import (
     TEXT_MAX,
     HealthState,

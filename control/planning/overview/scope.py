@@ -6,17 +6,18 @@ from collections.abc import AsyncIterator, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING, TypeVar
 
-from holdfast.api.objects import owners, placements
+from holdfast.api.features.federation import placements
+from holdfast.api.objects import owners
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.cache.served_kinds import by_resource
+from holdfast.control.features.gateway.health.failing_requests import FailingRequests
 from holdfast.control.planning import event_history, workloads
-from holdfast.control.planning.diagnosis.requests import FailingRequests
 from holdfast.control.planning.readiness.context import ReadinessContext
 from holdfast.control.timeslice import Slices
 
 if TYPE_CHECKING:
     from holdfast.control.cache import Cache, CacheEntry
-    from holdfast.control.gateway.metrics.series import SeriesTable
+    from holdfast.control.features.gateway.traffic.series import SeriesTable
     from holdfast.control.planning.diagnosis.context import DiagnosisContext
     from holdfast.control.planning.overview.tracker import SuspectTracker
     from holdfast.control.store.commands import Key

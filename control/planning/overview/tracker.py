@@ -11,10 +11,12 @@ import contextlib
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import gateway, slo
-from holdfast.api.objects.ingress.classes import INGRESSES
-from holdfast.api.objects.storage import claims, moves
-from holdfast.control.controllers.gateway.gateway_api.objects import ROUTES
+from holdfast.api.features.gateway import gateway
+from holdfast.api.features.gateway.ingress.classes import INGRESSES
+from holdfast.api.features.objectives import slo
+from holdfast.api.features.volumes import moves
+from holdfast.api.objects.storage import claims
+from holdfast.control.features.gateway.controllers.gateway_api.objects import ROUTES
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import signals
 from holdfast.control.planning.diagnosis.services import SLICES

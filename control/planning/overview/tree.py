@@ -6,22 +6,25 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import not_found
+from holdfast.api.features.gateway.ingress import claims as ingress_claims
+from holdfast.api.features.gateway.ingress.classes import INGRESSES
+from holdfast.api.features.objectives import slo
 from holdfast.api.kinds.columns import pods as pod_columns
 from holdfast.api.kinds.columns.storage import class_of
-from holdfast.api.objects import intorstring, readiness, slo
-from holdfast.api.objects.ingress import claims as ingress_claims
-from holdfast.api.objects.ingress.classes import INGRESSES
+from holdfast.api.objects import intorstring, readiness
 from holdfast.api.objects.references import selects
 from holdfast.api.objects.storage import claims, matching
 from holdfast.api.rollout import status as rollout_status
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.cache.indexes import OWNER
-from holdfast.control.controllers.gateway.gateway_api.objects import ROUTES, spec_of
+from holdfast.control.features.gateway import overview as traffic
+from holdfast.control.features.gateway.controllers.gateway_api.objects import ROUTES, spec_of
+from holdfast.control.features.gateway.health import gateway_api
+from holdfast.control.features.objectives import health as objectives
 from holdfast.control.planning import workloads
-from holdfast.control.planning.diagnosis import objectives, services
+from holdfast.control.planning.diagnosis import services
 from holdfast.control.planning.diagnosis.context import format_count
-from holdfast.control.planning.gateway import gateway_api
-from holdfast.control.planning.overview import applications, problems, traffic
+from holdfast.control.planning.overview import applications, problems
 from holdfast.control.planning.overview.applications import ApplicationState, SuspectPods
 from holdfast.control.planning.overview.scope import HealthState, OverviewScope
 from holdfast.control.planning.overview.tracker import AUTOSCALERS

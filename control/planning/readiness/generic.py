@@ -14,7 +14,9 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api import codec, kinds
 from holdfast.api.bulk.batching import CRD_RESOURCE
 from holdfast.api.crd.objects import content_of
-from holdfast.api.objects import backups, operations, placements
+from holdfast.api.features.backups import backups
+from holdfast.api.features.federation import placements
+from holdfast.api.features.operations import operations
 from holdfast.api.objects.rules.apiservices import RESOURCE as API_SERVICES
 from holdfast.control.planning.readiness.context import (
     READY,

@@ -7,14 +7,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from holdfast.api.features.backups import restores
+from holdfast.api.features.volumes.snapshots import read_snapshot
 from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects import readiness
-from holdfast.api.objects.storage import claims, restores
-from holdfast.api.objects.storage.snapshots import read_snapshot
+from holdfast.api.objects.storage import claims
 from holdfast.control.controllers.persistentvolume import data_sources
+from holdfast.control.features.volumes.snapshots import health as snapshots
 from holdfast.control.planning import pod_problems
 from holdfast.control.planning.diagnosis import pods as pod_diagnosis
-from holdfast.control.planning.diagnosis import snapshots, storage
+from holdfast.control.planning.diagnosis import storage
 from holdfast.control.planning.readiness.context import (
     GRACE_S,
     READY,

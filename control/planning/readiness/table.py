@@ -8,12 +8,15 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import gateway, placements
-from holdfast.api.objects.ingress.classes import INGRESSES
-from holdfast.api.objects.storage import claims, snapshots
+from holdfast.api.features.federation import placements
+from holdfast.api.features.gateway import gateway
+from holdfast.api.features.gateway.ingress.classes import INGRESSES
+from holdfast.api.features.volumes import snapshots
+from holdfast.api.objects.storage import claims
+from holdfast.control.features.federation.placement import templates
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis.generic import describe_deletion
-from holdfast.control.planning.readiness import generic, pods, rollouts, templates, traffic
+from holdfast.control.planning.readiness import generic, pods, rollouts, traffic
 from holdfast.control.planning.readiness.context import (
     READY,
     ROLLING,

@@ -8,14 +8,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api.crd.objects import content_of
-from holdfast.api.objects import gateway, intorstring, readiness
-from holdfast.api.objects.ingress.problems import IngressReason
+from holdfast.api.features.gateway import gateway
+from holdfast.api.features.gateway.ingress.problems import IngressReason
+from holdfast.api.objects import intorstring, readiness
 from holdfast.control.cache.indexes import SERVICE
-from holdfast.control.controllers.gateway.ingress import frontends, queries
+from holdfast.control.features.gateway.controllers.ingress import frontends, queries
+from holdfast.control.features.gateway.health import entrances, ingresses
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis.context import Diagnosis
 from holdfast.control.planning.diagnosis.services import SLICES
-from holdfast.control.planning.gateway import entrances, ingresses
 from holdfast.control.planning.readiness import generic
 from holdfast.control.planning.readiness.context import (
     READY,

@@ -34,7 +34,7 @@ from holdfast.control.verbs.read import serialize_for_subresource
 
 if TYPE_CHECKING:
     from holdfast.api.identity import Identity
-    from holdfast.control.gateway.distributor import RoutingDistributor
+    from holdfast.control.features.gateway.distributor import RoutingDistributor
     from holdfast.control.verbs.verbs import ApiVerbs
 
 WAITERS_MAX = 2000

@@ -29,21 +29,20 @@ from holdfast.control.cache import Cache
 from holdfast.control.controllers import create_plan_controllers
 from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.event_budget import EventBudget
+from holdfast.control.features.backups import health as backups
+from holdfast.control.features.configuration.health import caused_rollouts
+from holdfast.control.features.dependencies import start_order
+from holdfast.control.features.dependencies.plan import SimulatedDependencyController
+from holdfast.control.features.federation.placement import health as placements
+from holdfast.control.features.gateway import plan as changes
+from holdfast.control.features.networkpolicy.connections import losses
+from holdfast.control.features.objectives import health as objectives
+from holdfast.control.features.operations import health as operations
+from holdfast.control.features.volumes.moves import health as volume_moves
 from holdfast.control.planning.advice import SmallestChangeAdvisor
-from holdfast.control.planning.connections import losses
-from holdfast.control.planning.diagnosis import (
-    backups,
-    objectives,
-    operations,
-    placements,
-    volume_moves,
-)
-from holdfast.control.planning.diagnosis.configuration import caused_rollouts
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, Permits, permit_all
-from holdfast.control.planning.gateway import changes
-from holdfast.control.planning.simulation import cost_change, mistakes, outcome, start_order
+from holdfast.control.planning.simulation import cost_change, mistakes, outcome
 from holdfast.control.planning.simulation.agents import SimulatedAgents
-from holdfast.control.planning.simulation.dependencies import SimulatedDependencyController
 from holdfast.control.planning.simulation.engine import OBJECTS_MAX, SimulationEngine, entries_of
 from holdfast.control.planning.simulation.outcome import PodSnapshot, WorkloadKey
 from holdfast.control.planning.simulation.provisioners import SimulatedProvisioner

@@ -14,7 +14,8 @@ from holdfast.api import kinds
 from holdfast.api.objects import dependencies, readiness
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.control.cache.indexes import NODE_AT
-from holdfast.control.planning import rollouts, snippets, workloads
+from holdfast.control.features.rollouts import health as rollouts
+from holdfast.control.planning import snippets, workloads
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry

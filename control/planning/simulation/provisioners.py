@@ -13,8 +13,9 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.features.backups import restores
 from holdfast.api.kinds.columns.storage import class_of
-from holdfast.api.objects.storage import claims, csi, restores
+from holdfast.api.objects.storage import claims, csi
 from holdfast.control.controllers.persistentvolume import local_provisioner
 from holdfast.control.controllers.reconcile import (
     NOTHING,

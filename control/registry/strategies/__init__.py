@@ -12,9 +12,11 @@ Pure package: no I/O, clock or randomness.
 from __future__ import annotations
 
 import pkgutil
+from functools import cache
 from importlib import import_module
 
 from holdfast.api.crd.kind import CustomKind
+from holdfast.api.feature_table import register_features
 from holdfast.api.kinds import Kind
 from holdfast.api.kinds.table import declaration_of
 from holdfast.control.registry.strategies.crds import CustomResourceStrategy
@@ -23,27 +25,27 @@ from holdfast.control.registry.strategies.generic import Strategy
 __all__ = ["Strategy", "for_kind", "has_addresses"]
 
 
-def _discover() -> dict[str, Strategy]:
+@cache
+def _strategies() -> dict[str, Strategy]:
     strategies: dict[str, Strategy] = {}
     for module in pkgutil.walk_packages(__path__, f"{__name__}."):
         for resource, strategy in vars(import_module(module.name)).get("STRATEGIES", {}).items():
             assert declaration_of(resource), f"{module.name}: {resource} is not a built-in resource"
             assert resource not in strategies, f"{module.name}: {resource} already has a strategy"
             strategies[resource] = strategy
-    return strategies
+    return register_features("control", "admission", strategies)
 
 
 _GENERIC = Strategy()
-_STRATEGIES = _discover()
 
 
 def for_kind(kind: Kind) -> Strategy:
     """Return the strategy of a kind."""
     if isinstance(kind, CustomKind):
         return CustomResourceStrategy(kind)
-    return _STRATEGIES.get(kind.resource, _GENERIC)
+    return _strategies().get(kind.resource, _GENERIC)
 
 
 def has_addresses(resource: str) -> bool:
     """Return whether writes of a resource can allocate ClusterIPs, node ports or pod CIDRs."""
-    return _STRATEGIES.get(resource, _GENERIC).has_addresses
+    return _strategies().get(resource, _GENERIC).has_addresses

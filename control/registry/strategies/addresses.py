@@ -9,8 +9,8 @@ from ipaddress import ip_network
 from typing import Any
 
 from holdfast.api.errors import invalid
+from holdfast.api.features.federation import federation
 from holdfast.api.ip_families import SPECIAL_IPV6, IpRange, family_of
-from holdfast.api.objects import federation
 from holdfast.api.objects.conditions import set_condition
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.rules.addresses import IN_USE_FINALIZER, is_managed

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from holdfast.control.features.configuration.admission import SourceStrategy
 from holdfast.control.registry.drafts import RequestContext
-from holdfast.control.registry.strategies.configuration import SourceStrategy
 
 
 class SecretStrategy(SourceStrategy):

@@ -11,7 +11,8 @@ from typing import Any
 from holdfast.api import ip_families
 from holdfast.api.core.v1.core_pb2 import Service
 from holdfast.api.errors import Cause, invalid
-from holdfast.api.objects import external_ips, host_ports, load_balancer_pool, placements
+from holdfast.api.features.federation import placements
+from holdfast.api.objects import external_ips, host_ports, load_balancer_pool
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.rules import services as rules
 from holdfast.api.objects.rules.addresses import CIDRS

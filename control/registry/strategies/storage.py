@@ -13,8 +13,9 @@ from typing import Any
 from holdfast.api.errors import ApiError, Cause, Reason
 from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects.storage import claims, matching
+from holdfast.control.features.backups import restore_admission as restores
 from holdfast.control.registry.drafts import RequestContext
-from holdfast.control.registry.strategies import limit_ranges, restores
+from holdfast.control.registry.strategies import limit_ranges
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store import formats
 from holdfast.control.store.commands import StoreWrite

@@ -23,12 +23,12 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import codec
 from holdfast.api.errors import ApiError
-from holdfast.api.objects import slo
+from holdfast.api.features.objectives import slo
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.api.objects.pods import defaults
+from holdfast.control.features.configuration.admission import prepare_workload, starts_revision
+from holdfast.control.features.rollouts import admission as rollouts
 from holdfast.control.registry.drafts import RequestContext
-from holdfast.control.registry.strategies import rollouts
-from holdfast.control.registry.strategies.configuration import prepare_workload, starts_revision
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store import formats
 from holdfast.control.store.commands import StoreWrite

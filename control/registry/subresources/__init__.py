@@ -26,7 +26,7 @@ from holdfast.api.kinds import Kind
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.pods import ephemeral, features, mirrors, resize
 from holdfast.api.objects.rules.certificate_requests import RESOURCE
-from holdfast.control.registry.dependencies import admission as dependency_admission
+from holdfast.control.features.dependencies.admission import validation as dependency_admission
 from holdfast.control.registry.drafts import Draft, RequestContext, unchanged
 from holdfast.control.registry.intents import Intent
 from holdfast.control.registry.ownership import managed_fields

@@ -1,4 +1,4 @@
--- Selects the listener and the match for a request, as api/routing/matching.py states it.
+-- Selects the listener and the match for a request, as api/features/gateway/routing/matching.py states it.
 
 local index = require("index")
 local patterns = require("patterns")

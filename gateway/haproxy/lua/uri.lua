@@ -1,4 +1,4 @@
--- Parses and normalizes hosts, paths and queries, as api/routing/matching.py states it.
+-- Parses and normalizes hosts, paths and queries, as api/features/gateway/routing/matching.py states it.
 
 local uri = {}
 

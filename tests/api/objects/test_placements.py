@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from holdfast.api import codec, names
-from holdfast.api.objects import placements
+from holdfast.api.features.federation import placement_rules as rules
+from holdfast.api.features.federation import placements
 from holdfast.api.objects.field_errors import FieldErrors
-from holdfast.api.objects.rules import placements as rules
 from holdfast.api.placements.v1.placements_pb2 import Placement
 
 WEIGHTS = st.dictionaries(st.sampled_from("abcdef"), st.integers(0, 9), min_size=2)

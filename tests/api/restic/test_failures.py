@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import signal
 
-from holdfast.api.restic import failures
+from holdfast.api.features.backups.restic import failures
 
 
 def test_a_killed_restic_is_named_whatever_it_printed_before() -> None:

@@ -5,7 +5,7 @@ import hmac
 
 import pytest
 
-from holdfast.api.restic import layout
+from holdfast.api.features.backups.restic import layout
 
 
 @pytest.mark.parametrize(

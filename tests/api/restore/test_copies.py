@@ -9,12 +9,14 @@ import yaml
 
 from holdfast.api.backups.v1.backups_pb2 import Backup
 from holdfast.api.bulk.batching import CRD_RESOURCE
-from holdfast.api.objects import labels, placements
-from holdfast.api.objects.storage import claims, restores
-from holdfast.api.restore import plan
-from holdfast.api.restore.objects import RestoreScope
+from holdfast.api.features.backups import restores
+from holdfast.api.features.backups.restore import plan
+from holdfast.api.features.backups.restore.objects import RestoreScope
+from holdfast.api.features.federation import placements
+from holdfast.api.objects import labels
+from holdfast.api.objects.storage import claims
 from holdfast.cli.apply import applyset
-from holdfast.cli.output.restore import plan_lines
+from holdfast.cli.features.backups.restore_output import plan_lines
 from tests.api.restore.test_plan import RENAMED, WHOLE, claim_with_volume, owned_by, prepare, saved
 
 DB = saved("services", "db", spec={"clusterIPs": ["10.96.0.7", "fd00::7"]})

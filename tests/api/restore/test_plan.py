@@ -5,11 +5,16 @@ import pytest
 from holdfast.api.backups.v1.backups_pb2 import Backup
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError
-from holdfast.api.objects import placements
-from holdfast.api.objects.storage import claims, restores
-from holdfast.api.restore import choice, exclusions, plan
-from holdfast.api.restore.objects import RESTORED_FROM, BackupContents, RestoreScope
-from holdfast.api.restore.plan import RestoreAction
+from holdfast.api.features.backups import restores
+from holdfast.api.features.backups.restore import choice, exclusions, plan
+from holdfast.api.features.backups.restore.objects import (
+    RESTORED_FROM,
+    BackupContents,
+    RestoreScope,
+)
+from holdfast.api.features.backups.restore.plan import RestoreAction
+from holdfast.api.features.federation import placements
+from holdfast.api.objects.storage import claims
 
 WHOLE = RestoreScope()
 RENAMED = RestoreScope({"shop": "copy"})

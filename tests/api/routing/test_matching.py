@@ -2,7 +2,11 @@
 
 import pytest
 
-from holdfast.api.routing.matching import matching_hostnames, normalize_host, normalize_path
+from holdfast.api.features.gateway.routing.matching import (
+    matching_hostnames,
+    normalize_host,
+    normalize_path,
+)
 
 
 @pytest.mark.parametrize(

@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
+from holdfast.api.features.gateway.gateway import SERVICE_LABEL
 from holdfast.api.objects import readiness, requests
-from holdfast.api.objects.gateway import SERVICE_LABEL
 from tests.chaos.checkers.check_results import CheckResult, check_result
 from tests.chaos.evidence import Evidence, Violation
 

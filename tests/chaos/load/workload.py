@@ -14,8 +14,8 @@ from holdfast.api import codec
 from holdfast.api.client import Client
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.gateway.gateway import INGRESS_SERVICE, SETTINGS_NAMESPACE
 from holdfast.api.objects import readiness, requests
-from holdfast.api.objects.gateway import INGRESS_SERVICE, SETTINGS_NAMESPACE
 from tests.chaos.checkers.convergence import serving_gateways
 from tests.chaos.checkers.pods import FINISHING, HOSTNAME
 from tests.chaos.checkers.services import SLICES

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.cli.backups import download
+from holdfast.cli.features.backups import download
 from tests.cli.harness import Cluster
 
 

@@ -17,12 +17,12 @@ import pytest
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError
-from holdfast.api.objects import federation
+from holdfast.api.features.federation import federation
 from holdfast.api.rpc.v1 import dashboard_pb2, federation_pb2
 from holdfast.api.tls import tokens
 from holdfast.control.access.ca import open_ca
-from holdfast.control.access.federation_tokens import MemberTokenSource, signing_key
-from holdfast.control.federation.links import SERVICE, endpoint_of
+from holdfast.control.features.federation.federation_tokens import MemberTokenSource, signing_key
+from holdfast.control.features.federation.links import SERVICE, endpoint_of
 from tests.cli.federated import FederatedClusters, federated_clusters
 from tests.cli.harness import Cluster
 

@@ -10,10 +10,10 @@ from holdfast.api.backups.v1.backups_pb2 import Backup
 from holdfast.api.bulk import lookups
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.client import Client
-from holdfast.api.restore import plan
-from holdfast.api.restore.objects import BackupContents, RestoreScope
-from holdfast.api.restore.runner import RestoreRunner
-from holdfast.cli.commands.restore import _backup_warnings
+from holdfast.api.features.backups.restore import plan
+from holdfast.api.features.backups.restore.objects import BackupContents, RestoreScope
+from holdfast.api.features.backups.restore.runner import RestoreRunner
+from holdfast.cli.features.backups.restore import _backup_warnings
 
 POD_SPEC = "{restartPolicy: Never, containers: [{name: main, image: busybox}]}"
 

@@ -10,7 +10,7 @@ import ssl
 import click
 
 from holdfast.api.rpc.v1.traces_pb2 import ChangeTrace
-from holdfast.cli.output.waterfall import format_waterfall
+from holdfast.cli.features.tracing.waterfall import format_waterfall
 from tests.cli.harness import Cluster
 
 

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.cli.compose import builds, containers, conversion, names, startup
-from holdfast.cli.compose.context import ComposeConversion, ConvertOptions
-from holdfast.cli.compose.files import LocalFiles
+from holdfast.cli.features.compose import builds, containers, conversion, names, startup
+from holdfast.cli.features.compose.context import ComposeConversion, ConvertOptions
+from holdfast.cli.features.compose.files import LocalFiles
 from holdfast.node.specs import environment
 from holdfast.runtime.images import builtin
 from tests.cli.compose import corpus

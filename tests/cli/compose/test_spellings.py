@@ -16,9 +16,9 @@ import pytest
 
 from holdfast.api import codec
 from holdfast.api.errors import ApiError
-from holdfast.cli.compose import conversion, projects
-from holdfast.cli.compose.context import ConvertOptions
-from holdfast.cli.compose.files import LocalFiles
+from holdfast.cli.features.compose import conversion, projects
+from holdfast.cli.features.compose.context import ConvertOptions
+from holdfast.cli.features.compose.files import LocalFiles
 from tests.cli.compose import corpus
 from tests.clients import conda
 from tests.control.controllers.world import World

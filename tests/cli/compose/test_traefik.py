@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 
 from holdfast.api import codec
-from holdfast.api.objects.ingress.annotations import NGINX_PREFIX, parse_options
-from holdfast.cli.compose import conversion
-from holdfast.cli.compose.context import ComposeConversion, ConvertOptions
-from holdfast.cli.compose.files import LocalFiles
+from holdfast.api.features.gateway.ingress.annotations import NGINX_PREFIX, parse_options
+from holdfast.cli.features.compose import conversion
+from holdfast.cli.features.compose.context import ComposeConversion, ConvertOptions
+from holdfast.cli.features.compose.files import LocalFiles
 from tests.cli.compose import corpus
 from tests.control.controllers.world import World
 

@@ -18,7 +18,7 @@ from holdfast.api import codec, kinds
 from holdfast.api.codec.fields import Cardinality, FieldRules, JsonForm, json_fields
 from holdfast.api.codec.special_types import FORMS
 from holdfast.api.errors import ApiError
-from holdfast.api.objects import placements
+from holdfast.api.features.federation import placements
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.cli.input import last_applied
 from holdfast.cli.input.manifests import ObjectManifest

@@ -13,7 +13,8 @@ from pathlib import Path
 
 import yaml
 
-from holdfast.api.objects import gateway, load_balancer_pool
+from holdfast.api.features.gateway import gateway
+from holdfast.api.objects import load_balancer_pool
 from holdfast.cli.cluster.network import LAN
 from tests.clients.conformance.results import compare
 from tests.clients.gateway_api import programs

@@ -9,8 +9,8 @@ import pytest
 
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.gateway.gateway import NODE_LABEL
 from holdfast.api.identity import GATEWAYS, Identity, for_gateway, for_node
-from holdfast.api.objects.gateway import NODE_LABEL
 from holdfast.api.tls import bootstrap, certificates, keys
 from holdfast.control.access.authorization import decide
 from holdfast.control.access.node_authorizer import may_label

@@ -7,8 +7,8 @@ from typing import Any
 from holdfast.api import codec, kinds
 from holdfast.api.backups.v1.backups_pb2 import Backup
 from holdfast.api.errors import ApiError
+from holdfast.api.features.backups import backups
 from holdfast.api.identity import Identity
-from holdfast.api.objects import backups
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.controllers.world import ADMIN, World
 

@@ -7,9 +7,9 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess
-from holdfast.control.backups.relay import encoding
-from holdfast.control.backups.relay.backend import DirectoryBackend
-from holdfast.control.backups.relay.files import RepositoryFiles
+from holdfast.control.features.backups.relay import encoding
+from holdfast.control.features.backups.relay.backend import DirectoryBackend
+from holdfast.control.features.backups.relay.files import RepositoryFiles
 
 
 def create_repository(access: RepositoryAccess, version: int = 2) -> None:

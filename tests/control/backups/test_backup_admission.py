@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.objects.backups import BACKUPS, FINALIZER, REPOSITORIES, SCHEDULES
+from holdfast.api.features.backups.backups import BACKUPS, FINALIZER, REPOSITORIES, SCHEDULES
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.backups.backup_objects import JANE, REPOSITORY, grant, write
 from tests.control.controllers.world import World

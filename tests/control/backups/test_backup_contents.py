@@ -10,10 +10,11 @@ from typing import Any
 import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects.storage import claims, directories, restores
-from holdfast.api.restic import ResticSnapshot
-from holdfast.control.backups import archive, catalog, claim_plan, manifest, visibility
-from holdfast.control.backups.queue import BackupQueue
+from holdfast.api.features.backups import restores
+from holdfast.api.features.backups.restic import ResticSnapshot
+from holdfast.api.objects.storage import claims, directories
+from holdfast.control.features.backups import archive, catalog, claim_plan, manifest, visibility
+from holdfast.control.features.backups.queue import BackupQueue
 from tests.control.backups.backup_objects import SNAPSHOT, backup
 from tests.control.controllers.world import World, pod
 

@@ -9,12 +9,12 @@ import grpc
 import pytest
 
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.backups import backups
 from holdfast.api.identity import Identity, for_controller
-from holdfast.api.objects import backups
 from holdfast.api.rpc.v1.backups_pb2 import BackupObjectsRequest
-from holdfast.control.backups.reader import READS_MAX, RepositoryReader
+from holdfast.control.features.backups.reader import READS_MAX, RepositoryReader
+from holdfast.control.features.backups.service import NAME, RepositoryBackupsService
 from holdfast.control.registry import Intent, IntentVerb
-from holdfast.control.rpc.repository_backups import NAME, RepositoryBackupsService
 from holdfast.control.verbs.flowcontrol.controller import FlowController
 from holdfast.control.verbs.verbs import always_leader
 from tests.control.backups.backup_objects import JANE, REPOSITORY, backup, write

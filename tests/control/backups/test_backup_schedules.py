@@ -8,12 +8,16 @@ import pytest
 
 from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRetention
 from holdfast.api.errors import ApiError
+from holdfast.api.features.backups import backup_retention, backups
+from holdfast.api.features.backups.backups import BACKUPS, REPOSITORIES, SCHEDULES
 from holdfast.api.identity import for_controller
-from holdfast.api.objects import backup_retention, backups, conditions
-from holdfast.api.objects.backups import BACKUPS, REPOSITORIES, SCHEDULES
+from holdfast.api.objects import conditions
 from holdfast.api.objects.storage import claims
-from holdfast.control.backups.controllers import BackupObjectController, BackupScheduleController
-from holdfast.control.planning.diagnosis.backups import plan_remarks
+from holdfast.control.features.backups.health import plan_remarks
+from holdfast.control.features.backups.lifecycle import (
+    BackupObjectController,
+    BackupScheduleController,
+)
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from tests.control.backups.backup_objects import JANE, REPOSITORY, backup, finish, grant, write
 from tests.control.controllers.world import ADMIN, World

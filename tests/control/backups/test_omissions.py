@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from holdfast.api import kinds
 from holdfast.api.core.v1.core_pb2 import Pod
-from holdfast.api.objects import backups
-from holdfast.control.backups import omissions, visibility
+from holdfast.api.features.backups import backups
+from holdfast.control.features.backups import omissions, visibility
 from tests.control.backups.backup_objects import backup
 
 PODS = kinds.by_resource("pods")

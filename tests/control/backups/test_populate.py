@@ -6,15 +6,16 @@ from holdfast.api import codec
 from holdfast.api.backups.v1.backups_pb2 import Backup
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
+from holdfast.api.features.backups import backups, restores
+from holdfast.api.features.backups.restores import RestoreReason
 from holdfast.api.identity import Identity, for_controller
 from holdfast.api.kinds.columns.storage import node_of
-from holdfast.api.objects import backups, conditions
-from holdfast.api.objects.storage import claims, directories, restores
-from holdfast.api.objects.storage.restores import RestoreReason
-from holdfast.control.backups import populate_helpers, populate_steps
-from holdfast.control.backups.populate_steps import FillReport
+from holdfast.api.objects import conditions
+from holdfast.api.objects.storage import claims, directories
 from holdfast.control.controllers import create_controllers
 from holdfast.control.controllers.reconcile import ReconcileKey
+from holdfast.control.features.backups import populate_helpers, populate_steps
+from holdfast.control.features.backups.populate_steps import FillReport
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.controllers.csi.fake_driver import NAME, FakeCsiDriver, register
 from tests.control.controllers.persistentvolume.storage import storage_class

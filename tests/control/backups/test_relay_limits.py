@@ -13,9 +13,9 @@ import orjson
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.objects import backups
-from holdfast.api.objects.storage import moves
-from holdfast.api.restic import ResticError, framing
+from holdfast.api.features.backups import backups
+from holdfast.api.features.backups.restic import ResticError, framing
+from holdfast.api.features.volumes import moves
 from holdfast.api.rpc.v1.repository_relay_pb2 import (
     RelayOrder,
     RelayOutput,
@@ -23,8 +23,8 @@ from holdfast.api.rpc.v1.repository_relay_pb2 import (
     RepositoryRequest,
 )
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess, VolumeTask
-from holdfast.control.backups.relay import direct_access, encoding, server
-from holdfast.control.backups.relay.encoding import BlobHandle, PackEntry
+from holdfast.control.features.backups.relay import direct_access, encoding, server
+from holdfast.control.features.backups.relay.encoding import BlobHandle, PackEntry
 from holdfast.control.registry import IntentVerb
 from tests.control.backups.backup_objects import REPOSITORY, write
 from tests.control.backups.restic_files import create_repository

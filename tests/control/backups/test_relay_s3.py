@@ -16,9 +16,9 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from holdfast.api.restic import ResticCause, failures, layout
+from holdfast.api.features.backups.restic import ResticCause, failures, layout
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess
-from holdfast.control.backups.relay.s3 import S3Backend
+from holdfast.control.features.backups.relay.s3 import S3Backend
 
 KEY = ec.derive_private_key(1, ec.SECP256R1())
 LOGIN = {layout.S3_KEY_ID: b"id", layout.S3_SECRET_KEY: b"secret", layout.S3_REGION: b"attic"}
@@ -77,7 +77,7 @@ def access(tmp_path: Path) -> Iterator[RepositoryAccess]:
 
 @pytest.fixture(autouse=True)
 def _no_delays(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("holdfast.control.backups.relay.s3.RETRIES.backoff_factor", 0)
+    monkeypatch.setattr("holdfast.control.features.backups.relay.s3.RETRIES.backoff_factor", 0)
 
 
 def test_an_intermediate_ca_is_trusted_without_its_root(access: RepositoryAccess) -> None:

@@ -12,12 +12,13 @@ from holdfast.api.backups.v1.backups_pb2 import Backup
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
-from holdfast.api.objects import placements, standbys
-from holdfast.api.objects.storage import claims, restores
-from holdfast.api.restore.plan import RestoreAction, RestoreItem
+from holdfast.api.features.backups import restores, standbys
+from holdfast.api.features.backups.restore.plan import RestoreAction, RestoreItem
+from holdfast.api.features.federation import placements
+from holdfast.api.objects.storage import claims
 from holdfast.api.standbys.v1.standbys_pb2 import Standby
-from holdfast.control.backups.standby import decisions, placement
-from holdfast.control.backups.standby.decisions import DATA, INCOMING, OWNER, VolumeSource
+from holdfast.control.features.backups.standby import decisions, placement
+from holdfast.control.features.backups.standby.decisions import DATA, INCOMING, OWNER, VolumeSource
 from holdfast.control.scheduler.placement import PlacementView
 from tests.control.backups.backup_objects import JANE, write
 from tests.control.controllers.world import World

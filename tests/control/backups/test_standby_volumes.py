@@ -10,13 +10,14 @@ import pytest
 
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.errors import ApiError
-from holdfast.api.objects import backups
-from holdfast.api.objects.storage import claims, moves
+from holdfast.api.features.backups import backups
+from holdfast.api.features.volumes import moves
+from holdfast.api.objects.storage import claims
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeTaskUpdate
-from holdfast.control.backups.standby import decisions
-from holdfast.control.backups.standby.decisions import DATA, INCOMING, OWNER, VolumeSource
-from holdfast.control.backups.standby.volumes import StandbyVolumes
-from holdfast.control.backups.term import BackupTerm
+from holdfast.control.features.backups.standby import decisions
+from holdfast.control.features.backups.standby.decisions import DATA, INCOMING, OWNER, VolumeSource
+from holdfast.control.features.backups.standby.volumes import StandbyVolumes
+from holdfast.control.features.backups.term import BackupTerm
 from tests.control.backups.backup_objects import REPOSITORY, backup, write
 from tests.control.controllers.world import World
 

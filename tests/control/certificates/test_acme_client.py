@@ -12,9 +12,9 @@ from functools import partial
 import pytest
 
 from holdfast.api.tls import keys
-from holdfast.control.certificates.acme_client import order_certificate
-from holdfast.control.certificates.issuers import CertificateIssuer
-from holdfast.control.certificates.orders import CertificateOrder, OrderFailedError
+from holdfast.control.features.gateway.certificates.acme_client import order_certificate
+from holdfast.control.features.gateway.certificates.issuers import CertificateIssuer
+from holdfast.control.features.gateway.certificates.orders import CertificateOrder, OrderFailedError
 
 RATE_LIMITED = (
     b"HTTP/1.0 429 Too Many Requests\r\nRetry-After: Fri, 15 Jan 2027 08:00:00 GMT\r\n\r\n"

@@ -17,22 +17,22 @@ from cryptography import x509
 from holdfast.api import codec
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.objects import gateway
-from holdfast.api.objects.gateway import ISSUER_ANNOTATION
-from holdfast.api.objects.ingress.classes import INGRESSES
+from holdfast.api.features.gateway import gateway
+from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
+from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.control.access.ca import CertificateAuthority, open_ca
 from holdfast.control.cache.served_kinds import by_resource
-from holdfast.control.certificates import history, issuers, secrets
-from holdfast.control.certificates.loop import CertificateLoop
-from holdfast.control.certificates.orders import OrderFailedError
-from holdfast.control.certificates.status import (
+from holdfast.control.controllers.crd import CrdController
+from holdfast.control.event_budget import EventBudget
+from holdfast.control.features.gateway.certificates import history, issuers, secrets
+from holdfast.control.features.gateway.certificates.loop import CertificateLoop
+from holdfast.control.features.gateway.certificates.orders import OrderFailedError
+from holdfast.control.features.gateway.certificates.status import (
     CertificateState,
     CertificateStatus,
     certificate_statuses,
 )
-from holdfast.control.controllers.crd import CrdController
-from holdfast.control.event_budget import EventBudget
-from holdfast.control.gateway.distributor import RoutingTerm
+from holdfast.control.features.gateway.distributor import RoutingTerm
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import IdGenerator, Intent, IntentVerb
 from tests.control.controllers.gateway.gateway_api.cluster import definition, listener, terminating

@@ -6,10 +6,10 @@ import itertools
 
 import pytest
 
-from holdfast.control.certificates import history
-from holdfast.control.certificates.history import HOUR_S, WEEK_S, OrderHistory
-from holdfast.control.certificates.issuers import CertificateIssuer
-from holdfast.control.certificates.orders import CertificateOrder, OrderFailedError
+from holdfast.control.features.gateway.certificates import history
+from holdfast.control.features.gateway.certificates.history import HOUR_S, WEEK_S, OrderHistory
+from holdfast.control.features.gateway.certificates.issuers import CertificateIssuer
+from holdfast.control.features.gateway.certificates.orders import CertificateOrder, OrderFailedError
 
 NOW = 1_800_000_000.0
 ISSUER = CertificateIssuer("test", "https://acme.test/directory")

@@ -10,8 +10,8 @@ from typing import Any
 from holdfast.api import codec
 from holdfast.api.errors import ApiError
 from holdfast.api.identity import ADMINS, Identity
-from holdfast.control.changes import reader
-from holdfast.control.changes.recorder import ChangeRecorder
+from holdfast.control.features.changes import reader
+from holdfast.control.features.changes.recorder import ChangeRecorder
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.controllers.world import World
 

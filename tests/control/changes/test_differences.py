@@ -6,7 +6,7 @@ import pytest
 
 from holdfast.api import codec, kinds
 from holdfast.api.objects.labels import LAST_APPLIED
-from holdfast.control.changes import differences
+from holdfast.control.features.changes import differences
 
 HIDDEN = "hidden"
 

@@ -14,8 +14,8 @@ from holdfast.api.client import Client
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.identity import ADMINS, Identity, for_controller
 from holdfast.api.rpc.v1 import changes_pb2 as wire
-from holdfast.control.changes import backlog, rows
 from holdfast.control.config import ControlConfig
+from holdfast.control.features.changes import backlog, rows
 from holdfast.control.main import ControlNode
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite

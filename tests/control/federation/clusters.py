@@ -12,8 +12,8 @@ from holdfast.api.federation.v1.federation_pb2 import FederationMember
 from holdfast.api.rpc.v1.federation_pb2 import FederationReport
 from holdfast.api.tls import keys
 from holdfast.control.access.ca import CertificateAuthority, open_ca
-from holdfast.control.access.federation_tokens import signing_key
-from holdfast.control.federation import reports
+from holdfast.control.features.federation import reports
+from holdfast.control.features.federation.federation_tokens import signing_key
 
 NAMES = ("eu", "us", "asia", "edge")
 """The cluster "edge" may not coordinate."""

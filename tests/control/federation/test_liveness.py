@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from holdfast.control.federation import liveness
-from holdfast.control.federation.liveness import TICK_S, PeerLiveness
-from holdfast.control.federation.members import PeerState
+from holdfast.control.features.federation import liveness
+from holdfast.control.features.federation.liveness import TICK_S, PeerLiveness
+from holdfast.control.features.federation.members import PeerState
 
 GRACE_S = 3
 

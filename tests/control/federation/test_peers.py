@@ -6,8 +6,8 @@ import asyncio
 from typing import Any
 
 from holdfast.api.client import Client, Endpoint
-from holdfast.control.federation.members import FederationView, MemberCluster, PeerState
-from holdfast.control.federation.peers import Peers
+from holdfast.control.features.federation.members import FederationView, MemberCluster, PeerState
+from holdfast.control.features.federation.peers import Peers
 
 
 def _view(*peers: MemberCluster) -> FederationView:

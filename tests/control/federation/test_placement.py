@@ -7,14 +7,21 @@ from typing import Any
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.objects import conditions, placements
-from holdfast.api.objects.placements import CLAIMS, CRON_JOBS, DEPLOYMENTS, JOBS, STATEFUL_SETS
+from holdfast.api.features.federation import placements
+from holdfast.api.features.federation.placements import (
+    CLAIMS,
+    CRON_JOBS,
+    DEPLOYMENTS,
+    JOBS,
+    STATEFUL_SETS,
+)
+from holdfast.api.objects import conditions
 from holdfast.api.placements.v1.placements_pb2 import PlacedObjectSpec, PlacedState
 from holdfast.api.rollout.status import deployment_status
-from holdfast.control.federation.members import FederationView, MemberCluster, PeerState
-from holdfast.control.federation.placement import shares
-from holdfast.control.federation.placement.state import PeerKnowledge
-from holdfast.control.federation.placement.status import PlacementStatusController
+from holdfast.control.features.federation.members import FederationView, MemberCluster, PeerState
+from holdfast.control.features.federation.placement import shares
+from holdfast.control.features.federation.placement.state import PeerKnowledge
+from holdfast.control.features.federation.placement.status import PlacementStatusController
 from tests.sim.federation.clusters import (
     TARGET,
     TEMPLATES,

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.control.federation import reports
+from holdfast.control.features.federation import reports
 from tests.control.federation.clusters import (
     NAMES,
     ORIGINAL_ID,

@@ -13,13 +13,13 @@ import pytest
 from holdfast.api.client import Event, EventType
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
+from holdfast.api.features.federation.peer_nodes import RESOURCE, TUNNEL_LABEL
 from holdfast.api.identity import for_controller
-from holdfast.api.objects.peer_nodes import RESOURCE, TUNNEL_LABEL
 from holdfast.control.event_budget import EventBudget
-from holdfast.control.federation.context import FederationContext
-from holdfast.control.federation.members import FederationView, MemberCluster
-from holdfast.control.federation.peers import Peers
-from holdfast.control.federation.routes import desired, mirror
+from holdfast.control.features.federation.context import FederationContext
+from holdfast.control.features.federation.members import FederationView, MemberCluster
+from holdfast.control.features.federation.peers import Peers
+from holdfast.control.features.federation.routes import desired, mirror
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry.ids import IdGenerator
 from holdfast.control.registry.intents import Intent, IntentVerb

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from holdfast.api.errors import ApiError
+from holdfast.api.features.federation import federation
 from holdfast.api.identity import Identity
-from holdfast.api.objects import federation
-from holdfast.control.access.federation_tokens import (
+from holdfast.control.features.federation.federation_tokens import (
     MemberTokenSource,
     MemberTokenVerifier,
     signing_key,

@@ -8,7 +8,7 @@ from typing import Any
 
 from holdfast.api.crd import objects
 from holdfast.api.crd.definitions import CRD_RESOURCE
-from holdfast.api.objects import gateway
+from holdfast.api.features.gateway import gateway
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
 from holdfast.control.cache import served_kinds
 from holdfast.control.registry import Intent, IntentVerb

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from holdfast.control.controllers.endpointslice.controller import MANAGER
-from holdfast.control.gateway.canaries import CANARY_TRAFFIC
-from holdfast.control.planning.gateway.wording import describe_split
+from holdfast.control.features.gateway.canaries import CANARY_TRAFFIC
+from holdfast.control.features.gateway.health.wording import describe_split
 from tests.control.controllers.world import World, pod, replica_set
 from tests.control.gateway.objects import add_service, add_slice, endpoint, route
 from tests.control.gateway.test_routing_table import TableUnderTest

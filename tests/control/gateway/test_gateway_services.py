@@ -7,22 +7,26 @@ from typing import Any
 import pytest
 
 from holdfast.api.errors import ApiError
+from holdfast.api.features.gateway import gateway
+from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.kinds.columns.ingresses import is_default
 from holdfast.api.meta.v1.meta_pb2 import OwnerReference
-from holdfast.api.objects import gateway, load_balancer_pool
-from holdfast.api.objects.ingress.classes import INGRESSES
+from holdfast.api.objects import load_balancer_pool
 from holdfast.api.objects.rules.ingresses import CLASS_ANNOTATION
 from holdfast.control.controllers.crd import CrdController
-from holdfast.control.controllers.gateway.addresses import HostPortsController
-from holdfast.control.controllers.gateway.classes import INGRESS_CLASSES, BuiltInClassesController
-from holdfast.control.controllers.gateway.endpoints import (
+from holdfast.control.controllers.loadbalancer import LoadBalancerController
+from holdfast.control.controllers.reconcile import ReconcileKey
+from holdfast.control.features.gateway.controllers.addresses import HostPortsController
+from holdfast.control.features.gateway.controllers.classes import (
+    INGRESS_CLASSES,
+    BuiltInClassesController,
+)
+from holdfast.control.features.gateway.controllers.endpoints import (
     EVENT_INTERVAL_S,
     GatewayEndpointsController,
     GatewayState,
 )
-from holdfast.control.controllers.gateway.exposure import Exposure, ExposureRequest, expose
-from holdfast.control.controllers.loadbalancer import LoadBalancerController
-from holdfast.control.controllers.reconcile import ReconcileKey
+from holdfast.control.features.gateway.controllers.exposure import Exposure, ExposureRequest, expose
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.netproxy.forwarding import ServiceEndpoint, ports_of
 from tests.control.controllers.world import World

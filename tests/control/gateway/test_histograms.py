@@ -8,10 +8,14 @@ from typing import Any
 
 import pytest
 
-from holdfast.api.objects import slo
+from holdfast.api.features.objectives import slo
 from holdfast.api.rpc.v1.usage_pb2 import Followed
 from holdfast.control.controllers.reconcile import ReconcileKey
-from holdfast.control.gateway.metrics.histograms import STALE_S, STARTUP_S, HistogramCollector
+from holdfast.control.features.gateway.traffic.histograms import (
+    STALE_S,
+    STARTUP_S,
+    HistogramCollector,
+)
 from holdfast.control.sessions.metric_subscriptions import MetricSubscriptions
 from holdfast.node.stats.exposition import parse_buckets
 from holdfast.node.stats.histograms import HistogramAccumulator, HistogramQuery

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from holdfast.api import codec, kinds
-from holdfast.api.objects.ingress.classes import INGRESSES
+from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.objects.network_policy import RESOURCE
 from holdfast.api.rpc.v1 import planning_pb2 as wire
-from holdfast.control.planning.connections.explanation import explain_connection
+from holdfast.control.features.networkpolicy.connections.explanation import explain_connection
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.controllers.gateway.ingress.cluster import ingress

@@ -14,19 +14,19 @@ import grpc
 import pytest
 
 from holdfast.api.errors import ApiError, not_leader
+from holdfast.api.features.gateway.gateway import SERVICE_LABEL
+from holdfast.api.features.gateway.routing.keys import STANDBY_KEY
 from holdfast.api.identity import Identity, for_gateway, for_node
-from holdfast.api.objects.gateway import SERVICE_LABEL
-from holdfast.api.routing.keys import STANDBY_KEY
 from holdfast.api.rpc.v1.gateways_pb2 import GatewayReport
 from holdfast.api.rpc.v1.gateways_pb2_grpc import GatewaysStub
 from holdfast.control.access import RequestCredentials
 from holdfast.control.controllers.reconcile import ClusterView, Decision, ReconcileKey, own_key
 from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.event_budget import EventBudget
-from holdfast.control.gateway.distributor import RoutingDistributor
+from holdfast.control.features.gateway import service as gateways
+from holdfast.control.features.gateway.distributor import RoutingDistributor
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import IdGenerator
-from holdfast.control.rpc import gateways
 from holdfast.control.rpc.interceptors import context_authenticator
 from holdfast.control.rpc.server import GrpcListener, serve
 from tests.control.controllers.world import World

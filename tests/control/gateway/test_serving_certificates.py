@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from holdfast.api.core.v1.core_pb2 import Secret
-from holdfast.control.controllers.gateway.certificates import (
+from holdfast.control.features.gateway.controllers.certificates import (
     UnusableSecretError,
     serving_certificate,
 )

@@ -12,8 +12,8 @@ from holdfast.api.errors import not_leader
 from holdfast.api.identity import for_gateway
 from holdfast.api.rpc.v1.traffic_pb2 import AccessLogQuery, TrafficMessage
 from holdfast.control.event_budget import EventBudget
-from holdfast.control.gateway.distributor import RoutingDistributor
-from holdfast.control.gateway.metrics.monitor import TrafficMonitor
+from holdfast.control.features.gateway.distributor import RoutingDistributor
+from holdfast.control.features.gateway.traffic.monitor import TrafficMonitor
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import IdGenerator
 from holdfast.control.sessions.request_metrics import FinishedRequests

@@ -8,13 +8,13 @@ from typing import Any
 from google.protobuf.json_format import ParseDict
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.features.gateway.gateway import NODE_LABEL
 from holdfast.api.networking.v1 import networking_pb2 as networking
-from holdfast.api.objects.gateway import NODE_LABEL
 from holdfast.api.objects.network_policy import GATEWAY_LABELS, RESOURCE
 from holdfast.api.rpc.v1 import policies_pb2 as wire
 from holdfast.control.cache import CacheEntry
-from holdfast.control.networkpolicy.feeds import PolicyFeeds
-from holdfast.control.networkpolicy.index import PolicyIndex
+from holdfast.control.features.networkpolicy.feeds import PolicyFeeds
+from holdfast.control.features.networkpolicy.index import PolicyIndex
 from holdfast.control.store.commands import Key
 
 RESOURCE_OF = {

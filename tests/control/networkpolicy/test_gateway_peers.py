@@ -9,7 +9,7 @@ import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import connectivity, network_policy
-from holdfast.control.networkpolicy.inputs import GATEWAYS_ID
+from holdfast.control.features.networkpolicy.inputs import GATEWAYS_ID
 from holdfast.control.store.commands import Key
 from tests.control.networkpolicy.model import (
     GATEWAY_PEER,

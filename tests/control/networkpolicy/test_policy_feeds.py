@@ -7,7 +7,7 @@ import pytest
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.network_policy import DOMAINS_ANNOTATION
 from holdfast.api.rpc.v1 import policies_pb2 as wire
-from holdfast.control.networkpolicy import denials
+from holdfast.control.features.networkpolicy import denials
 from tests.control.networkpolicy.model import IncrementalCluster, pod, policy
 
 FROM_WEB = [{"from": [{"podSelector": {"matchLabels": {"app": "web"}}}]}]

@@ -15,7 +15,7 @@ import pytest
 from holdfast.api import selectors
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.network_policy import RESOURCE
-from holdfast.control.networkpolicy import feeds
+from holdfast.control.features.networkpolicy import feeds
 from tests.control.networkpolicy.model import IncrementalCluster, pod, policy
 
 NODES = ("n1", "n2")

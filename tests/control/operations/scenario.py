@@ -6,8 +6,8 @@ from typing import Any
 
 from holdfast.api import codec
 from holdfast.api.errors import ApiError
+from holdfast.api.features.operations.operations import RESOURCE
 from holdfast.api.identity import Identity
-from holdfast.api.objects.operations import RESOURCE
 from holdfast.api.operations.v1.operations_pb2 import Operation
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.controllers.world import ADMIN, World, pod

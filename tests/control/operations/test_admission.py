@@ -8,8 +8,8 @@ import pytest
 
 from holdfast.api import identity
 from holdfast.api.errors import ApiError
-from holdfast.api.objects import operations
-from holdfast.api.objects.operations import RESOURCE
+from holdfast.api.features.operations import operations
+from holdfast.api.features.operations.operations import RESOURCE
 from holdfast.control.access.authorization import decide
 from holdfast.control.registry import IntentVerb
 from tests.control.controllers.world import World

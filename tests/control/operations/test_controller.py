@@ -10,12 +10,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holdfast.api.errors import ApiError
-from holdfast.api.objects import conditions, eviction, operations
-from holdfast.api.objects.operations import RESOURCE
+from holdfast.api.features.operations import operations
+from holdfast.api.features.operations.operations import RESOURCE
+from holdfast.api.objects import conditions, eviction
 from holdfast.api.rpc.v1.sessions_pb2 import OperationReply
 from holdfast.control.controllers.disruption.controller import DisruptionController
 from holdfast.control.controllers.reconcile import ReconcileKey
-from holdfast.control.operations.controller import OperationController, ReceivedReply
+from holdfast.control.features.operations.controller import OperationController, ReceivedReply
 from tests.control.controllers.world import World
 from tests.control.operations import scenario
 from tests.control.operations.scenario import cluster_with_pods, manifest, report, results

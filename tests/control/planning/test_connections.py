@@ -18,7 +18,7 @@ from holdfast.api.objects.rules import network_policies
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.cli.input import connection_args
 from holdfast.control.controllers import create_controllers
-from holdfast.control.planning.connections import proposals
+from holdfast.control.features.networkpolicy.connections import proposals
 from holdfast.control.planning.diagnosis.context import Permits, permit_all
 from holdfast.control.planning.planner import Planner
 from holdfast.control.registry import IdGenerator, Registry

@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 
-from holdfast.api.objects import gateway, network_policy
-from holdfast.api.objects.ingress.classes import INGRESSES
+from holdfast.api.features.gateway import gateway
+from holdfast.api.features.gateway.ingress.classes import INGRESSES
+from holdfast.api.objects import network_policy
 from holdfast.api.rpc.v1.overview_pb2 import TreeRequest
 from holdfast.api.rpc.v1.traffic_pb2 import TrafficReport
 from tests.control.controllers.gateway.gateway_api.cluster import listener

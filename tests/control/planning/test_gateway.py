@@ -13,27 +13,31 @@ import pytest
 import yaml
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import gateway, load_balancer_pool, network_policy
-from holdfast.api.objects.ingress.classes import INGRESS_CLASSES, INGRESSES
+from holdfast.api.features.gateway import gateway
+from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
+from holdfast.api.objects import load_balancer_pool, network_policy
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.cli.output.diagnosis import format_connection, format_diagnosis
-from holdfast.control.certificates import history
-from holdfast.control.certificates.orders import OrderFailedError
-from holdfast.control.certificates.status import certificate_statuses
 from holdfast.control.controllers import create_controllers
-from holdfast.control.controllers.gateway.endpoints import GatewayEndpointsController, GatewayState
-from holdfast.control.gateway.backends import BackendResolver
-from holdfast.control.gateway.metrics.monitor import TrafficMonitor
-from holdfast.control.gateway.table import RoutingTable
+from holdfast.control.features.gateway.backends import BackendResolver
+from holdfast.control.features.gateway.certificates import history
+from holdfast.control.features.gateway.certificates.orders import OrderFailedError
+from holdfast.control.features.gateway.certificates.status import certificate_statuses
+from holdfast.control.features.gateway.controllers.endpoints import (
+    GatewayEndpointsController,
+    GatewayState,
+)
+from holdfast.control.features.gateway.health import requests
+from holdfast.control.features.gateway.health.entrances import GatewayEntrance, check_entrance
+from holdfast.control.features.gateway.health.urls import explain_url
+from holdfast.control.features.gateway.table import RoutingTable
+from holdfast.control.features.gateway.traffic.monitor import TrafficMonitor
 from holdfast.control.planning.diagnosis.context import (
     Diagnosis,
     DiagnosisContext,
     Permits,
     permit_all,
 )
-from holdfast.control.planning.gateway import requests
-from holdfast.control.planning.gateway.entrances import GatewayEntrance, check_entrance
-from holdfast.control.planning.gateway.urls import explain_url
 from holdfast.control.planning.planner import Planner
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.scheduler.placement import PlacementView

@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 
 from holdfast.api.errors import ApiError, Reason, not_leader
+from holdfast.api.features.objectives import slo
 from holdfast.api.identity import Identity
-from holdfast.api.objects import slo
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.controllers.deployment import DeploymentController
 from holdfast.control.controllers.replicaset import ReplicaSetController
-from holdfast.control.gateway.metrics.monitor import TrafficMonitor
+from holdfast.control.features.gateway.traffic.monitor import TrafficMonitor
 from holdfast.control.planning.planner import Planner
 from holdfast.control.rpc.overview import OverviewService
 from holdfast.control.scheduler.placement import PlacementView

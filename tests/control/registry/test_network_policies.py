@@ -21,8 +21,8 @@ from holdfast.api.objects.network_policy import (
     domain_rules,
 )
 from holdfast.api.objects.rules import network_policies
+from holdfast.control.features.networkpolicy.admission import FORMAT_MIN
 from holdfast.control.registry.intents import Intent, IntentVerb
-from holdfast.control.registry.strategies.network_policies import FORMAT_MIN
 from holdfast.control.store import formats
 from holdfast.control.store.commands import ANY, Commit, StoreWrite
 from tests.control.registry.world import World

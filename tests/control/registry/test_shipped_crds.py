@@ -5,7 +5,7 @@ from __future__ import annotations
 from holdfast.api import codec
 from holdfast.api.crd import bundles
 from holdfast.api.crd.definitions import CRD_RESOURCE
-from holdfast.api.objects import gateway
+from holdfast.api.features.gateway import gateway
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.controllers import create_controllers
 from holdfast.control.registry import Intent, IntentVerb

@@ -8,8 +8,8 @@ import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
+from holdfast.api.features.federation import placements
 from holdfast.api.identity import Identity
-from holdfast.api.objects import placements
 from holdfast.control.registry import Intent, IntentVerb
 from tests.sim.federation.clusters import (
     TEMPLATES,

@@ -12,14 +12,14 @@ import pytest
 from holdfast.api import codec, kinds
 from holdfast.api.crd import bundles
 from holdfast.api.crd.definitions import CRD_RESOURCE
+from holdfast.api.features.gateway.gateway import GROUP, TLS_ROUTES
 from holdfast.api.identity import for_controller
-from holdfast.api.objects.gateway import GROUP, TLS_ROUTES
 from holdfast.api.rbac.v1.rbac_pb2 import ClusterRole
 from holdfast.api.rpc.v1 import resources_pb2 as wire
 from holdfast.control.aggregation.autoregister import AutoRegisterController
-from holdfast.control.backups import archive
 from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.controllers.reconcile import ReconcileKey
+from holdfast.control.features.backups import archive
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.registry.bootstrap import IDENTITY
 from holdfast.control.registry.preparation import key_of

@@ -12,7 +12,7 @@ from holdfast.api.rpc.v1.resources_pb2 import KindsReply, KindsRequest
 from holdfast.api.tls import keys
 from holdfast.control.access.request_credentials import RequestCredentials
 from holdfast.control.rest.leader_client import DELEGATION_S, LeaderClient
-from holdfast.control.tracing.context import continue_trace
+from holdfast.control.trace_context import continue_trace
 from tests.control.access.server import AccessServer, Clock, access_server
 
 NODE = for_node("n1")

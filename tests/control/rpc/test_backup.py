@@ -20,7 +20,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import cluster_pb2, cluster_pb2_grpc
 from holdfast.api.tls import keys
 from holdfast.control.access.ca import CertificateAuthority, open_ca
-from holdfast.control.rpc.backups import CONCURRENT_MAX, BackupService
+from holdfast.control.features.backups.cluster_service import CONCURRENT_MAX, BackupService
 from holdfast.control.rpc.server import GrpcListener, serve
 from tests.control.registry.world import START, World, config_map, node, world
 from tests.control.rpc.server import authenticate

@@ -29,10 +29,10 @@ from holdfast.api.rpc.v1 import sessions_pb2_grpc
 from holdfast.api.tls import keys
 from holdfast.control.cache.hub import WatchHub
 from holdfast.control.event_budget import EventBudget
-from holdfast.control.networkpolicy.distributor import PolicyDistributor
+from holdfast.control.features.networkpolicy.distributor import PolicyDistributor
+from holdfast.control.features.networkpolicy.service import PoliciesService
 from holdfast.control.registry import IdGenerator, Intent, IntentVerb, Registry, bootstrap
 from holdfast.control.rpc.pods import PodsService
-from holdfast.control.rpc.policies import PoliciesService
 from holdfast.control.rpc.sessions import SessionsService
 from holdfast.control.rpc.usage import UsageService
 from holdfast.control.sessions.sessions import NodeSessions

@@ -19,7 +19,7 @@ from holdfast.api.objects import readiness
 from holdfast.api.objects.network_policy import RESOURCE
 from holdfast.api.rpc.v1 import policies_pb2 as wire
 from holdfast.api.rpc.v1.policies_pb2_grpc import PoliciesStub
-from holdfast.control.networkpolicy import distributor, proxies
+from holdfast.control.features.networkpolicy import distributor, proxies
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.sessions import liveness
 from holdfast.node.agent import policy_gate

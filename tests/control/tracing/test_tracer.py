@@ -12,11 +12,11 @@ import pytest
 from holdfast.api.rpc.v1.sessions_pb2 import PodStep
 from holdfast.api.rpc.v1.traces_pb2 import ChangeTrace, TraceSpan
 from holdfast.control.controllers import create_controllers
+from holdfast.control.features.tracing import tracker
+from holdfast.control.features.tracing.records import DAEMON_SETS, DEPLOYMENTS, JOBS, KINDS, PODS
+from holdfast.control.features.tracing.spans import TraceScope, build_trace
+from holdfast.control.features.tracing.tracer import ChangeTracer
 from holdfast.control.store.commands import Key
-from holdfast.control.tracing import tracker
-from holdfast.control.tracing.records import DAEMON_SETS, DEPLOYMENTS, JOBS, KINDS, PODS
-from holdfast.control.tracing.spans import TraceScope, build_trace
-from holdfast.control.tracing.tracer import ChangeTracer
 from tests.control.controllers.world import World
 
 

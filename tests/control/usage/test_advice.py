@@ -7,7 +7,7 @@ import pytest
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.rpc.v1.usage_history_pb2 import ContainerObservation, WorkloadAdvice
 from holdfast.api.usage.rings import DAY_S, cpu_level
-from holdfast.control.usage.advice import ObservedUsage, advise
+from holdfast.control.features.usage.advice import ObservedUsage, advise
 
 MIB = 1 << 20
 STEADY = {

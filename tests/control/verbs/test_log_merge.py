@@ -11,8 +11,8 @@ import pytest
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import log_search_pb2 as wire
 from holdfast.api.rpc.v1.sessions_pb2 import Frame, Hello, Ticket
-from holdfast.control.verbs.log_search.handler import ClusterLogNodes
-from holdfast.control.verbs.log_search.merge import LogMerge
+from holdfast.control.features.log_search.handler import ClusterLogNodes
+from holdfast.control.features.log_search.merge import LogMerge
 
 
 class ScriptedNode:

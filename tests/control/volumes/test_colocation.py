@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.objects.storage import claims
-from holdfast.control.backups.standby import placement
+from holdfast.control.features.backups.standby import placement
 from tests.control.controllers.persistentvolume import storage
 from tests.control.controllers.world import World
 from tests.control.volumes.test_moves import MoveScenario

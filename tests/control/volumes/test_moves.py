@@ -8,22 +8,24 @@ import numpy as np
 import pytest
 
 from holdfast.api.errors import ApiError
+from holdfast.api.features.backups import backups
+from holdfast.api.features.volumes import moves, snapshots
 from holdfast.api.identity import Identity
 from holdfast.api.kinds.columns.storage import node_of
-from holdfast.api.objects import backups, eviction
-from holdfast.api.objects.storage import claims, directories, moves, size_limits, snapshots
+from holdfast.api.objects import eviction
+from holdfast.api.objects.storage import claims, directories, size_limits
 from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
 from holdfast.control.controllers.persistentvolume.binder import ClaimBinder
 from holdfast.control.controllers.persistentvolume.move_rules import UnmovableError
 from holdfast.control.controllers.reconcile import ReconcileKey
-from holdfast.control.controllers.snapshots.populator import VolumePopulator
-from holdfast.control.planning.diagnosis import volume_moves as diagnosis
+from holdfast.control.features.volumes.moves import health as diagnosis
+from holdfast.control.features.volumes.moves import targets
+from holdfast.control.features.volumes.moves.controller import StepReport, VolumeMoveController
+from holdfast.control.features.volumes.snapshots.populator import VolumePopulator
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, permit_all
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.scheduler import volumebinding
 from holdfast.control.scheduler.placement import create_view
-from holdfast.control.volumes.moves import targets
-from holdfast.control.volumes.moves.controller import StepReport, VolumeMoveController
 from tests.control.backups.backup_objects import write
 from tests.control.controllers.persistentvolume import storage
 from tests.control.controllers.world import World, pod

@@ -20,8 +20,8 @@ from holdfast.api.identity import ADMINS, Identity
 from holdfast.api.rpc.v1 import cluster_pb2
 from holdfast.control.access.ca import open_ca
 from holdfast.control.cache import Cache
+from holdfast.control.features.backups.cluster_service import BackupService
 from holdfast.control.restore import restore
-from holdfast.control.rpc.backups import BackupService
 from holdfast.control.store.backup.restore import GAP
 from holdfast.control.store.commands import ANY, Commit, Key, StoreRow, StoreWrite
 from holdfast.control.store.engine import Engine, ExpiredError

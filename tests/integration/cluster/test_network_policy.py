@@ -16,7 +16,7 @@ from itertools import cycle, islice, product
 import psutil
 import pytest
 
-from holdfast.control.networkpolicy.proxies import LIMIT_S
+from holdfast.control.features.networkpolicy.proxies import LIMIT_S
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
 from tests.machines.light.waiting import until
 

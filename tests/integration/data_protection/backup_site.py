@@ -12,15 +12,15 @@ from types import SimpleNamespace
 from typing import Any
 
 from holdfast.api.errors import ApiError
-from holdfast.api.objects import backups
-from holdfast.api.objects.storage import moves
+from holdfast.api.features.backups import backups
+from holdfast.api.features.backups.restic import Restic, layout
+from holdfast.api.features.volumes import moves
 from holdfast.api.objects.storage.directories import DirectoryState
-from holdfast.api.restic import Restic, layout
 from holdfast.api.rpc.v1 import volume_tasks_pb2 as tasks
 from holdfast.api.rpc.v1.backups_pb2 import BackupVerifyRequest
-from holdfast.control.backups.component import BackupComponent
-from holdfast.control.backups.reader import RepositoryReader
-from holdfast.control.backups.relay.agents import RelayingAgents
+from holdfast.control.features.backups.component import BackupComponent
+from holdfast.control.features.backups.reader import RepositoryReader
+from holdfast.control.features.backups.relay.agents import RelayingAgents
 from holdfast.control.sessions.volume_tasks import VolumeTaskCaller
 from holdfast.node.cgroups import CgroupManager
 from holdfast.node.volumedata.context import VolumeContext

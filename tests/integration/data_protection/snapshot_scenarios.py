@@ -8,7 +8,8 @@ from pathlib import Path
 
 from holdfast.api import codec
 from holdfast.api.crd import definitions
-from holdfast.api.objects.storage import claims, snapshots
+from holdfast.api.features.volumes import snapshots
+from holdfast.api.objects.storage import claims
 from tests.integration.drivers.scenarios import (
     claim,
     claim_source,

@@ -15,7 +15,7 @@ import pytest
 
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client
-from holdfast.api.client import backups as service
+from holdfast.api.features.backups import client as service
 from tests.cli import objects
 from tests.cli.commands.test_namespace_users import BINDING
 from tests.cli.harness import Cluster, cluster

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import backups
-from holdfast.api.restic import layout, process
+from holdfast.api.features.backups import backups
+from holdfast.api.features.backups.restic import layout, process
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.backups.restic_files import create_repository, lock_exclusively
 from tests.control.controllers.world import deployment
@@ -193,7 +193,7 @@ async def test_a_backup_names_the_volumes_that_it_leaves_out(site):
 @pytest.mark.parametrize("group_bits", [0, 0o040])
 def test_the_group_may_read_new_sftp_files_if_it_may_read_the_config(tmp_path, group_bits):
     program = (  # ssh ends only with the process that has started it.
-        "import sys; from holdfast.control.backups.relay.sftp import SftpBackend, layout;"
+        "import sys; from holdfast.control.features.backups.relay.sftp import SftpBackend, layout;"
         "SftpBackend(sys.argv[1], layout.sftp_server(sys.argv[1])).save('index/new', b'data')"
     )
     with sftp_server(tmp_path / "server") as storage:

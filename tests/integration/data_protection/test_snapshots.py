@@ -9,9 +9,10 @@ import subprocess
 import pytest
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects.storage import claims, directories, snapshots
+from holdfast.api.features.volumes import snapshots
+from holdfast.api.objects.storage import claims, directories
 from holdfast.api.rpc.v1 import volume_tasks_pb2 as tasks
-from holdfast.control.volumes.local_driver import RETRY_S, LocalCsiDriver
+from holdfast.control.features.volumes.local_driver import RETRY_S, LocalCsiDriver
 from tests.control.controllers.csi.fake_driver import FakeCsiDriver
 from tests.control.controllers.persistentvolume.storage import claim
 from tests.control.controllers.snapshots.cluster import SnapshotWorld

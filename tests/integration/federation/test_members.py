@@ -14,11 +14,11 @@ import pytest
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.federation import federation
 from holdfast.api.federation.v1.federation_pb2 import FederationMember
-from holdfast.api.objects import federation
 from holdfast.control.access.ca import open_ca
-from holdfast.control.access.federation_tokens import MemberTokenSource, signing_key
-from holdfast.control.federation.links import endpoint_of
+from holdfast.control.features.federation.federation_tokens import MemberTokenSource, signing_key
+from holdfast.control.features.federation.links import endpoint_of
 from tests.cli.federated import federated_clusters, range_flags
 from tests.cli.harness import Cluster, cluster
 from tests.machines.light.waiting import until

@@ -15,10 +15,10 @@ import pytest
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError
-from holdfast.api.objects import federation, placements
+from holdfast.api.features.federation import federation, placements
 from holdfast.control.access.ca import open_ca
-from holdfast.control.access.federation_tokens import MemberTokenSource, signing_key
-from holdfast.control.federation.links import endpoint_of
+from holdfast.control.features.federation.federation_tokens import MemberTokenSource, signing_key
+from holdfast.control.features.federation.links import endpoint_of
 from tests.cli.federated import FederatedClusters, federated_clusters
 from tests.cli.harness import Cluster
 from tests.clients.test_http import Http

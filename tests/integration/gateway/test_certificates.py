@@ -24,9 +24,9 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from holdfast.api.objects.gateway import GROUP, ISSUER_ANNOTATION
+from holdfast.api.features.gateway.gateway import GROUP, ISSUER_ANNOTATION
 from holdfast.api.tls import keys
-from holdfast.control.certificates.issuers import SETTINGS_NAME
+from holdfast.control.features.gateway.certificates.issuers import SETTINGS_NAME
 from tests.control.controllers.gateway.gateway_api.cluster import listener, terminating
 from tests.control.controllers.gateway.ingress.cluster import Tree, ingress, secret
 from tests.machines.light import traffic

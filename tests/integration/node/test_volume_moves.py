@@ -14,11 +14,12 @@ import pytest
 from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1.sessions_pb2 import Frame
 from holdfast.api.rpc.v1.volume_moves_pb2 import VolumeMoveRequest, VolumeMoveSize
+from holdfast.node.features.volumes import move_manifests
+from holdfast.node.features.volumes.moves import VolumeMover
 from holdfast.node.object_cache import NodeObjectCache
-from holdfast.node.volumedata import directories, move_manifests
+from holdfast.node.volumedata import directories
 from holdfast.node.volumedata.context import VolumeContext
 from holdfast.node.volumedata.executor import VolumeTaskExecutor
-from holdfast.node.volumedata.moves import VolumeMover
 from tests.machines.light.disks import small_disk
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]

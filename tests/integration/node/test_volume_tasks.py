@@ -15,10 +15,11 @@ import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.restic import Restic, layout
+from holdfast.api.features.backups.restic import Restic, layout
 from holdfast.api.rpc.v1 import volume_tasks_pb2 as tasks
 from holdfast.node.cgroups import CgroupManager
-from holdfast.node.volumedata import pause, restore
+from holdfast.node.features.backups import restore
+from holdfast.node.volumedata import pause
 from holdfast.node.volumedata.context import VolumeContext
 from holdfast.node.volumedata.executor import VolumeTaskExecutor
 from tests.machines.light.disks import small_disk

@@ -7,7 +7,7 @@ import dns.rcode
 import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import multicluster
+from holdfast.api.features.federation import multicluster
 from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, SERVICES, ProxyState
 from holdfast.netproxy.dns.answers import DnsAnswer, handle_query
 from tests.netproxy.builders import endpoints, service

@@ -10,9 +10,9 @@ import pytest
 
 from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1.sessions_pb2 import OperationReply, OperationRequest
+from holdfast.node.features.operations import journal
+from holdfast.node.features.operations.executor import OperationExecutor
 from holdfast.node.machine import events
-from holdfast.node.operations import journal
-from holdfast.node.operations.executor import OperationExecutor
 from holdfast.runtime.interface import ContainerSpec, SandboxSpec
 from tests.node.agent.harness import IMAGE, AgentHarness
 from tests.node.machine.driver import PodDriver, pod

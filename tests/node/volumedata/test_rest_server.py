@@ -2,8 +2,8 @@
 
 from aiohttp import ClientSession
 
-from holdfast.node.volumedata import rest_server
-from holdfast.node.volumedata.repository_link import RepositoryLink
+from holdfast.node.features.backups import rest_server
+from holdfast.node.features.backups.repository_link import RepositoryLink
 
 
 async def test_it_needs_the_password_and_deletes_nothing() -> None:

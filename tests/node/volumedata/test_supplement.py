@@ -3,7 +3,7 @@
 import pytest
 
 from holdfast.api.rpc.v1.volume_files_pb2 import SnapshotSupplement, SupplementedFile
-from holdfast.node.volumedata import extraction, supplement
+from holdfast.node.features.backups import extraction, supplement
 
 MIB = 1 << 20
 

@@ -13,12 +13,13 @@ from typing import Any
 
 from holdfast.api import codec, kinds
 from holdfast.api.errors import ApiError
+from holdfast.api.features.federation import placements
 from holdfast.api.identity import for_controller
-from holdfast.api.objects import conditions, placements
+from holdfast.api.objects import conditions
 from holdfast.control.cache import CacheEntry
 from holdfast.control.controllers.reconcile import Controller, ReconcileKey
-from holdfast.control.federation.members import FederationView, MemberCluster, PeerState
-from holdfast.control.federation.placement.controllers import PlacementControllers
+from holdfast.control.features.federation.members import FederationView, MemberCluster, PeerState
+from holdfast.control.features.federation.placement.controllers import PlacementControllers
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.registry.intents import ApplyConfiguration
 from holdfast.control.store import formats

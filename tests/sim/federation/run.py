@@ -20,7 +20,8 @@ from functools import partial
 from itertools import permutations
 from typing import Any
 
-from holdfast.api.objects import conditions, placements
+from holdfast.api.features.federation import placements
+from holdfast.api.objects import conditions
 from holdfast.control.cache import CacheUpdate
 from tests.sim.federation import clusters
 from tests.sim.federation.clusters import TARGET, TEMPLATES, SimulatedFederation, SimulatedMember

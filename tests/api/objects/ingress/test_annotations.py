@@ -7,8 +7,12 @@ from typing import Any
 import pytest
 from google.protobuf.json_format import ParseDict
 
+from holdfast.api.features.gateway.ingress.annotations import (
+    NGINX_PREFIX,
+    IngressOptions,
+    parse_options,
+)
 from holdfast.api.networking.v1.networking_pb2 import Ingress
-from holdfast.api.objects.ingress.annotations import NGINX_PREFIX, IngressOptions, parse_options
 from holdfast.api.rpc.v1.gateways_pb2 import RouteRule, ValueMatch
 
 AUTH_URL = {"auth-url": "https://$host/oauth2/auth"}

@@ -6,11 +6,13 @@ from typing import Any
 
 import pytest
 
-from holdfast.api.objects import configuration, dependencies, operations, readiness, rollouts, slo
+from holdfast.api.features.objectives import slo
+from holdfast.api.features.operations import operations
+from holdfast.api.objects import configuration, dependencies, readiness, rollouts
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.api.objects.templates import HASH_LABEL
 from holdfast.control.controllers.deployment import revisions
-from holdfast.control.controllers.slo import inventory
+from holdfast.control.features.objectives import inventory
 from holdfast.control.registry.intents import Propagation
 from tests.control.controllers.applications.application import (
     DEPENDENT,

@@ -6,9 +6,9 @@ import pytest
 
 from holdfast.api import codec, kinds
 from holdfast.api.bulk.batching import BulkKey
+from holdfast.api.features.backups.restore import plan
+from holdfast.api.features.backups.restore.objects import BackupContents, RestoreScope
 from holdfast.api.objects import configuration
-from holdfast.api.restore import plan
-from holdfast.api.restore.objects import BackupContents, RestoreScope
 from tests.control.controllers.applications.application import FOLLOWING, SUPERVISED, Application
 from tests.control.controllers.rollouts.releases import RESOURCES
 

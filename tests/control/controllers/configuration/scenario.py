@@ -11,7 +11,7 @@ from holdfast.api.objects.pods.sources import source_uses
 from holdfast.api.rollout.history import REVISION_RESOURCES, pod_template
 from holdfast.api.rollout.status import revision_of
 from holdfast.control.controllers import create_controllers
-from holdfast.control.controllers.configuration.controller import QUIET_S
+from holdfast.control.features.configuration.controllers import QUIET_S
 from tests.control.controllers.world import World, deployment
 
 DEPLOYMENTS = "deployments.apps"

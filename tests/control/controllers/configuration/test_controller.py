@@ -16,7 +16,7 @@ from holdfast.api.objects.configuration import CHANGE_CAUSE, COPY_OF, RECORD, RO
 from holdfast.api.rollout.history import pod_template
 from holdfast.api.rollout.status import deployment_status
 from holdfast.control.controllers import create_controllers
-from holdfast.control.controllers.configuration.controller import RETRY_S, UNUSED_S
+from holdfast.control.features.configuration.controllers import RETRY_S, UNUSED_S
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.store import formats
 from holdfast.control.store.commands import ANY, Commit, StoreWrite

@@ -6,7 +6,7 @@ from typing import Any
 
 from holdfast.api.objects import dependencies
 from holdfast.control.controllers import create_controllers
-from holdfast.control.controllers.dependencies.controller import SETTLE_S
+from holdfast.control.features.dependencies.controllers import SETTLE_S
 from tests.control.controllers.world import World, template
 
 

@@ -7,17 +7,20 @@ from typing import Any
 from holdfast.api import codec
 from holdfast.api.crd.objects import content_of
 from holdfast.api.errors import ApiError
+from holdfast.api.features.federation import federation, multicluster
+from holdfast.api.features.federation.multicluster import EXPORTED_SERVICES, EXPORTS, IMPORTS
 from holdfast.api.federation.v1.federation_pb2 import FederationMember
 from holdfast.api.identity import for_controller
 from holdfast.api.meta.v1.custom_pb2 import CustomObject
-from holdfast.api.objects import conditions, federation, multicluster
-from holdfast.api.objects.multicluster import EXPORTED_SERVICES, EXPORTS, IMPORTS
+from holdfast.api.objects import conditions
 from holdfast.api.tls import keys
 from holdfast.control.access.ca import CertificateAuthority
 from holdfast.control.controllers import create_controllers
-from holdfast.control.controllers.multicluster.controller import MultiClusterServiceController
-from holdfast.control.federation.services.copies import ExportCopyController
-from holdfast.control.federation.services.watcher import MCS_API
+from holdfast.control.features.federation.multicluster.controller import (
+    MultiClusterServiceController,
+)
+from holdfast.control.features.federation.services.copies import ExportCopyController
+from holdfast.control.features.federation.services.watcher import MCS_API
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.registry.shipped_crds import install_crds
 from holdfast.netproxy.forwarding import ports_of

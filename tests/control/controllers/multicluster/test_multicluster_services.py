@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 
 from holdfast.api.errors import ApiError
+from holdfast.api.features.federation import multicluster
+from holdfast.api.features.federation.multicluster import EXPORTED_SERVICES, EXPORTS, IMPORTS
 from holdfast.api.multicluster.v1.multicluster_pb2 import ExportedService
-from holdfast.api.objects import multicluster
-from holdfast.api.objects.multicluster import EXPORTED_SERVICES, EXPORTS, IMPORTS
 from holdfast.control.access.ca import open_ca
-from holdfast.control.controllers.multicluster.exports import is_ready
-from holdfast.control.monitoring.state import multicluster as metrics
+from holdfast.control.features.federation.multicluster import metrics
+from holdfast.control.features.federation.multicluster.exports import is_ready
 from holdfast.control.monitoring.state import samples
 from holdfast.control.planning.diagnosis import table
 from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext

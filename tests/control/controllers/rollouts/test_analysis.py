@@ -7,13 +7,13 @@ from typing import NamedTuple
 import numpy as np
 import pytest
 
-from holdfast.control.controllers.rollouts.analysis import (
+from holdfast.control.features.rollouts.analysis import (
     ERRORS,
     Criterion,
     RequestAnalysis,
     RequestHistory,
 )
-from holdfast.control.controllers.rollouts.phases import CONFIRMATION_S
+from holdfast.control.features.rollouts.phases import CONFIRMATION_S
 
 SHARES = np.repeat([0.0, 0.05, 0.25, 0.5, 1.0], [10, 30, 15, 15, 30])
 """The new revision's share in each second: none, three canary steps, and the rollback window."""

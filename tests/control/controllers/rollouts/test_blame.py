@@ -8,7 +8,7 @@ import pytest
 
 from holdfast.api.objects import readiness, rollouts
 from holdfast.api.rpc.v1.gateways_pb2 import BackendEndpoint, BackendReference, RouteOwner
-from holdfast.control.gateway.metrics.finished import finished_requests
+from holdfast.control.features.gateway.traffic.finished import finished_requests
 from holdfast.gateway.dataplane import RequestTarget
 from holdfast.gateway.metrics.access_log import AccessLog
 from holdfast.gateway.metrics.aggregator import RequestAggregator

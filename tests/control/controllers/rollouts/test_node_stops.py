@@ -7,7 +7,7 @@ import pytest
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.rollout.status import pod_problem
 from holdfast.control.controllers.job.pods import restart_count
-from holdfast.control.controllers.rollouts import health
+from holdfast.control.features.rollouts import pod_checks as health
 
 NOW, DEADLINE_S = 10_000, 60
 

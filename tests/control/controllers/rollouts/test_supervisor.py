@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.objects import readiness, rollouts, slo
+from holdfast.api.features.objectives import slo
+from holdfast.api.objects import readiness, rollouts
 from holdfast.api.rollout import history, status
 from holdfast.control.store import formats
 from holdfast.control.store.commands import ANY, Commit, StoreWrite

@@ -8,8 +8,8 @@ from holdfast.api.objects import readiness
 from holdfast.control.controllers.daemonset import rollout as daemon_rollout
 from holdfast.control.controllers.daemonset.nodes import DaemonFit
 from holdfast.control.controllers.deployment import progress, sizes
-from holdfast.control.controllers.rollouts.supervisor import Supervision
 from holdfast.control.controllers.statefulset import rollout as member_rollout
+from holdfast.control.features.rollouts.supervisor import Supervision
 from tests.control.controllers.rollouts.releases import (
     DAEMON_SETS,
     DEPLOYMENTS,

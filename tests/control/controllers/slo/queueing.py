@@ -13,7 +13,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from holdfast.control.controllers.slo.policy import PolicyInput, ScalingPolicy, ScalingReason
+from holdfast.control.features.objectives.policy import PolicyInput, ScalingPolicy, ScalingReason
 from holdfast.control.sessions.request_metrics import FinishedRequests, SeriesLabels
 
 START_S = 2

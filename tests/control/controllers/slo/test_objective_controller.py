@@ -8,14 +8,16 @@ import pytest
 
 from holdfast.api import codec, kinds
 from holdfast.api.errors import ApiError
+from holdfast.api.features.objectives import slo
 from holdfast.api.identity import Identity
-from holdfast.api.objects import cost, slo
+from holdfast.api.objects import cost
 from holdfast.api.objects.conditions import condition
 from holdfast.control.controllers.deployment import DeploymentController
 from holdfast.control.controllers.replicaset import ReplicaSetController
-from holdfast.control.controllers.slo import ObjectiveController
-from holdfast.control.controllers.slo.ledger import BURN_WINDOWS_S, RequestLedger
-from holdfast.control.planning.diagnosis import objectives, owners
+from holdfast.control.features.objectives import ObjectiveController
+from holdfast.control.features.objectives import health as objectives
+from holdfast.control.features.objectives.ledger import BURN_WINDOWS_S, RequestLedger
+from holdfast.control.planning.diagnosis import owners
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.sessions.request_metrics import FinishedRequests, SeriesLabels

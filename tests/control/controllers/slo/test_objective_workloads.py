@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from holdfast.api.objects import slo
+from holdfast.api.features.objectives import slo
 from holdfast.control.controllers.daemonset import DaemonSetController
 from holdfast.control.controllers.deployment import DeploymentController
 from holdfast.control.controllers.replicaset import ReplicaSetController
-from holdfast.control.controllers.slo import ObjectiveController
 from holdfast.control.controllers.statefulset import StatefulSetController
+from holdfast.control.features.objectives import ObjectiveController
 from holdfast.control.sessions.request_metrics import FinishedRequests, SeriesLabels
 from tests.control.controllers.slo.test_objective_controller import (
     DEPLOYMENTS,

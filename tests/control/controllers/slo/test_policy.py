@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from holdfast.control.controllers.slo.policy import ScalingReason
+from holdfast.control.features.objectives.policy import ScalingReason
 from tests.control.controllers.slo.queueing import Application, PolicyRun, QueueingModel
 
 

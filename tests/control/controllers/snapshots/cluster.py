@@ -5,12 +5,13 @@ from __future__ import annotations
 from typing import Any
 
 from holdfast.api.crd.objects import content_of, decode_tree
-from holdfast.api.objects.storage import claims, snapshots
+from holdfast.api.features.volumes import snapshots
+from holdfast.api.objects.storage import claims
 from holdfast.control.cache import served_kinds
 from holdfast.control.controllers import create_controllers
+from holdfast.control.features.volumes.snapshot_class import create_default_class
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.registry.shipped_crds import VOLUME_SNAPSHOTS, install_crds
-from holdfast.control.volumes.snapshot_class import create_default_class
 from tests.control.controllers.persistentvolume.storage import claim
 from tests.control.controllers.world import World
 

@@ -7,16 +7,17 @@ from typing import Any
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.objects.storage import claims, csi, sidecars, snapshots
+from holdfast.api.features.volumes import snapshots
+from holdfast.api.objects.storage import claims, csi, sidecars
+from holdfast.control.features.volumes.snapshot_class import create_default_class
+from holdfast.control.features.volumes.snapshots.metrics import VOLUME_SNAPSHOTS
 from holdfast.control.monitoring.state import samples
-from holdfast.control.monitoring.state.snapshots import VOLUME_SNAPSHOTS
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.table import examination_for
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.sessions.drivers import CsiDriverError
 from holdfast.control.store import formats
 from holdfast.control.store.commands import ANY, Commit, StoreWrite
-from holdfast.control.volumes.snapshot_class import create_default_class
 from tests.control.controllers.csi.fake_driver import FAILED, NAME, FakeCsiDriver, register
 from tests.control.controllers.persistentvolume.storage import claim, storage_class
 from tests.control.controllers.snapshots.cluster import SnapshotWorld

@@ -1,7 +1,8 @@
 """Test snapshots of a volume that a VolumeMove holds."""
 
-from holdfast.api.objects.storage import claims, moves, snapshots
-from holdfast.control.controllers.snapshots.binder import SnapshotBinder
+from holdfast.api.features.volumes import moves, snapshots
+from holdfast.api.objects.storage import claims
+from holdfast.control.features.volumes.snapshots.binder import SnapshotBinder
 from tests.control.controllers.persistentvolume import storage
 from tests.control.controllers.snapshots.cluster import SnapshotWorld
 

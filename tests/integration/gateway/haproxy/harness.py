@@ -20,7 +20,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from holdfast.api.routing.keys import backend_key
+from holdfast.api.features.gateway.routing.keys import backend_key
 from holdfast.api.rpc.v1.gateways_pb2 import BackendReference, RoutingItem, RoutingUpdate
 from holdfast.gateway.haproxy.plane import HaproxyDataPlane
 from holdfast.gateway.haproxy.process import bind_error

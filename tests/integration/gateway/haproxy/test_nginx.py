@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 import psutil
 import pytest
 
-from holdfast.api.routing.keys import backend_key
+from holdfast.api.features.gateway.routing.keys import backend_key
 from tests.control.controllers.gateway.ingress import cluster
 from tests.control.controllers.gateway.ingress.cluster import HOST, Tree, ingress, path
 from tests.integration.gateway.haproxy.harness import backend, route, to, until

@@ -15,7 +15,7 @@ import grpc
 import psutil
 import pytest
 
-from holdfast.api.routing.matching import GatewayRequest, select_route
+from holdfast.api.features.gateway.routing.matching import GatewayRequest, select_route
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
 from holdfast.gateway.dataplane import LOG_SOCKET
 from holdfast.gateway.metrics.receiver import receive_lines

@@ -16,12 +16,14 @@ from holdfast.api import codec
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.crd.objects import content_of
-from holdfast.api.objects import gateway as api
+from holdfast.api.features.gateway import gateway as api
 from holdfast.api.rpc.v1.gateways_pb2 import HttpRoute, TlsHost
 from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.controllers.crd import CrdController
-from holdfast.control.controllers.gateway.gateway_api.controller import GatewayApiController
-from holdfast.control.controllers.gateway.gateway_api.objects import KIND_NAMES, Tree
+from holdfast.control.features.gateway.controllers.gateway_api.controller import (
+    GatewayApiController,
+)
+from holdfast.control.features.gateway.controllers.gateway_api.objects import KIND_NAMES, Tree
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.controllers.world import World, owned_by
 

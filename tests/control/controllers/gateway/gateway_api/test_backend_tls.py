@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from holdfast.api.crd.definitions import CRD_RESOURCE
-from holdfast.api.objects.gateway import GROUP, REFERENCE_GRANTS, TLS_ROUTES
-from holdfast.control.controllers.gateway.gateway_api.objects import Tree
+from holdfast.api.features.gateway.gateway import GROUP, REFERENCE_GRANTS, TLS_ROUTES
+from holdfast.control.features.gateway.controllers.gateway_api.objects import Tree
 from tests.control.controllers.gateway.gateway_api.cluster import (
     GatewayWorld,
     definition,

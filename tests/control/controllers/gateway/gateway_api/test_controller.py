@@ -6,12 +6,12 @@ import random
 
 import pytest
 
-from holdfast.api.objects import gateway as api
-from holdfast.control.controllers.gateway.gateway_api.controller import (
+from holdfast.api.features.gateway import gateway as api
+from holdfast.control.features.gateway.controllers.gateway_api.controller import (
     COUNT_INTERVAL_S,
     COUNTED_ROUTES_MAX,
 )
-from holdfast.control.controllers.gateway.gateway_api.objects import KIND_NAMES
+from holdfast.control.features.gateway.controllers.gateway_api.objects import KIND_NAMES
 from tests.control.controllers.gateway.gateway_api.cluster import (
     WEB,
     GatewayWorld,

@@ -5,15 +5,22 @@ from __future__ import annotations
 import pytest
 
 from holdfast.api import identity
-from holdfast.api.objects.gateway import CONTROLLER_NAME, GATEWAY_CLASSES, GATEWAYS, LISTENER_SETS
-from holdfast.control.controllers.gateway.gateway_api.classes import BUNDLE_VERSION
-from holdfast.control.controllers.gateway.gateway_api.controller import GatewayApiController
-from holdfast.control.controllers.gateway.gateway_api.features import SUPPORTED_FEATURES
-from holdfast.control.controllers.gateway.gateway_api.gateways import (
+from holdfast.api.features.gateway.gateway import (
+    CONTROLLER_NAME,
+    GATEWAY_CLASSES,
+    GATEWAYS,
+    LISTENER_SETS,
+)
+from holdfast.control.features.gateway.controllers.gateway_api.classes import BUNDLE_VERSION
+from holdfast.control.features.gateway.controllers.gateway_api.controller import (
+    GatewayApiController,
+)
+from holdfast.control.features.gateway.controllers.gateway_api.features import SUPPORTED_FEATURES
+from holdfast.control.features.gateway.controllers.gateway_api.gateways import (
     GATEWAY_NAME_LABEL,
     service_name,
 )
-from holdfast.control.controllers.gateway.gateway_api.objects import Tree
+from holdfast.control.features.gateway.controllers.gateway_api.objects import Tree
 from tests.control.controllers.gateway.gateway_api.cluster import (
     ADDRESS,
     GatewayWorld,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from holdfast.api.objects.gateway import GATEWAY_CLASSES, GROUP
+from holdfast.api.features.gateway.gateway import GATEWAY_CLASSES, GROUP
 from holdfast.control.access.rbac import defaults
-from holdfast.control.controllers.gateway.gateway_api.objects import KIND_NAMES
+from holdfast.control.features.gateway.controllers.gateway_api.objects import KIND_NAMES
 
 NAMESPACED = {resource.partition(".")[0] for resource in KIND_NAMES if resource != GATEWAY_CLASSES}
 

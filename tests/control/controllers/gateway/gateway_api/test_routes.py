@@ -7,10 +7,15 @@ import re
 import pytest
 from google.protobuf import text_format
 
-from holdfast.api.objects.gateway import GRPC_ROUTES, HTTP_ROUTES, REFERENCE_GRANTS, TLS_ROUTES
+from holdfast.api.features.gateway.gateway import (
+    GRPC_ROUTES,
+    HTTP_ROUTES,
+    REFERENCE_GRANTS,
+    TLS_ROUTES,
+)
 from holdfast.api.rpc.v1.gateways_pb2 import BackendReference, RouteRule, ValueMatch
-from holdfast.control.controllers.gateway.gateway_api import filters, hostnames, matches
-from holdfast.control.controllers.gateway.gateway_api.objects import SpecError, Tree
+from holdfast.control.features.gateway.controllers.gateway_api import filters, hostnames, matches
+from holdfast.control.features.gateway.controllers.gateway_api.objects import SpecError, Tree
 from tests.control.controllers.gateway.gateway_api.cluster import (
     WEB,
     GatewayWorld,

@@ -8,17 +8,17 @@ import random
 import pytest
 
 from holdfast.api.errors import ApiError
+from holdfast.api.features.gateway.gateway import HOST_PORTS_ANNOTATION
+from holdfast.api.features.gateway.ingress.annotations import SHARE_ANNOTATION
+from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
 from holdfast.api.networking.v1.networking_pb2 import Ingress
-from holdfast.api.objects.gateway import HOST_PORTS_ANNOTATION
-from holdfast.api.objects.ingress.annotations import SHARE_ANNOTATION
-from holdfast.api.objects.ingress.classes import INGRESS_CLASSES, INGRESSES
 from holdfast.api.objects.load_balancer_pool import SET_POOL_COMMAND
 from holdfast.api.objects.rules.ingresses import CLASS_ANNOTATION
-from holdfast.control.controllers.gateway.addresses import HostPortsController
-from holdfast.control.controllers.gateway.endpoints import GatewayEndpointsController
-from holdfast.control.controllers.gateway.ingress import frontends
-from holdfast.control.controllers.gateway.ingress.controller import IngressController
 from holdfast.control.controllers.loadbalancer import LoadBalancerController
+from holdfast.control.features.gateway.controllers.addresses import HostPortsController
+from holdfast.control.features.gateway.controllers.endpoints import GatewayEndpointsController
+from holdfast.control.features.gateway.controllers.ingress import frontends
+from holdfast.control.features.gateway.controllers.ingress.controller import IngressController
 from holdfast.control.registry.intents import Intent, IntentVerb
 from tests.control.controllers.gateway.ingress.cluster import (
     ADDRESS,

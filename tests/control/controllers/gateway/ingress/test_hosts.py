@@ -6,10 +6,10 @@ import pytest
 
 from holdfast.api import codec
 from holdfast.api.errors import ApiError
+from holdfast.api.features.gateway.ingress.annotations import SHARE_ANNOTATION
+from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.networking.v1.networking_pb2 import Ingress
-from holdfast.api.objects.ingress.annotations import SHARE_ANNOTATION
-from holdfast.api.objects.ingress.classes import INGRESSES
-from holdfast.control.controllers.gateway.ingress.queries import may_use_host
+from holdfast.control.features.gateway.controllers.ingress.queries import may_use_host
 from holdfast.control.registry.intents import Intent, IntentVerb
 from tests.control.controllers.gateway.ingress.cluster import (
     HOST,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from holdfast.api.objects.ingress.classes import INGRESS_CLASSES, INGRESSES
+from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingUpdate
-from holdfast.control.gateway.tailoring import tailor
+from holdfast.control.features.gateway.tailoring import tailor
 from tests.control.controllers.gateway.ingress.cluster import (
     IngressWorld,
     Tree,

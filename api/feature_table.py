@@ -1,0 +1,54 @@
+"""The list of features, and the one way in which a feature reaches the core.
+
+A feature is the package `features/NAME/` in each program that it needs. It may import the core,
+but the core never imports it. Instead, where the core can be extended, it creates a registry and
+calls `register_features`. A feature that has a module named after that part, such as `controllers`
+or `health`, defines `register(registry)` there. `CONTRIBUTING.md` lists the parts.
+
+Parts are imported separately and at their first use, so a process loads only what it runs.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from importlib import import_module
+from pathlib import Path
+from typing import Literal, TypeVar
+
+FEATURES = (
+    "networkpolicy",
+    "configuration",
+    "dependencies",
+    "gateway",
+    "rollouts",
+    "objectives",
+    "operations",
+    "federation",
+    "volumes",
+    "backups",
+    "changes",
+    "tracing",
+    "usage",
+    "log_search",
+    "compose",
+)
+"""The features, in the order in which they register."""
+
+_Registry = TypeVar("_Registry")
+
+
+def register_features(
+    program: Literal["api", "cli", "control", "netproxy", "node"], part: str, registry: _Registry
+) -> _Registry:
+    """Let each feature that has this part add itself to the registry, and return the registry.
+
+    Do not call it while a module is being imported, because the features may import that module.
+    """
+    package = import_module(f"holdfast.{program}.features")
+    for name in FEATURES:
+        # Asking the import system would import every feature's package in each CLI command.
+        path = Path(package.__path__[0], name, part)
+        if path.with_suffix(".py").exists() or (path / "__init__.py").exists():
+            import_module(f"{package.__name__}.{name}.{part}").register(registry)
+    return registry

@@ -1,0 +1,340 @@
+"""Plans a restore: which objects to write, in which order, and what to leave alone.
+
+`prepare` needs only the backup. `decide` adds what the cluster has, and what the caller may do.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections import Counter
+from collections.abc import Container, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+
+from holdfast.api import kinds
+from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.backups import backups, restores
+from holdfast.api.features.backups.restore import exclusions, revisions, rewriting
+from holdfast.api.features.backups.restore.copies.isolation import HeldBackError
+from holdfast.api.features.backups.restore.copies.namespace import NamespaceCopy, disown
+from holdfast.api.features.backups.restore.objects import (
+    JOBS,
+    NAMESPACES,
+    POD_SPEC_PATHS,
+    RESTORED_FROM,
+    BackupContents,
+    JsonObject,
+    RestoreScope,
+    annotation,
+    describe,
+    label,
+    value_at,
+)
+from holdfast.api.features.backups.restore.storage import ClaimData, StoragePlanner
+from holdfast.api.features.federation import placements
+from holdfast.api.objects import labels
+from holdfast.api.objects.storage import claims
+
+_RBAC = "rbac.authorization.k8s.io"
+_ADMISSION = "admissionregistration.k8s.io"
+_OTHER, _CUSTOM = "other built-in resources", "custom resources"
+ORDER = (
+    CRD_RESOURCE,
+    NAMESPACES,
+    claims.CLASSES,
+    "serviceaccounts",
+    "secrets",
+    "configmaps",
+    f"clusterroles.{_RBAC}",
+    f"roles.{_RBAC}",
+    "services",
+    _OTHER,
+    claims.VOLUMES,
+    claims.CLAIMS,
+    *POD_SPEC_PATHS,
+    # An operator must find the Secrets and claims of a custom resource, or it would make new ones.
+    _CUSTOM,
+    # These could reject or miscount the objects above, whose pods are not running yet.
+    "resourcequotas",
+    "apiservices.apiregistration.k8s.io",
+    f"validatingadmissionpolicybindings.{_ADMISSION}",
+    f"mutatingadmissionpolicybindings.{_ADMISSION}",
+    f"validatingwebhookconfigurations.{_ADMISSION}",
+    f"mutatingwebhookconfigurations.{_ADMISSION}",
+)
+"""The order in which resources are written."""
+_NEVER_REPLACED = (
+    claims.CLAIMS,
+    claims.VOLUMES,
+    "pods",
+    JOBS,
+    backups.REPOSITORIES,
+    backups.SCHEDULES,
+)
+
+
+class RestoreAction(StrEnum):
+    """What a restore does with one object."""
+
+    CREATE = "create"
+    REPLACE = "replace"
+    RESTORED = "restored earlier"
+    SAME = "unchanged"
+    KEEP = "keep"
+    """It exists and differs from the backup, and is not replaced."""
+    FORBIDDEN = "not permitted"
+
+
+WRITES = (RestoreAction.CREATE, RestoreAction.REPLACE)
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreItem:
+    """One object of a restore."""
+
+    key: BulkKey
+    """Its key in this cluster."""
+    tree: JsonObject
+    """The object to write."""
+    saved: JsonObject
+    """The object as it is in the backup."""
+    note: str = ""
+    """What the user should know before it is written."""
+    data_bytes: int | None = None
+    """For a claim that is filled from the backup, the size of its files."""
+    action: RestoreAction = RestoreAction.CREATE
+    existing: JsonObject | None = None
+    """The object with this key in the cluster."""
+    changes: tuple[str, ...] = ()
+    """How an object under a new name was changed, so that it cannot act on its original."""
+
+
+@dataclass(frozen=True, slots=True)
+class RestorePlan:
+    """All that a restore would do."""
+
+    backup: str
+    items: Sequence[RestoreItem]
+    """In the order of writing."""
+    skipped: Mapping[tuple[str, str], int]
+    """The number of objects that are left out, by reason and resource."""
+    withheld: Sequence[tuple[str, str]]
+    """The resource and namespace of the objects that the caller may not read."""
+    held_back: Mapping[BulkKey, str] = field(default_factory=dict)
+    """The objects that a copy does not get, by their keys in the backup, each with the reason."""
+
+    def with_action(self, *actions: RestoreAction) -> list[RestoreItem]:
+        """Return the items that have one of these actions."""
+        return [item for item in self.items if item.action in actions]
+
+
+def may_use_claims(resource: str) -> bool:
+    """Return whether objects of a resource can start pods, or have claims created."""
+    return resource in POD_SPEC_PATHS or kinds.is_custom(resource)
+
+
+def prepare(
+    contents: BackupContents, scope: RestoreScope, repository_urls: Iterable[str] = ()
+) -> RestorePlan:
+    """Return the plan for a cluster that has nothing but the repositories with these URLs.
+
+    Raises ApiError if the scope is not in the backup.
+    """
+    _check_scope(contents, scope)
+    objects = contents.objects
+    renamed = {
+        name: NamespaceCopy(name, scope, objects)
+        for name, new_name in scope.namespaces.items()
+        if name != new_name
+    }
+    storage = StoragePlanner(_without_held_pods(contents, renamed), scope)
+    running = revisions.running_revisions(objects)
+    copies = exclusions.named_copies(objects).union(*(item.copies for item in running.values()))
+    repositories = exclusions.known_repositories(objects, repository_urls)
+    items, skipped, held_back = [], Counter[tuple[str, str]](), {}
+    for key in _select(contents, scope):
+        reason = "" if key in copies or scope.claim else exclusions.reason_to_skip(key, objects)
+        if key.resource == claims.VOLUMES and not reason and not storage.restores_volume(key):
+            reason = exclusions.GENERATED
+        if key in repositories:
+            reason = exclusions.KNOWN_REPOSITORY
+        if reason:
+            skipped[reason, key.resource] += 1
+            continue
+        wanted, rollback_note, _ = running.get(key, (objects[key], "", ()))
+        tree, note = rewriting.rewrite(key, wanted, contents.name, scope)
+        note = "; ".join(filter(None, (rollback_note, note)))
+        data_bytes = None
+        if key.resource == claims.VOLUMES:
+            note = storage.complete_volume(key, tree)
+        elif key.resource == claims.CLAIMS:
+            note = storage.complete_claim(key, tree)
+            if storage.data_of(key) is ClaimData.BACKUP:
+                data_bytes = contents.volume_bytes[key]
+        item = RestoreItem(scope.target_of(key), tree, objects[key], note, data_bytes)
+        try:
+            items.append(_as_copy(item, key, None if scope.claim else renamed.get(key.namespace)))
+        except HeldBackError as error:
+            held_back[key] = str(error)
+    items.sort(key=lambda item: (_rank(item.key.resource), item.key))
+    withheld = () if scope.claim else contents.withheld
+    return RestorePlan(contents.name, items, skipped, withheld, held_back)
+
+
+def decide(
+    plan: RestorePlan,
+    scope: RestoreScope,
+    existing: Mapping[BulkKey, JsonObject],
+    forbidden: Container[tuple[str, str]],
+) -> RestorePlan:
+    """Return the plan for a cluster that has the `existing` objects.
+
+    `forbidden` holds the resources and namespaces in which the caller may not create objects.
+    Raises ApiError if the restore must not start.
+    """
+    items = []
+    is_copy = any(name != new_name for name, new_name in scope.namespaces.items())
+    for item in plan.items:
+        current = existing.get(item.key)
+        is_shared = is_copy and item.key.resource == CRD_RESOURCE
+        action = _action(item, current, plan.backup, overwrite=scope.overwrite and not is_shared)
+        if action in WRITES and (item.key.resource, item.key.namespace) in forbidden:
+            action = RestoreAction.FORBIDDEN
+        if value_at(current, "metadata", "deletionTimestamp"):
+            message = f"{describe(item.key)} is being deleted: restore when it is gone"
+            raise ApiError(Reason.CONFLICT, message)
+        if item.key.resource == NAMESPACES and current is not None:
+            _check_template_namespace(item, current)
+        items.append(replace(item, action=action, existing=current))
+    decided = replace(plan, items=items)
+    denied = decided.with_action(RestoreAction.FORBIDDEN)
+    # Without its claim, a StatefulSet would start with an empty one.
+    essential = [item for item in denied if item.key.resource == claims.CLAIMS]
+    if essential or (denied and not decided.with_action(*WRITES, RestoreAction.RESTORED)):
+        message = f"you may not create {describe((essential or denied)[0].key)}"
+        raise ApiError(Reason.FORBIDDEN, message)
+    if scope.claim and (kept := decided.with_action(RestoreAction.KEEP)):
+        message = (
+            f"{describe(kept[0].key)} exists, and its data is never overwritten: delete it first,"
+            " or restore under another name"
+        )
+        raise ApiError(Reason.ALREADY_EXISTS, message)
+    return decided
+
+
+def _as_copy(item: RestoreItem, source: BulkKey, namespace: NamespaceCopy | None) -> RestoreItem:
+    """Separate an item from its original, if it has another key. Raises HeldBackError."""
+    if item.key == source:
+        return item
+    changes = namespace.adapt(source.resource, item.tree) if namespace else disown(item.tree)
+    is_suspended = source.resource == JOBS and item.tree["spec"].get("suspend")
+    return replace(item, changes=tuple(changes), note="" if is_suspended else item.note)
+
+
+def _without_held_pods(
+    contents: BackupContents, renamed: Mapping[str, NamespaceCopy]
+) -> BackupContents:
+    """Return the contents without the pods that a copy never gets, so that no claim awaits them."""
+    objects = {
+        key: tree
+        for key, tree in contents.objects.items()
+        if key.resource != "pods"
+        or key.namespace not in renamed
+        or not renamed[key.namespace].holds_back("pods", tree)
+    }
+    return replace(contents, objects=objects)
+
+
+def _check_template_namespace(item: RestoreItem, current: JsonObject) -> None:
+    """Raise ApiError if templates would run here, or objects would be placed elsewhere."""
+    if label(item.tree, placements.TEMPLATES_FOR) != label(current, placements.TEMPLATES_FOR):
+        message = (
+            f'the label {placements.TEMPLATES_FOR} of the namespace "{item.key.name}" differs from'
+            " the backup's, and cannot be changed: restore under another name"
+        )
+        raise ApiError(Reason.CONFLICT, message)
+
+
+def _check_scope(contents: BackupContents, scope: RestoreScope) -> None:
+    backup = f'the backup "{contents.name}"'
+    for resource, namespace in contents.withheld:
+        if resource == claims.CLAIMS:
+            message = f'you may not read the claims of the namespace "{namespace}" in {backup}'
+            raise ApiError(Reason.FORBIDDEN, message)
+    present = {
+        key.name if key.resource == NAMESPACES else key.namespace for key in contents.objects
+    }
+    for namespace in scope.namespaces:
+        if namespace not in present:
+            message = f'{backup} has no namespace "{namespace}" that you may read'
+            raise ApiError(Reason.NOT_FOUND, message)
+        if scope.claim:
+            key = BulkKey(claims.CLAIMS, namespace, scope.claim[0])
+            if key not in contents.objects or key not in contents.volume_bytes:
+                message = f"{backup} holds no data of the claim {namespace}/{key.name}"
+                raise ApiError(Reason.NOT_FOUND, message)
+
+
+def _select(contents: BackupContents, scope: RestoreScope) -> list[BulkKey]:
+    """Return the objects in the scope, with the volumes and CRDs that they need."""
+    if not scope.namespaces:
+        return list(contents.objects)
+    if scope.claim:
+        return [BulkKey(claims.CLAIMS, name, scope.claim[0]) for name in scope.namespaces]
+    selected = [key for key in contents.objects if key.namespace in scope.namespaces]
+    needed = {BulkKey(NAMESPACES, "", name) for name in scope.namespaces}
+    for key in selected:
+        needed.add(BulkKey(CRD_RESOURCE, "", key.resource))
+        if key.resource == claims.CLAIMS:
+            volume = value_at(contents.objects[key], "spec", "volumeName") or ""
+            needed.add(BulkKey(claims.VOLUMES, "", volume))
+    return [*selected, *(key for key in needed if key in contents.objects)]
+
+
+def _rank(resource: str) -> int:
+    if resource not in ORDER:
+        resource = _CUSTOM if kinds.is_custom(resource) else _OTHER
+    return ORDER.index(resource)
+
+
+def _action(
+    item: RestoreItem, current: JsonObject | None, backup: str, *, overwrite: bool
+) -> RestoreAction:
+    if current is None:
+        return RestoreAction.CREATE
+    if exclusions.is_default_account(item.key, current):
+        return RestoreAction.REPLACE
+    is_same = item.key.resource != claims.CLAIMS and _is_same(item, current)
+    may_replace = overwrite or (item.key.resource == NAMESPACES and _is_blank_namespace(current))
+    if may_replace and not is_same and item.key.resource not in _NEVER_REPLACED:
+        return RestoreAction.REPLACE
+    source = annotation(item.tree, restores.SOURCE_CLAIM)
+    has_other_data = annotation(current, restores.SOURCE_CLAIM) != source
+    if annotation(current, RESTORED_FROM) == backup and not has_other_data:
+        return RestoreAction.RESTORED
+    return RestoreAction.SAME if is_same else RestoreAction.KEEP
+
+
+def _is_blank_namespace(namespace: JsonObject) -> bool:
+    """Return whether a Namespace has no settings that its replacement could overwrite."""
+    meta = namespace["metadata"]
+    return not meta.get("annotations") and len(meta.get("labels", ())) <= 1  # the name's label
+
+
+def _is_same(item: RestoreItem, current: JsonObject) -> bool:
+    """Return whether the existing object is as the restore would make it."""
+    normalized, _ = rewriting.rewrite(item.key, current, "", RestoreScope())
+    return _content(item.key, normalized) == _content(item.key, item.tree)
+
+
+def _content(key: BulkKey, tree: JsonObject) -> JsonObject:
+    content = copy.deepcopy(tree)
+    rewriting.discard(content, "apiVersion", "kind")
+    rewriting.discard(content["metadata"]["annotations"], RESTORED_FROM, labels.LAST_APPLIED)
+    if key.resource == "services":
+        rewriting.drop_cluster_ips(content)
+        rewriting.drop_node_ports(content)
+    return content

@@ -1,0 +1,90 @@
+"""Reads what a plan needs: the backup's objects, the cluster's, and the caller's permissions."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import orjson
+
+from holdfast.api import codec, kinds
+from holdfast.api.authorization.v1.authorization_pb2 import SelfSubjectAccessReview
+from holdfast.api.bulk import lookups
+from holdfast.api.bulk.batching import BulkKey
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.backups import backups
+from holdfast.api.features.backups import client as backup_calls
+from holdfast.api.features.backups.restore import plan
+from holdfast.api.features.backups.restore.objects import BackupContents, JsonObject, RestoreScope
+from holdfast.api.objects.storage import claims
+
+if TYPE_CHECKING:
+    from holdfast.api.backups.v1.backups_pb2 import Backup
+    from holdfast.api.client import Client
+
+OBJECTS_BYTES_MAX = 512 << 20
+"""The most JSON that one restore holds in memory."""
+_REVIEWS = "selfsubjectaccessreviews.authorization.k8s.io"
+
+
+async def make_plan(client: Client, backup: Backup, scope: RestoreScope) -> plan.RestorePlan:
+    """Return what restoring a part of the backup would do. Writes nothing, and raises ApiError."""
+    contents = await _read_backup(client, backup, scope)
+    has_repositories = any(key.resource == backups.REPOSITORIES for key in contents.objects)
+    listed = (await client.list(backups.REPOSITORIES)).objects if has_repositories else ()
+    prepared = plan.prepare(contents, scope, {item.spec.url for item in listed})
+    groups: dict[tuple[str, str], list[BulkKey]] = {}
+    for item in prepared.items:
+        groups.setdefault(item.key[:2], []).append(item.key)
+    may_create_all = await _may_create(client, "*.*", "")
+    existing: dict[BulkKey, JsonObject] = {}
+    forbidden = set()
+    for group, keys in groups.items():
+        if not may_create_all and not await _may_create(client, *group):
+            forbidden.add(group)
+        try:
+            existing |= await _read_existing(client, keys)
+        except ApiError as error:
+            if error.reason is not Reason.FORBIDDEN:
+                raise
+            forbidden.add(group)
+    return plan.decide(prepared, scope, existing, forbidden)
+
+
+async def _read_backup(client: Client, backup: Backup, scope: RestoreScope) -> BackupContents:
+    name = backup.metadata.name
+    objects: dict[BulkKey, JsonObject] = {}
+    withheld: list[tuple[str, str]] = []
+    size_bytes = 0
+    async for reply in backup_calls.read_objects(client, name, list(scope.namespaces)):
+        size_bytes += reply.ByteSize()
+        if size_bytes > OBJECTS_BYTES_MAX:
+            limit = backups.size_text(OBJECTS_BYTES_MAX)
+            message = f"the objects exceed {limit}: restore a few namespaces at a time"
+            raise ApiError(Reason.BAD_REQUEST, message)
+        for item in reply.objects:
+            objects[BulkKey(item.resource, item.namespace, item.name)] = orjson.loads(item.json)
+        withheld += [(item.resource, item.namespace) for item in reply.withheld]
+    volume_bytes = {
+        BulkKey(claims.CLAIMS, volume.namespace, volume.claim): volume.bytes
+        for volume in backup.status.volumes
+        if volume.snapshot
+    }
+    return BackupContents(name, objects, volume_bytes, tuple(withheld))
+
+
+async def _read_existing(client: Client, keys: list[BulkKey]) -> dict[BulkKey, JsonObject]:
+    try:
+        messages = await lookups.get_existing(client, keys)
+    except ApiError as error:
+        if error.reason is Reason.NOT_FOUND and kinds.is_custom(keys[0].resource):
+            return {}  # Its CRD is not restored yet.
+        raise
+    return {key: codec.to_json(message) for key, message in messages.items()}
+
+
+async def _may_create(client: Client, resource: str, namespace: str) -> bool:
+    review = SelfSubjectAccessReview()
+    attributes = review.spec.resourceAttributes
+    attributes.verb, attributes.namespace = "create", namespace
+    attributes.resource, _, attributes.group = resource.partition(".")
+    return bool((await client.create(_REVIEWS, review)).status.allowed)

@@ -1,0 +1,1 @@
+"""The kinds of a federation: members, Placements, shared Services and other clusters' nodes."""

@@ -1,0 +1,1 @@
+"""The gateway's routing table, and what it reads from Ingresses and Gateway API objects."""

@@ -1,0 +1,54 @@
+"""The `describe` output for Operations.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from holdfast.api.describe import parts
+from holdfast.api.describe.layout import DescribeBlock, Fields
+from holdfast.api.describe.related import RelatedObjects
+from holdfast.api.features.operations import operations
+from holdfast.api.kinds import cells
+
+
+def describe_operation(obj: Any, related: RelatedObjects, now: float) -> Fields:
+    """Describe an Operation with each pod's result and output."""
+    spec, status = obj.spec, obj.status
+    return [
+        *parts.name_fields(obj),
+        *parts.labels_and_annotations(obj),
+        ("Action", operations.action_text(spec)),
+        ("Selector", cells.selector(spec.selector)),
+        ("Pod Names", list(spec.podNames)),
+        ("Creator", status.creator.username),
+        ("Parallelism", str(spec.parallelism)),
+        ("Deadline", f"{spec.activeDeadlineSeconds}s, and {spec.timeoutSeconds}s for each pod"),
+        ("Failure Policy", spec.failurePolicy),
+        ("Respects Budgets", parts.format_bool(operations.disrupts(spec))),
+        ("Phase", status.phase),
+        ("Message", operations.summary(status)),
+        *_times(status),
+        ("Pods", DescribeBlock([(target.name, _pod_block(target)) for target in status.pods])),
+        ("Events", parts.events_table(related.events, now)),
+    ]
+
+
+def _times(status: Any) -> Fields:
+    return [
+        (label, parts.format_time(getattr(status, field)))
+        for label, field in (("Started", "startTime"), ("Finished", "completionTime"))
+        if status.HasField(field)
+    ]
+
+
+def _pod_block(target: Any) -> DescribeBlock:
+    fields: Fields = [("Result", operations.result_text(target))]
+    if target.container:
+        fields.append(("Container", f"{target.container} on node {target.node}"))
+    fields += _times(target)
+    if lines := operations.output_lines(target):
+        fields.append(("Output", lines))
+    return DescribeBlock(fields)

@@ -1,0 +1,1 @@
+"""The kind VolumeMove, and the objects of volume snapshots."""

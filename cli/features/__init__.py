@@ -1,0 +1,1 @@
+"""The commands and checks of each feature. See `api.feature_table`."""

@@ -1,0 +1,63 @@
+"""Follows a Backup until it has finished or is gone. The leader does not depend on it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.backups import backups
+from holdfast.cli.progress import StatusLine
+
+if TYPE_CHECKING:
+    from holdfast.api.backups.v1.backups_pb2 import Backup
+    from holdfast.api.client import Client
+
+POLL_S = 0.2
+_UNDELETABLE = "cannot delete its data"
+
+
+async def until_finished(client: Client, backup: Backup) -> Backup:
+    """Return the completed backup. Raises ApiError if it fails."""
+    latest = await _follow(client, backup, backups.is_finished)
+    if latest is None:
+        raise ApiError(Reason.NOT_FOUND, f'backup "{backup.metadata.name}" was deleted')
+    if reason := backups.unreadable_reason(latest):
+        raise ApiError(Reason.BAD_REQUEST, reason)
+    return latest
+
+
+async def until_gone(client: Client, backup: Backup) -> None:
+    """Wait for the end of a deletion. Raises ApiError if an attempt has failed."""
+    latest = await _follow(
+        client, backup, lambda item: item.status.message.startswith(_UNDELETABLE)
+    )
+    if latest is not None:
+        message = f'backup "{backup.metadata.name}": {latest.status.message}'
+        raise ApiError(Reason.UNAVAILABLE, f"{message}; the cluster keeps trying")
+
+
+async def _follow(
+    client: Client, backup: Backup, is_done: Callable[[Backup], bool]
+) -> Backup | None:
+    """Return the first version that is done, or None once the backup is gone."""
+    name, shown = backup.metadata.name, ""
+    async with StatusLine(f"backup {name}") as line:
+        while True:
+            try:
+                latest: Backup = await client.get(backups.BACKUPS, name)
+            except ApiError as error:
+                if error.reason is Reason.NOT_FOUND:
+                    return None
+                raise
+            if latest.metadata.uid != backup.metadata.uid:
+                return None
+            if is_done(latest):
+                return latest
+            if (message := latest.status.message) != shown:
+                shown = message
+                line.text(f"backup {name}: {message}")
+                if message.startswith(("waiting", "retrying")):  # A script's log shows these too.
+                    line.echo(message)
+            await asyncio.sleep(POLL_S)

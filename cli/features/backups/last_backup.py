@@ -1,0 +1,71 @@
+"""Record the time of the last backup in an annotation on the kube-system namespace (`NAMESPACE`).
+
+`holdfast backup save` writes the annotation, and `holdfast check` reads it together with the
+statuses of the backups in repositories.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from typing import TYPE_CHECKING, Any
+
+from holdfast.api import times
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.backups import backups
+from holdfast.api.objects.load_balancer_pool import NAMESPACE
+
+if TYPE_CHECKING:
+    from holdfast.api.client import Client
+    from holdfast.api.core.v1 import core_pb2 as core
+
+ANNOTATION = "holdfast.dev/last-backup"
+WRITE_TIMEOUT_S = 2.0
+"""How long to wait for the write. A cluster that accepts no writes can still be backed up."""
+
+
+async def record(client: Client, taken_at: float) -> bool:
+    """Record a backup taken at `taken_at` (Unix seconds). Return False if the write fails."""
+    annotations = {ANNOTATION: times.time_text(int(taken_at))}
+    body = json.dumps({"metadata": {"annotations": annotations}}).encode()
+    try:
+        async with asyncio.timeout(WRITE_TIMEOUT_S):
+            await client.patch("namespaces", NAMESPACE, "", "merge", body)
+    except (ApiError, TimeoutError):
+        return False
+    return True
+
+
+def recorded_time(namespace: core.Namespace) -> float | None:
+    """Return the time of the last recorded backup in Unix seconds, or None if there is none."""
+    try:
+        return float(times.parse_time(namespace.metadata.annotations.get(ANNOTATION, ""))[0])
+    except ValueError:
+        return None
+
+
+async def survey(
+    client: Client, namespace: core.Namespace
+) -> tuple[float | None, tuple[tuple[str, str], ...]]:
+    """Return the time of this cluster's newest backup of either kind, and `BackupFact.problems`."""
+    listed: dict[str, list[Any]] = {}
+    for resource in (backups.REPOSITORIES, backups.SCHEDULES, backups.BACKUPS):
+        try:
+            listed[resource] = (await client.list(resource, stale=True)).objects
+        except ApiError as error:
+            # The control node is too old, or the user may only see the time of `backup save`.
+            if error.reason not in (Reason.NOT_FOUND, Reason.NOT_BUILT, Reason.FORBIDDEN):
+                raise
+            listed[resource] = []
+    good = {item.metadata.name: item for item in listed[backups.BACKUPS] if backups.is_good(item)}
+    problems = []
+    for item in (*listed[backups.REPOSITORIES], *listed[backups.SCHEDULES]):
+        name = f"{item.DESCRIPTOR.name.lower()}/{item.metadata.name}"
+        newest = good.get(getattr(item.status, "lastSuccessfulBackup", ""))
+        if failure := backups.failed_condition(item):
+            problems.append((name, failure.message))
+        elif newest is not None and backups.warnings(newest):
+            problems.append((name, f"in its newest backup, {backups.summary(newest)}"))
+    own = (item for item in good.values() if item.status.cluster == namespace.metadata.uid)
+    taken = (recorded_time(namespace), *map(backups.taken_at, own))
+    return max(filter(None, taken), default=None), tuple(problems)

@@ -1,0 +1,406 @@
+"""`holdfast compose`: run a Docker Compose project on the cluster, with Compose's own flags."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import math
+import os
+import signal
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import click
+
+from holdfast.api import codec
+from holdfast.api.names import subdomain
+from holdfast.cli import session
+from holdfast.cli.commands import apply
+from holdfast.cli.failures import ErrorCollector
+from holdfast.cli.features.compose import (
+    builds,
+    conversion,
+    inventory,
+    loader,
+    names,
+    placement,
+    projects,
+    status,
+)
+from holdfast.cli.features.compose.context import ComposeConversion, ConvertOptions
+from holdfast.cli.features.compose.files import LocalFiles
+from holdfast.cli.features.compose.lifecycle import ProjectClient
+from holdfast.cli.features.compose.projects import ComposeProject
+from holdfast.cli.session import ClusterTarget, WarningPrinter
+from holdfast.cli.waits import parse_duration, parse_timeout
+
+_SIGNALS = (signal.SIGINT, signal.SIGTERM)
+_services = click.argument("services", metavar="[SERVICE...]", nargs=-1)
+
+
+def _node_name(text: str) -> str:
+    if subdomain(text):
+        raise ValueError(f'"{text}" is not the name of a node')
+    return text
+
+
+_bind_nodes = click.option(
+    "--bind-node",
+    "bind_nodes",
+    type=_node_name,
+    metavar="NODE",
+    multiple=True,
+    help="Node that has the files of the bind mounts that are not copied. May be repeated.",
+)
+
+
+@click.group("compose")
+@click.option(
+    "-f",
+    "--file",
+    "files",
+    multiple=True,
+    type=click.Path(allow_dash=True),
+    help="Compose file, or - for standard input. Repeat it to override earlier files.",
+)
+@click.option("-p", "--project-name", default="", help="Project name. Defaults to the directory's.")
+@click.option(
+    "--project-directory",
+    default="",
+    type=click.Path(),
+    help="Base of relative paths. Defaults to the directory of the first file.",
+)
+@click.option(
+    "--env-file",
+    "env_files",
+    multiple=True,
+    type=click.Path(),
+    help="File of variables to read instead of .env. May be repeated.",
+)
+@click.option("--profile", "profiles", multiple=True, help="Profile to enable. May be repeated.")
+@session.options
+def command(**_options: Any) -> None:
+    """Run a Docker Compose project on the cluster.
+
+    The project runs in a namespace of its own name, unless you pass -n.
+    """
+
+
+def _load_options() -> loader.LoadOptions:
+    parent = click.get_current_context().parent
+    assert parent is not None
+    flags = parent.params
+    return loader.LoadOptions(
+        str(Path.cwd()),
+        dict(os.environ),
+        flags["files"],
+        flags["project_name"],
+        flags["project_directory"],
+        flags["env_files"],
+        flags["profiles"],
+    )
+
+
+def _load() -> ComposeProject:
+    return loader.load(_load_options(), LocalFiles(), WarningPrinter().warn)
+
+
+def _identify(services: Sequence[str]) -> tuple[str, ComposeProject | None]:
+    """Return the project's name, and the project unless -p without -f makes its files needless."""
+    options = _load_options()
+    if options.name and not options.files:
+        loader.check_name(options.name)
+        return options.name, None
+    project = _load()
+    project.select(services, with_dependencies=False)  # Rejects unknown services.
+    return project.name, project
+
+
+def _namespace(target: ClusterTarget, project_name: str) -> str:
+    return target.namespace_flag or names.object_name(project_name)
+
+
+def _run(
+    target: ClusterTarget, name: str, work: Callable[[ProjectClient], Awaitable[None]]
+) -> None:
+    namespace = _namespace(target, name)
+    session.run(target, lambda client: work(ProjectClient(client, name, namespace)), apply.MANAGER)
+
+
+@command.command("config")
+@_services
+@click.option(
+    "--format", "output", type=click.Choice(["yaml", "json"]), default="yaml", help="Output format."
+)
+@click.option(
+    "--services", "names_only", is_flag=True, help="Print only the names of the services."
+)
+@click.option("-q", "--quiet", is_flag=True, help="Only check the files.")
+def config(services: tuple[str, ...], output: str, *, names_only: bool, quiet: bool) -> None:
+    """Print the project as it is read: merged, with variables replaced, and in long form."""
+    project = _load()
+    selected = project.select(services)
+    model = projects.escape_dollars(project.subset(selected))
+    if quiet:
+        return
+    if names_only:
+        click.echo("\n".join(selected))
+    elif output == "json":
+        click.echo(json.dumps(model, indent=2))
+    else:
+        click.echo(codec.dump_yaml(model), nl=False)
+
+
+@command.command("convert")
+@_services
+@click.option(
+    "--bind-mounts",
+    type=click.Choice(["copy", "host"]),
+    default="copy",
+    help="Copy small bind mounts into ConfigMaps (the default), or mount the nodes' paths.",
+)
+@_bind_nodes
+@session.flags
+def convert(
+    target: ClusterTarget,
+    services: tuple[str, ...],
+    bind_mounts: str,
+    bind_nodes: Sequence[str] = (),
+) -> None:
+    """Print the project as Kubernetes objects. This needs no cluster, and builds nothing."""
+    project, warn = _load(), WarningPrinter().warn
+    options = ConvertOptions(_namespace(target, project.name), shares_files=bind_mounts == "host")
+    if bind_nodes:
+        groups = placement.find_groups(ComposeConversion(project, options, LocalFiles()))
+        nodes = {name: bind_nodes for group in groups if group.paths for name in group.services}
+        options = replace(options, nodes=nodes)
+    converted = conversion.convert(project, project.select(services), options, LocalFiles())
+    for warning in (*converted.warnings, *conversion.portability_warnings(converted)):
+        warn(warning)
+    trees = [*converted.objects.values()]
+    if not target.namespace_flag:
+        metadata = {"name": options.namespace}
+        trees.insert(0, {"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
+    click.echo("---\n".join(map(codec.dump_yaml, trees)), nl=False)
+
+
+@command.command("up")
+@_services
+@click.option("-d", "--detach", is_flag=True, help="Return once the services have started.")
+@click.option("--wait", is_flag=True, help="Return once the services are healthy or complete.")
+@click.option(
+    "--wait-timeout",
+    "timeout_s",
+    type=parse_timeout,
+    default="5m",
+    metavar="DURATION",
+    help="How long -d and --wait wait, or 0 for no limit. Defaults to 5m.",
+)
+@click.option("--build", is_flag=True, help="Build the images even if the services have one.")
+@click.option("--no-build", is_flag=True, help="Build no images.")
+@click.option(
+    "--builder",
+    type=click.Choice(builds.BUILDERS),
+    help="Program that builds images. Defaults to the first one that is installed.",
+)
+@click.option("--no-deps", is_flag=True, help="Do not start the dependencies of SERVICE.")
+@click.option("--remove-orphans", is_flag=True, help="Remove services that the files do not have.")
+@click.option(
+    "--bind-mounts",
+    type=click.Choice(["auto", "copy", "host"]),
+    default="auto",
+    help="Copy small bind mounts into ConfigMaps, or mount the nodes' paths. The default is host if"
+    " all nodes run on this machine.",
+)
+@_bind_nodes
+@session.flags
+def up(
+    target: ClusterTarget, services: tuple[str, ...], *, detach: bool, no_deps: bool, **flags: Any
+) -> None:
+    """Create or update the services, and follow their logs until Ctrl-C stops them."""
+    from holdfast.cli.features.compose.startup import ProjectStartup, UpOptions
+
+    flags["timeout_s"] = flags["timeout_s"] or None
+    options = UpOptions(**flags)
+    if options.build and options.no_build:
+        raise click.UsageError("--build and --no-build cannot be used together")
+    project, failures = _load(), ErrorCollector()
+    selected = project.select(services, with_dependencies=not no_deps)
+    if not selected:
+        raise click.ClickException(
+            f"{project.source}: no service is defined or has an active profile"
+        )
+
+    async def work(cluster: ProjectClient) -> None:
+        startup = ProjectStartup(cluster, project, selected, options, WarningPrinter().warn)
+        await startup.apply(failures)
+        if failures.count or options.wait:
+            return
+        if detach:
+            await startup.wait_until_started()
+        else:
+            await _attach(cluster, project, services or selected)
+
+    _run(target, project.name, work)
+    failures.exit_if_failed()
+
+
+async def _attach(cluster: ProjectClient, project: ComposeProject, services: Sequence[str]) -> None:
+    """Follow the logs of services until all have finished, or until a signal stops them."""
+    from holdfast.cli.features.compose.logs import ComposeLogOptions, LogPrinter
+
+    shown = [name for name in services if project.services[name].get("attach", True)]
+    printer = LogPrinter(cluster, shown, ComposeLogOptions())
+    may_end = all(
+        conversion.is_job(project, name)
+        or (name in shown and conversion.may_complete(project.services[name]))
+        for name in services
+    )
+    labels = set(map(names.label_value, services))
+    following = asyncio.create_task(printer.follow(WarningPrinter().warn, until_finished=may_end))
+    try:
+        if not await _is_interrupted(asyncio.shield(following)):
+            return
+        click.echo("Gracefully stopping... (press Ctrl+C again to stop all at once)", err=True)
+        workloads = [item for item in await cluster.objects() if item.service in labels]
+        if await _is_interrupted(cluster.stop(workloads)):
+            await cluster.stop(workloads, in_order=False)
+        raise click.Abort
+    finally:
+        following.cancel()
+        await asyncio.gather(following, return_exceptions=True)
+
+
+async def _is_interrupted(work: Awaitable[None]) -> bool:
+    """Await `work`, and return whether SIGINT or SIGTERM cancelled it."""
+    loop, future = asyncio.get_running_loop(), asyncio.ensure_future(work)
+    for number in _SIGNALS:
+        loop.add_signal_handler(number, future.cancel)
+    try:
+        await asyncio.gather(future, return_exceptions=True)
+    finally:
+        for number in _SIGNALS:
+            loop.remove_signal_handler(number)
+    if not future.cancelled():
+        future.result()
+    return future.cancelled()
+
+
+@command.command("down")
+@_services
+@click.option("-v", "--volumes", is_flag=True, help="Also delete the volumes and their data.")
+@click.option("--remove-orphans", is_flag=True, help="Remove services that the files do not have.")
+@session.flags
+def down(
+    target: ClusterTarget, services: tuple[str, ...], *, volumes: bool, remove_orphans: bool
+) -> None:
+    """Stop the services in reverse order of dependency, and delete their objects."""
+    name, project = _identify(services)
+
+    async def work(cluster: ProjectClient) -> None:
+        live = await cluster.objects()
+        deployed = {item.service for item in live if item.service}
+        chosen = set(map(names.label_value, services)) or deployed
+        kept = await cluster.lent_claims() if volumes else set()
+        if project is not None:
+            selected = project.select(services, with_dependencies=False)
+            chosen = set(map(names.label_value, selected))
+            kept |= inventory.spared(live, project, selected)
+            if remove_orphans:
+                chosen |= deployed - set(map(names.label_value, project.services))
+        doomed = inventory.removable(
+            live, chosen, kept=kept, volumes=volumes, whole_project=not services
+        )
+        await cluster.remove(doomed)
+        claims = [item.name for item in live if item.kind == inventory.CLAIM and item not in doomed]
+        if claims and volumes and not services:
+            hint = f"delete one with `holdfast delete pvc NAME -n {cluster.namespace}`"
+            click.echo(f"Warning: these volumes were kept: {', '.join(claims)}; {hint}", err=True)
+        remaining = sorted({item.service for item in live if item.is_workload} - chosen)
+        if not remaining:
+            await cluster.remove_applyset()
+        elif not services:
+            hint = "use --profile or --remove-orphans"
+            click.echo(
+                f"Warning: these services were kept: {', '.join(remaining)}; {hint}", err=True
+            )
+        if not live:
+            click.echo(f"No resources of {name} found in {cluster.namespace} namespace.", err=True)
+
+    _run(target, name, work)
+
+
+@command.command("ps")
+@_services
+@click.option("-a", "--all", "everything", is_flag=True, help="Also show exited containers.")
+@click.option(
+    "--format",
+    "output",
+    type=click.Choice(["table", "json"]),
+    default="table",
+    help="Output format.",
+)
+@click.option("-q", "--quiet", is_flag=True, help="Print only the names of the pods.")
+@session.flags
+def ps(
+    target: ClusterTarget, services: tuple[str, ...], output: str, *, everything: bool, quiet: bool
+) -> None:
+    """List the project's containers."""
+    labels = set(map(names.label_value, services))
+
+    async def work(cluster: ProjectClient) -> None:
+        published = await cluster.labelled("services")
+        rows = [
+            status.row(pod, published, time.time())
+            for pod in await cluster.pods()
+            if (everything or not status.has_finished(pod))
+            and (not labels or status.service_of(pod) in labels)
+        ]
+        if quiet or output == "json":
+            for row in rows:
+                click.echo(row["Name"] if quiet else json.dumps(row))
+        else:
+            click.echo(status.table(rows))
+
+    _run(target, _identify(services)[0], work)
+
+
+@command.command("logs")
+@_services
+@click.option("-f", "--follow", is_flag=True, help="Stream new log lines as they are written.")
+@click.option("--tail", default="all", help="Number of recent lines of each container, or all.")
+@click.option(
+    "--since",
+    type=parse_duration,
+    metavar="DURATION",
+    help="Print only logs newer than a duration, such as 10s, 5m or 2h.",
+)
+@click.option("-t", "--timestamps", is_flag=True, help="Include a timestamp on each line.")
+@click.option("--no-log-prefix", is_flag=True, help="Do not print the service before each line.")
+@click.option("--no-color", is_flag=True, help="Do not color the names of services.")
+@session.flags
+def logs(target: ClusterTarget, services: tuple[str, ...], tail: str, **flags: Any) -> None:
+    """Print the logs of the project's containers."""
+    from holdfast.cli.features.compose.logs import ComposeLogOptions, LogPrinter
+
+    if tail != "all" and not (tail.isdecimal() and len(tail) < 10):
+        raise click.UsageError(f'--tail must be a number of lines or all, not "{tail}"')
+    options = ComposeLogOptions(
+        tail=None if tail == "all" else int(tail),
+        since_s=math.ceil(flags["since"]) if flags["since"] else None,
+        timestamps=flags["timestamps"],
+        prefix=not flags["no_log_prefix"],
+        color=not flags["no_color"],
+    )
+
+    async def work(cluster: ProjectClient) -> None:
+        printer = LogPrinter(cluster, services or None, options)
+        if flags["follow"]:
+            await printer.follow(WarningPrinter().warn, until_finished=False)
+        else:
+            await printer.print_all()
+
+    _run(target, _identify(services)[0], work)

@@ -1,0 +1,114 @@
+"""The inputs and results that all parts of a conversion share.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from holdfast.cli.features.compose import names
+from holdfast.cli.features.compose.errors import invalid
+from holdfast.cli.features.compose.loader import ProjectFiles
+from holdfast.cli.features.compose.projects import ComposeProject
+
+Tree = dict[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class ConvertOptions:
+    """What a conversion needs to know about the cluster."""
+
+    namespace: str
+    shares_files: bool = False
+    """Whether the nodes see this machine's files, so that bind mounts need no copies."""
+    tools_image: str = ""
+    """An image with a static /bin/busybox. Without one, an image's own shell fills its volumes."""
+    images: Mapping[str, str] = field(default_factory=dict)
+    """The built image of each service that has one."""
+    users: Mapping[str, str] = field(default_factory=dict)
+    """The "UID:GID" of each service whose `user` is a name that was looked up in its image."""
+    claim_sizes: Mapping[str, str] = field(default_factory=dict)
+    """The requested storage of each claim that the project already has."""
+    nodes: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """The nodes that have the files of a service, for those that cannot run on any other."""
+    servers: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """The image and command of each Deployment that is always restarted and has not needed it."""
+
+
+@dataclass(slots=True)
+class ComposeConversion:
+    """A conversion in progress, and its result."""
+
+    project: ComposeProject
+    options: ConvertOptions
+    files: ProjectFiles
+    objects: dict[tuple[str, str], Tree] = field(default_factory=dict)
+    """The objects by kind and name."""
+    warnings: list[str] = field(default_factory=list)
+    """One sentence for each key or value that is not honored."""
+    _origins: dict[tuple[str, str], str] = field(default_factory=dict)
+    services: Sequence[str] = ()
+    """The services that become workloads."""
+
+    def warn(self, key: str, reason: str) -> None:
+        """Record that a key, such as "services.db.init", is not honored as written."""
+        if (text := f"{key}: {reason}") not in self.warnings:
+            self.warnings.append(text)
+
+    def labels(self, service: str = "") -> dict[str, str]:
+        """Return the labels of the project, or of one of its services."""
+        labels = {names.PROJECT_LABEL: names.label_value(self.project.name)}
+        return labels | ({names.SERVICE_LABEL: names.label_value(service)} if service else {})
+
+    def add(self, origin: str, kind: str, name: str, body: Tree, service: str = "") -> Tree:
+        """Add and return an object, or return the one that `origin` added before.
+
+        `origin` is the Compose key that needs the object. Raises ApiError if another key has
+        already taken the name.
+        """
+        if (other := self._origins.setdefault((kind, name), origin)) != origin:
+            reason = f'it and {other} both become the {kind} "{name}"; rename one of them'
+            raise invalid(f"{self.project.source}: {origin}", reason)
+        metadata = {
+            "name": name,
+            "namespace": self.options.namespace,
+            "labels": self.labels(service),
+        }
+        header = {"apiVersion": _API_VERSIONS.get(kind, "v1"), "kind": kind, "metadata": metadata}
+        return self.objects.setdefault((kind, name), header | body)
+
+
+@dataclass(slots=True)
+class PodDraft:
+    """The pod of one service, while its parts are filled in."""
+
+    conversion: ComposeConversion
+    name: str
+    """The service's name in the Compose file."""
+    service: Tree
+    replicas: int
+    container: Tree = field(default_factory=dict)
+    spec: Tree = field(default_factory=dict)
+    labels: dict[str, str] = field(default_factory=dict)
+    is_exclusive: bool = False
+    """Whether an old and a new pod must not run together, because of a port or a volume."""
+
+    def warn(self, key: str, reason: str) -> None:
+        """Record that a key of this service is not honored as written."""
+        self.conversion.warn(f"services.{self.name}.{key}", reason)
+
+
+def compact(tree: Tree) -> Tree:
+    """Return a mapping without the entries that are None, false or empty. Zero is kept."""
+    return {key: value for key, value in tree.items() if value or type(value) is int}
+
+
+_API_VERSIONS = {
+    "Deployment": "apps/v1",
+    "Ingress": "networking.k8s.io/v1",
+    "Job": "batch/v1",
+    "NetworkPolicy": "networking.k8s.io/v1",
+}

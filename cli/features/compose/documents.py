@@ -1,0 +1,134 @@
+"""Parse the YAML of a Compose file.
+
+Compose reads YAML differently from Kubernetes: `yes` and `no` are text, a merge key may come last,
+and the tags `!reset` and `!override` remove a value of an earlier file. The limits on size, depth
+and alias expansion are those of manifests.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import base64
+import math
+from dataclasses import dataclass, field
+from typing import Any
+
+import yaml
+
+from holdfast.api import codec
+from holdfast.api.codec import yaml_scalars
+from holdfast.cli.features.compose.errors import invalid, located
+
+DEPTH_MAX = 64
+"""The limit on nesting with aliases expanded, which also ends an alias that contains itself."""
+VALUES_MAX = 200_000
+
+KeyPath = tuple[str, ...]
+
+
+@dataclass(slots=True)
+class ComposeDocument:
+    """One YAML document of a Compose file."""
+
+    tree: dict[str, Any] = field(default_factory=dict)
+    resets: list[KeyPath] = field(default_factory=list)
+    """The keys whose earlier values are discarded before this document is merged."""
+
+
+class _NodeLoader(yaml.CSafeLoader):
+    """Gives text without a tag one of its own, so that an explicit `!!str` can be recognized."""
+
+    DEFAULT_SCALAR_TAG = "tag:yaml.org,2002:plain"  # type: ignore[misc]  # final only in stubs
+
+
+def parse(data: bytes) -> list[ComposeDocument]:
+    """Return the documents of a file. Raises ApiError, with the line, for invalid YAML."""
+    text = codec.decode_text(data)
+    codec.check_yaml_limits(data)
+    try:
+        nodes = list(yaml.compose_all(text, Loader=_NodeLoader))
+    except yaml.MarkedYAMLError as error:
+        line = error.problem_mark.line if error.problem_mark else 0
+        source_line = "".join(text.split("\n")[line : line + 1])
+        reason = " ".join(filter(None, (error.problem, error.context)))
+        if source_line.lstrip(" ").startswith("\t"):
+            reason = "YAML does not allow tabs in the indentation: use spaces"
+        elif "\u00a0" in "".join(text.split("\n")[max(0, line - 1) : line + 1]):
+            reason = "this line or the one before has a no-break space: use ordinary spaces"
+        raise invalid(f"line {line + 1}", reason) from None
+    except yaml.reader.ReaderError as error:
+        raise invalid("", str(error.reason)) from None
+    documents = []
+    for node in nodes:
+        builder = _TreeBuilder()
+        tree = builder.value(node, ())
+        if isinstance(tree, dict):
+            documents.append(ComposeDocument(tree, builder.resets))
+        elif tree is not None:
+            raise invalid(_line(node), "the top level must be a mapping with the key services")
+    if not documents:
+        raise invalid("", "the file is empty")
+    return documents
+
+
+class _TreeBuilder:
+    """Builds plain values from YAML nodes, with a copy for each alias."""
+
+    def __init__(self) -> None:
+        self.resets: list[KeyPath] = []
+        self._count = 0
+
+    def value(self, node: yaml.Node, path: KeyPath) -> Any:
+        self._count += 1
+        if len(path) > DEPTH_MAX or self._count > VALUES_MAX:
+            raise invalid(_line(node), "this value contains itself, or is too deep or too large")
+        if not node.tag.startswith("tag:yaml.org,2002:") and node.tag != "!override":
+            raise invalid(_line(node), f"the tag {node.tag} is not supported here")
+        if isinstance(node, yaml.SequenceNode):
+            return [self.value(item, (*path, "[]")) for item in node.value if item.tag != "!reset"]
+        if isinstance(node, yaml.ScalarNode):
+            return _scalar(node)
+        mapping = {}
+        for key, child in self._entries(node, 0).items():
+            if child.tag in ("!reset", "!override"):
+                self.resets.append((*path, key))
+            if child.tag != "!reset":
+                mapping[key] = self.value(child, (*path, key))
+        return mapping
+
+    def _entries(self, node: yaml.Node, depth: int) -> dict[str, yaml.Node]:
+        """Return the entries of a mapping, including those of its merge keys."""
+        self._count += 1
+        if not isinstance(node, yaml.MappingNode):
+            raise invalid(_line(node), "<< merges only mappings")
+        if depth > DEPTH_MAX or self._count > VALUES_MAX:
+            raise invalid(_line(node), "this mapping merges itself")
+        entries: dict[str, yaml.Node] = {}
+        inherited: dict[str, yaml.Node] = {}
+        for key, child in node.value:
+            if not isinstance(key, yaml.ScalarNode):
+                raise invalid(_line(key), "a key must be text: quote it")
+            if key.tag.endswith(":merge"):
+                for source in child.value if isinstance(child, yaml.SequenceNode) else [child]:
+                    inherited = self._entries(source, depth + 1) | inherited
+            elif key.value in entries:
+                raise invalid(_line(key), f'the key "{key.value}" is set twice')
+            else:
+                entries[key.value] = child
+        return inherited | entries
+
+
+def _scalar(node: yaml.ScalarNode) -> Any:
+    text: str = node.value
+    if node.tag.endswith(":binary"):
+        with located(_line(node)):
+            return base64.b64decode(text).decode()
+    value = text if node.style or node.tag.endswith(":str") else yaml_scalars.resolve(text)
+    if isinstance(value, bool) and text.lower() not in ("true", "false"):
+        return text
+    return text if isinstance(value, float) and not math.isfinite(value) else value
+
+
+def _line(node: yaml.Node) -> str:
+    return f"line {node.start_mark.line + 1}"

@@ -1,0 +1,137 @@
+"""Find, stop and remove the objects of a project.
+
+An object belongs to a project if it has the project's label and no owner. Every request stays in
+the project's namespace, so the role `edit` is enough.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from holdfast.api.errors import ApiError, Reason
+from holdfast.cli.apply.applyset import ID, ApplySet
+from holdfast.cli.features.compose import inventory, names, status
+from holdfast.cli.features.compose.inventory import RESOURCES, ProjectObject
+from holdfast.cli.progress import StatusLine
+
+if TYPE_CHECKING:
+    from holdfast.api.client import Client
+
+POLL_S = 0.25
+STOP_MARGIN_S = 60.0
+"""How long to wait for pods to stop, in addition to their grace period."""
+
+
+@contextlib.contextmanager
+def tolerating(*reasons: Reason) -> Iterator[None]:
+    """Suppress an ApiError that has one of these reasons."""
+    try:
+        yield
+    except ApiError as error:
+        if error.reason not in reasons:
+            raise
+
+
+@dataclass(frozen=True, slots=True)
+class ProjectClient:
+    """A client for the objects of one project."""
+
+    client: Client
+    name: str
+    namespace: str
+
+    @property
+    def applyset(self) -> ApplySet:
+        """Return the ApplySet of the project's objects."""
+        return ApplySet("configmaps", names.object_name("compose", self.name), self.namespace)
+
+    async def labelled(self, resource: str) -> list[Any]:
+        """Return the objects of a resource that have the project's label."""
+        selector = names.project_selector(self.name)
+        return (await self.client.list(resource, self.namespace, labels=selector)).objects
+
+    async def pods(self) -> list[Any]:
+        """Return the project's pods, sorted by service and age."""
+        return sorted(
+            await self.labelled("pods"),
+            key=lambda pod: (status.service_of(pod), pod.metadata.creationTimestamp.seconds),
+        )
+
+    async def objects(self) -> list[ProjectObject]:
+        """Return the objects that the project created."""
+        listings = await asyncio.gather(*map(self.labelled, RESOURCES.values()))
+        return [
+            ProjectObject(kind, message)
+            for kind, messages in zip(RESOURCES, listings, strict=True)
+            for message in messages
+            if not message.metadata.ownerReferences
+        ]
+
+    async def lent_claims(self) -> set[tuple[str, str]]:
+        """Return the kinds and names of the claims that pods outside the project mount."""
+        selector = f"{names.PROJECT_LABEL}!={names.label_value(self.name)}"
+        return {
+            (inventory.CLAIM, volume.volumeSource.persistentVolumeClaim.claimName)
+            for pod in (await self.client.list("pods", self.namespace, labels=selector)).objects
+            for volume in pod.spec.volumes
+        }
+
+    async def remove(self, objects: Sequence[ProjectObject]) -> None:
+        """Delete objects: first the workloads, each after those that depend on it have stopped."""
+        for group in inventory.stop_order(objects):
+            await asyncio.gather(*map(self._delete, group))
+            await self._wait_for_stop(group, "deleted")
+        for item in objects:
+            if not item.is_workload:
+                await self._delete(item)
+                click.echo(f"{item.kind.lower()}/{item.name} deleted")
+
+    async def stop(self, objects: Sequence[ProjectObject], *, in_order: bool = True) -> None:
+        """Scale the Deployments to zero and delete the Jobs.
+
+        With `in_order`, wait for each to stop before those that it depends on are stopped.
+        """
+        for group in inventory.stop_order(objects):
+            for item in group:
+                if item.kind == "Job":
+                    await self._delete(item)
+                    continue
+                with tolerating(Reason.NOT_FOUND):
+                    patch = b'{"spec": {"replicas": 0}}'
+                    resource = RESOURCES[item.kind]
+                    await self.client.patch(resource, item.name, self.namespace, "merge", patch)
+            if in_order:
+                await self._wait_for_stop(group, "stopped")
+
+    async def remove_applyset(self) -> None:
+        """Delete the parent of the project's ApplySet."""
+        parent = self.applyset
+        await self.client.delete_collection(
+            parent.resource, self.namespace, labels=f"{ID}={parent.id}"
+        )
+
+    async def _delete(self, item: ProjectObject) -> None:
+        with tolerating(Reason.NOT_FOUND):
+            uid = item.message.metadata.uid
+            await self.client.delete(RESOURCES[item.kind], item.name, self.namespace, uid=uid)
+
+    async def _wait_for_stop(self, group: Sequence[ProjectObject], verb: str) -> None:
+        services = {item.service for item in group}
+        grace_s = max(
+            item.message.spec.template.spec.terminationGracePeriodSeconds for item in group
+        )
+        listed = ", ".join(sorted(services))
+        try:
+            async with StatusLine(f"stopping {listed}"), asyncio.timeout(grace_s + STOP_MARGIN_S):
+                while services & set(map(status.service_of, await self.pods())):  # noqa: ASYNC110
+                    await asyncio.sleep(POLL_S)
+        except TimeoutError:
+            click.echo(f"Warning: pods of {listed} have not stopped; is their node down?", err=True)
+        for item in group:
+            click.echo(f"{item.kind.lower()}/{item.name} {verb}")

@@ -1,0 +1,353 @@
+"""Read a Compose project: find its files, and resolve variables, overrides, includes and extends.
+
+Files are read through a `ProjectFiles`, so this module decides everything and touches nothing.
+Source: the packages `cli` and `loader` of compose-go 2.16.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple, Protocol
+
+from holdfast.api import codec
+from holdfast.cli.features.compose import documents, merge, projects, schema, variables
+from holdfast.cli.features.compose.documents import ComposeDocument
+from holdfast.cli.features.compose.errors import invalid, located
+from holdfast.cli.features.compose.projects import ComposeProject
+
+FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+OVERRIDE_NAMES = (
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
+)
+STDIN = "-"
+DEPTH_MAX = 16
+"""The limit on a chain of `include` or `extends`."""
+FILES_MAX = 256
+"""The limit on the Compose files that one project reads."""
+SERVICES_MAX = 500
+COPY_BYTES_MAX = 160 << 10
+"""The limit on the files in one ConfigMap or Secret, which must fit its last-applied annotation."""
+_REMOTE = re.compile(r"\w+://|git@|github\.com/")
+
+
+class BoundFile(NamedTuple):
+    """A regular file at or below the source of a bind mount."""
+
+    data: bytes
+    is_executable: bool
+
+
+class ProjectFiles(Protocol):
+    """The file system, as reading and conversion need it. Paths are absolute."""
+
+    def is_file(self, path: str) -> bool:
+        """Return whether something other than a directory exists at `path`."""
+
+    def read(self, path: str) -> bytes:
+        """Return the contents of a file, or of standard input for `STDIN`. Raises ApiError."""
+
+    def snapshot(self, path: str) -> dict[str, BoundFile] | None:
+        """Return the files below `path` by relative path, or the file itself under the key "".
+
+        A missing path has no files. None means that the contents are too large or cannot be copied.
+        """
+
+
+@dataclass(frozen=True, slots=True)
+class LoadOptions:
+    """The command line and the environment that select a project."""
+
+    working_directory: str
+    environment: Mapping[str, str]
+    files: Sequence[str] = ()
+    name: str = ""
+    directory: str = ""
+    env_files: Sequence[str] = ()
+    profiles: Sequence[str] = ()
+
+
+def find_files(options: LoadOptions, files: ProjectFiles) -> list[str]:
+    """Return the Compose files that the options name, or those of the nearest directory, if any."""
+    cwd = options.working_directory
+    separator = options.environment.get("COMPOSE_PATH_SEPARATOR") or ":"
+    named = options.files or options.environment.get("COMPOSE_FILE", "").split(separator)
+    if any(named):
+        return [path if path == STDIN else _absolute(cwd, path) for path in named if path]
+    directory = _absolute(cwd, options.directory)
+    while True:
+        main, override = (
+            [path for name in names if files.is_file(path := posixpath.join(directory, name))]
+            for names in (FILE_NAMES, OVERRIDE_NAMES)
+        )
+        if main:
+            return main[:1] + override[:1]
+        if directory == posixpath.dirname(directory):
+            return []
+        directory = posixpath.dirname(directory)
+
+
+def load(options: LoadOptions, files: ProjectFiles, warn: Callable[[str], None]) -> ComposeProject:
+    """Return the project with all its services. Raises ApiError that names the file and the key."""
+    loader = _Loader(files, warn, options.environment.get("HOME", "/"))
+    cwd = options.working_directory
+    env_names = options.env_files or options.environment.get("COMPOSE_ENV_FILES", "").split(",")
+    env_files = [_absolute(cwd, path) for path in env_names if path]
+
+    def directory_of(paths: Sequence[str]) -> str:
+        if options.directory or not paths or paths[0] == STDIN:
+            return _absolute(cwd, options.directory)
+        return posixpath.dirname(paths[0])
+
+    # The env file can set COMPOSE_FILE, which can in turn change the project directory.
+    first_directory = directory_of(find_files(options, files) if options.files else ())
+    environment = loader.environment(options.environment, first_directory, env_files)
+    paths = find_files(LoadOptions(cwd, environment, options.files, "", options.directory), files)
+    if not paths:
+        raise invalid("", f"there is no compose.yaml in {cwd} or above it; name a file with -f")
+    directory = directory_of(paths)
+    if directory != first_directory and not env_files:
+        environment = loader.environment(environment, directory, ())
+    name = options.name or environment.get("COMPOSE_PROJECT_NAME", "")
+    if name:
+        check_name(name)
+    name = name or loader.declared_name(paths, environment) or posixpath.basename(directory)
+    name = re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-")
+    if not name:
+        raise invalid(paths[0], "the project has no usable name; give it one with -p")
+    environment["COMPOSE_PROJECT_NAME"] = name
+    model = loader.model(paths, _Scope(directory, environment, ()))
+    profiles = options.profiles or environment.get("COMPOSE_PROFILES", "").split(",")
+    source = ", ".join(paths)
+    with located(source):
+        model = projects.normalize(model, name)
+    active = frozenset(profile.strip() for profile in profiles)
+    return ComposeProject(name, directory, source, model, environment, active)
+
+
+def check_name(name: str) -> None:
+    """Raise ApiError unless `name` is a valid project name."""
+    if not re.fullmatch(r"[a-z0-9][a-z0-9_-]*", name):
+        reason = "must start with a letter or digit, and have only a-z, 0-9, - and _"
+        raise invalid("", f'the project name "{name}" {reason}')
+
+
+class _Scope(NamedTuple):
+    """What the files of one project, or of one included project, have in common."""
+
+    directory: str
+    """The base of relative paths."""
+    environment: Mapping[str, str]
+    includers: tuple[str, ...]
+    """The files whose `include` led here."""
+
+
+class _Loader:
+    """Reads the files of one project, each at most once."""
+
+    def __init__(self, files: ProjectFiles, warn: Callable[[str], None], home: str) -> None:
+        self._files = files
+        self._warn = warn
+        self._home = home
+        self._parsed: dict[str, list[ComposeDocument]] = {}
+        self._count = 0
+
+    def environment(
+        self, inherited: Mapping[str, str], directory: str, env_files: Sequence[str]
+    ) -> dict[str, str]:
+        """Return the variables of env files, or of the directory's `.env`, and `inherited`."""
+        default = posixpath.join(directory, ".env")
+        assigned: dict[str, str] = {}
+        for path in env_files or filter(self._files.is_file, [default]):
+            assigned |= self._env_file(path, {**assigned, **inherited})
+        return {**assigned, **inherited}
+
+    def declared_name(self, paths: Sequence[str], environment: Mapping[str, str]) -> str:
+        """Return the last top-level `name` of the files, or ""."""
+        name = ""
+        for path in paths:
+            for document in self._parse(path):
+                with located(f"{path}: name"):
+                    text = str(document.tree.get("name") or "")
+                    name = variables.Interpolator(environment, self._warn).text(text) or name
+        return name
+
+    def model(self, paths: Sequence[str], scope: _Scope) -> dict[str, Any]:
+        """Return the merged files, with the variables of their services resolved."""
+        model: dict[str, Any] = {}
+        for path in paths:
+            for document in self._documents(path, scope):
+                with located(path):
+                    tree = self._with_includes(document.tree, path, scope)
+                    bases: dict[str, ComposeDocument] = {
+                        path: ComposeDocument(tree, document.resets)
+                    }
+                    services = {
+                        name: self._extended(name, path, scope, bases, ())
+                        for name in tree.get("services", {})
+                    }
+                earlier = merge.without(model, document.resets)
+                model = merge.merge(earlier, tree | {"services": services})
+        if len(model["services"]) > SERVICES_MAX:
+            raise invalid(paths[0], f"services: there are more than {SERVICES_MAX}")
+        for name, service in model["services"].items():
+            with located(f"{paths[0]}: services.{name}"):
+                self._resolve_variables(service, scope.environment)
+        return model
+
+    def _parse(self, path: str) -> list[ComposeDocument]:
+        if path not in self._parsed:
+            data = self._files.read(path)
+            with located(path):
+                self._parsed[path] = documents.parse(data)
+        return self._parsed[path]
+
+    def _documents(self, path: str, scope: _Scope) -> list[ComposeDocument]:
+        """Return a file's documents, interpolated, in long form and with absolute paths."""
+        canonical = []
+        for document in self._parse(path):
+            self._count += 1
+            if self._count > FILES_MAX:
+                raise invalid(path, f"the project has more than {FILES_MAX} files")
+            with located(path):
+                tree = variables.Interpolator(scope.environment, self._warn).tree(document.tree)
+                tree = schema.canonical(tree)
+            self._resolve_paths(tree, scope.directory)
+            canonical.append(ComposeDocument(tree, document.resets))
+        return canonical
+
+    def _with_includes(self, tree: dict[str, Any], path: str, scope: _Scope) -> dict[str, Any]:
+        included: dict[str, Any] = {}
+        for entry in tree.pop("include", ()):
+            paths = [self._local(scope.directory, name, "include") for name in entry["path"]]
+            includers = (*scope.includers, path)
+            if not paths or set(paths) & set(includers) or len(includers) > DEPTH_MAX:
+                reason = f"is empty, forms a cycle, or is nested more than {DEPTH_MAX} deep"
+                raise invalid("include", reason)
+            directory = entry.get("project_directory", posixpath.dirname(paths[0]))
+            directory = _absolute(scope.directory, directory)
+            env_files = [_absolute(scope.directory, name) for name in entry.get("env_file", ())]
+            environment = self.environment(scope.environment, directory, env_files)
+            model = self.model(paths, _Scope(directory, environment, includers))
+            sections = {key: model[key] for key in projects.SECTIONS if key in model}
+            included = merge.merge(included, sections)
+        merged: dict[str, Any] = merge.merge(included, tree)
+        return merged
+
+    def _extended(
+        self,
+        name: str,
+        path: str,
+        scope: _Scope,
+        bases: dict[str, ComposeDocument],
+        chain: tuple[tuple[str, str], ...],
+    ) -> dict[str, Any]:
+        """Return a service merged into the one that it extends. `bases` caches files by path."""
+        document = bases[path]
+        service = dict(document.tree["services"][name])
+        extends = service.pop("extends", None)
+        if extends is None:
+            return service
+        key = f"services.{name}.extends"
+        if (path, name) in chain or len(chain) > DEPTH_MAX:
+            raise invalid(key, f"forms a cycle, or a chain of more than {DEPTH_MAX} services")
+        base_path = extends.get("file", path)
+        if base_path not in bases:
+            with located(key):
+                base_scope = scope._replace(directory=posixpath.dirname(base_path))
+                bases[base_path] = self._documents(base_path, base_scope)[0]
+        if extends["service"] not in bases[base_path].tree.get("services", {}):
+            raise invalid(key, f'{base_path} has no service "{extends["service"]}"')
+        base = self._extended(extends["service"], base_path, scope, bases, (*chain, (path, name)))
+        resets = [reset[2:] for reset in document.resets if reset[:2] == ("services", name)]
+        merged: dict[str, Any] = merge.merge(
+            merge.without(base, resets), service, ("services", name)
+        )
+        return merged
+
+    def _resolve_paths(self, tree: dict[str, Any], directory: str) -> None:
+        places = [
+            place for service in tree.get("services", {}).values() for place in _paths(service)
+        ]
+        for section in ("secrets", "configs"):
+            places += [(source, "file") for source in tree.get(section, {}).values()]
+        for volume in tree.get("volumes", {}).values():
+            if volume.get("driver") == "local" and volume.get("driver_opts", {}).get("o") == "bind":
+                places.append((volume["driver_opts"], "device"))
+        for parent, key in places:
+            if parent.get(key) and not _REMOTE.match(parent[key]):
+                parent[key] = self._local(directory, parent[key], key)
+        for service in tree.get("services", {}).values():
+            if "build" in service:
+                # The default must not override the context of an earlier file.
+                service["build"][projects.DEFAULT_CONTEXT] = directory
+            if "label_file" in service:
+                service["label_file"] = [_absolute(directory, p) for p in service["label_file"]]
+
+    def _local(self, directory: str, path: str, key: str) -> str:
+        if _REMOTE.match(path):
+            raise invalid(key, f'"{path}" is not a local file; download it first')
+        if path.startswith("/"):
+            return path
+        return _absolute(directory, f"{self._home}/{path[1:]}" if path.startswith("~") else path)
+
+    def _resolve_variables(self, service: dict[str, Any], environment: Mapping[str, str]) -> None:
+        """Replace `env_file` by its variables, and give variables without a value the shell's."""
+        own = {
+            name: environment.get(name) if value is None else value
+            for name, value in service.get("environment", {}).items()
+        }
+        known = {name: value for name, value in own.items() if value is not None}
+        assigned: dict[str, str] = {}
+        for entry in service.pop("env_file", ()):
+            if entry.get("required", True) or self._files.is_file(entry["path"]):
+                with located("env_file"):
+                    visible = {**assigned, **known, **environment}
+                    is_raw = bool(entry.get("format"))
+                    assigned |= self._env_file(entry["path"], visible, is_raw=is_raw)
+        service["environment"] = assigned | own
+        labels: dict[str, str] = {}
+        for path in service.get("label_file", ()):
+            with located("label_file"):
+                labels |= self._env_file(path, labels)
+        service["labels"] = labels | service.get("labels", {})
+        if "build" in service:
+            service["build"]["args"] = {
+                name: environment[name] if value is None else value
+                for name, value in service["build"].get("args", {}).items()
+                if value is not None or name in environment
+            }
+
+    def _env_file(
+        self, path: str, visible: Mapping[str, str], *, is_raw: bool = False
+    ) -> dict[str, str]:
+        data = self._files.read(path)
+        with located(path):
+            text = codec.decode_text(data)
+            text = text if "\n" in text else text.replace("\r", "\n")
+            if is_raw:
+                return variables.parse_raw_env(text, visible)
+            return variables.parse_dotenv(text, visible, self._warn)
+
+
+def _paths(service: dict[str, Any]) -> list[tuple[dict[str, Any], str]]:
+    """Return the mapping and the key of each place where a service can have a path."""
+    contexts = service.get("build", {}).get("additional_contexts", {})
+    return [
+        (service.get("build", {}), "context"),
+        (service.get("extends", {}), "file"),
+        *((contexts, name) for name in contexts if ":" not in contexts[name]),
+        *((entry, "path") for entry in service.get("env_file", ())),
+        *((mount, "source") for mount in service.get("volumes", ()) if mount["type"] == "bind"),
+    ]
+
+
+def _absolute(directory: str, path: str) -> str:
+    return posixpath.normpath(posixpath.join(directory, path))

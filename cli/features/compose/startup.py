@@ -1,0 +1,329 @@
+"""`compose up`: build the images, convert the project, apply it, and wait until it has started.
+
+The project is converted and checked before anything is built or changed. Nothing is deleted for
+being absent from the files until the apply has succeeded, and claims never are.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import tempfile
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from holdfast.api import codec
+from holdfast.api.bulk import lookups
+from holdfast.api.errors import ApiError, Reason
+from holdfast.cli.apply.runner import ApplyOptions, run_apply
+from holdfast.cli.commands import image
+from holdfast.cli.failures import ErrorCollector
+from holdfast.cli.features.compose import (
+    builds,
+    containers,
+    conversion,
+    inventory,
+    names,
+    status,
+    volumes,
+)
+from holdfast.cli.features.compose.bind_nodes import BindNodes
+from holdfast.cli.features.compose.context import ComposeConversion, ConvertOptions, Tree
+from holdfast.cli.features.compose.errors import invalid
+from holdfast.cli.features.compose.files import LocalFiles
+from holdfast.cli.features.compose.inventory import ProjectObject
+from holdfast.cli.features.compose.lifecycle import POLL_S, ProjectClient, tolerating
+from holdfast.cli.features.compose.projects import ComposeProject
+from holdfast.cli.input.manifests import ObjectManifest
+from holdfast.cli.progress import StatusLine
+
+TOOLS_IMAGE = "localhost/holdfast-demo:1"
+"""The built-in image with a static busybox, which every node has."""
+BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+_LOOKUP_SCRIPT = """
+uid=`$TOOLS awk -F: -v n="$1" '$1 == n || $3 == n {print $3 ":" $4; exit}' /etc/passwd`
+gid=`$TOOLS awk -F: -v n="$2" '$1 == n {print $3; exit}' /etc/group`
+case $1 in *[!0-9]*) ;; *) uid=${uid:-$1:0} ;; esac
+case $2 in "") gid=${uid#*:} ;; *[!0-9]*) ;; *) gid=$2 ;; esac
+echo "${uid%:*}:$gid" >/dev/termination-log
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class UpOptions:
+    """The flags of `compose up`."""
+
+    build: bool
+    no_build: bool
+    builder: str | None
+    bind_mounts: str
+    """One of "auto", "host" and "copy"."""
+    wait: bool
+    timeout_s: float | None
+    remove_orphans: bool
+    bind_nodes: Sequence[str] = ()
+
+
+class ProjectStartup:
+    """One run of `compose up` for the `selected` services."""
+
+    def __init__(
+        self,
+        cluster: ProjectClient,
+        project: ComposeProject,
+        selected: Sequence[str],
+        options: UpOptions,
+        warn: Callable[[str], None],
+    ) -> None:
+        self._cluster = cluster
+        self._client = cluster.client
+        self._project = project
+        self._selected = selected
+        self._options = options
+        self._warn = warn
+        self._nodes: list[Any] = []  # Empty if the user may not list them.
+
+    async def apply(self, failures: ErrorCollector) -> None:
+        """Bring the project's objects up to date. Errors are raised, or counted in `failures`."""
+        cluster, options = self._cluster, self._options
+        with tolerating(Reason.FORBIDDEN):
+            self._nodes = (await self._client.list("nodes")).objects
+        live = await cluster.objects()
+        target = ConvertOptions(cluster.namespace, self._shares_files(), TOOLS_IMAGE)
+        servers = inventory.servers(live, await cluster.pods())
+        target = replace(target, claim_sizes=inventory.claim_sizes(live), servers=servers)
+        draft = self._convert(target)
+        await self._check_ownership(_manifests(draft))
+        self._check_nodes("--bind-node", options.bind_nodes)
+        target = replace(target, images=await self._images(live))
+        await self._create_namespace()
+        target = replace(
+            target, users=await self._users(target), nodes=await self._bind_nodes(draft)
+        )
+        converted = self._convert(target)
+        for warning in converted.warnings:
+            self._warn(warning)
+        await cluster.remove(inventory.replaced(live, [*converted.objects.values()]))
+        apply_options = ApplyOptions(
+            wait=options.wait, timeout_s=options.timeout_s, applyset=cluster.applyset
+        )
+        await run_apply(self._client, _manifests(converted), apply_options, failures)
+        if not failures.count:
+            await self._prune(converted)
+
+    async def wait_until_started(self) -> None:
+        """Wait until the current revision of each service has started a container.
+
+        Raises ApiError if one cannot start, or after the timeout.
+        """
+        pending: dict[str, str] = {}
+        try:
+            async with StatusLine("starting") as progress, asyncio.timeout(self._options.timeout_s):
+                while pending := await self._not_started():
+                    progress.text(f"starting {', '.join(pending)}")
+                    await asyncio.sleep(2 * POLL_S)
+        except TimeoutError:
+            reference = next(iter(pending.values()), "")
+            hint = f"see `holdfast why {reference} -n {self._cluster.namespace}`"
+            raise ApiError(Reason.TIMEOUT, f"{', '.join(pending)} did not start: {hint}") from None
+
+    async def _not_started(self) -> dict[str, str]:
+        """Return the workload of each service that has yet to start."""
+        selected = {names.label_value(name) for name in self._selected}
+        workloads = [
+            ProjectObject(kind, message)
+            for kind in ("Deployment", "Job")
+            for message in await self._cluster.labelled(inventory.RESOURCES[kind])
+            if status.service_of(message) in selected
+        ]
+        replica_sets = await self._cluster.labelled("replicasets.apps")
+        pods = await self._cluster.pods()
+        return {
+            item.service: f"{item.kind.lower()}/{item.name}"
+            for item in workloads
+            if not inventory.has_started(item, replica_sets, pods)
+        }
+
+    def _convert(self, target: ConvertOptions) -> ComposeConversion:
+        return conversion.convert(self._project, self._selected, target, LocalFiles())
+
+    def _shares_files(self) -> bool:
+        """Return whether to mount this machine's paths, which needs all nodes to run on it."""
+        if self._options.bind_mounts != "auto":
+            return self._options.bind_mounts == "host"
+        return self._is_one_machine()
+
+    def _is_one_machine(self) -> bool:
+        return 0 < len(self._nodes) == len(self._local_nodes())
+
+    def _local_nodes(self) -> list[str]:
+        boot_id = BOOT_ID.read_text().strip() if BOOT_ID.exists() else None
+        return sorted(n.metadata.name for n in self._nodes if n.status.nodeInfo.bootID == boot_id)
+
+    def _check_nodes(self, key: str, nodes: Sequence[str]) -> None:
+        """Raise ApiError if it is certain that none of the nodes exists."""
+        if nodes and self._nodes and not any(n.metadata.name in nodes for n in self._nodes):
+            hint = "name the node that has the files with --bind-node"
+            raise invalid(key, f'there is no node "{nodes[0]}"; {hint}')
+
+    async def _bind_nodes(self, draft: ComposeConversion) -> dict[str, Sequence[str]]:
+        """Return the nodes of the services that bind mounts tie to some."""
+        requested, local = self._options.bind_nodes, self._local_nodes()
+        is_one_machine = draft.options.shares_files and self._is_one_machine()
+        chooser = BindNodes(self._cluster, draft, requested, local, is_one_machine)
+        chosen = await chooser.choose()
+        for name in sorted(chosen.keys() & draft.services):
+            key, listed = f"services.{name}.volumes", " or ".join(chosen[name])
+            self._check_nodes(key, chosen[name])
+            if not requested:
+                hint = "if the files are on another node, pass --bind-node"
+                self._warn(f"{key}: a bind mount keeps the service on {listed}; {hint}")
+        return chosen
+
+    async def _check_ownership(self, manifests: Sequence[ObjectManifest]) -> None:
+        existing = await lookups.get_existing(self._client, (item.key for item in manifests))
+        for key, message in existing.items():
+            if message.metadata.labels.get(names.PROJECT_LABEL) != names.label_value(
+                self._project.name
+            ):
+                reason = f'exists in the namespace "{key.namespace}", but not for this project'
+                raise invalid("", f'{key.resource} "{key.name}" {reason}; choose another with -n')
+
+    async def _create_namespace(self) -> None:
+        name = self._cluster.namespace
+        _, message = codec.decode_object(
+            {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
+        )
+        with tolerating(Reason.ALREADY_EXISTS, Reason.FORBIDDEN):
+            await self._client.create("namespaces", message)
+
+    async def _images(self, live: Sequence[ProjectObject]) -> dict[str, str]:
+        """Build and import what is needed, and return the built image of each service."""
+        services, options = self._project.services, self._options
+        deployed = {
+            item.service: item.message.spec.template.spec.containers[0].image
+            for item in live
+            if item.is_workload
+        }
+        images, missing = {}, []
+        for name in (name for name in services if "build" in services[name]):
+            current = deployed.get(names.label_value(name), "")
+            if current.startswith(names.BUILT_IMAGE_PREFIX):
+                images[name] = current
+            is_forced = options.build or services[name].get("pull_policy") == "build"
+            if (
+                name in self._selected
+                and not options.no_build
+                and (is_forced or name not in images)
+            ):
+                missing.append(name)
+        if missing:
+            images |= await self._build(sorted(missing))
+        # A service without a build can name the image that another one builds.
+        by_name = {containers.image_name(self._project, name): images[name] for name in images}
+        return {
+            name: by_name[service["image"]]
+            for name, service in services.items()
+            if service.get("image") in by_name
+        } | images
+
+    async def _build(self, services: Sequence[str]) -> dict[str, str]:
+        builder = builds.find_builder(self._options.builder, services)
+        if not self._nodes:
+            reason = "only an administrator can import images into nodes, and the cluster needs one"
+            hint = "push them to a registry, set image, and pass --no-build"
+            raise invalid("", f"cannot build {', '.join(services)}: {reason}; {hint}")
+        nodes = [node.metadata.name for node in self._nodes]
+        with tempfile.TemporaryDirectory(prefix="holdfast-compose-") as scratch:
+            built = {
+                name: await builds.build_image(
+                    builder, self._project, name, Path(scratch, str(index))
+                )
+                for index, name in enumerate(services)
+            }
+            for name, result in built.items():
+                failed = await image.import_everywhere(
+                    self._client, result.name, result.archive, nodes
+                )
+                if failed == len(nodes):
+                    raise invalid(f"services.{name}.build", "no node has imported the image")
+        return {name: result.name for name, result in built.items()}
+
+    async def _users(self, target: ConvertOptions) -> dict[str, str]:
+        return {
+            name: await self._look_up_user(name, target)
+            for name in self._selected
+            if containers.has_named_user(self._project.services[name])
+        }
+
+    async def _look_up_user(self, name: str, target: ConvertOptions) -> str:
+        """Return a service's `user` as "UID:GID", which a short-lived pod reads from its image."""
+        user, namespace = self._project.services[name]["user"], self._cluster.namespace
+        reference = target.images.get(name) or containers.image_name(self._project, name)
+        _, message = codec.decode_object(_lookup_pod(name, reference, user))
+        pod = await self._client.create("pods", message, namespace)
+        try:
+            async with StatusLine(f"looking up {user}"), asyncio.timeout(self._options.timeout_s):
+                while not status.has_finished(pod) and not status.start_failure(pod):
+                    await asyncio.sleep(POLL_S)
+                    pod = await self._client.get("pods", pod.metadata.name, namespace)
+        except TimeoutError:
+            raise invalid(f"services.{name}.user", "the pod that looks it up did not run") from None
+        finally:
+            await self._client.delete("pods", pod.metadata.name, namespace)
+        ids = "".join(
+            item.state.terminated.message for item in pod.status.containerStatuses
+        ).strip()
+        if not re.fullmatch(r"[0-9]+:[0-9]+", ids):
+            reason = status.start_failure(pod) or f'the image {reference} has no "{user}"'
+            raise invalid(f"services.{name}.user", reason)
+        return ids
+
+    async def _prune(self, converted: ComposeConversion) -> None:
+        live = await self._cluster.objects()
+        known = {names.label_value(name) for name in self._project.services}
+        orphans = {item.service for item in live if item.is_workload} - known
+        services = {names.label_value(name) for name in self._selected}
+        if self._options.remove_orphans:
+            services |= orphans
+        elif orphans:
+            listed = ", ".join(sorted(orphans))
+            self._warn(f"the files no longer have {listed}; remove with --remove-orphans")
+        await self._cluster.remove(inventory.removable(live, services, kept=converted.objects))
+
+
+def _manifests(converted: ComposeConversion) -> list[ObjectManifest]:
+    manifests = []
+    for tree in converted.objects.values():
+        service = tree["metadata"]["labels"].get(names.SERVICE_LABEL)
+        source = f"services.{service}" if service else converted.project.source
+        kind, message = codec.decode_object(tree)
+        manifests.append(ObjectManifest(kind, message, tree, source))
+    return manifests
+
+
+def _lookup_pod(service: str, reference: str, user: str) -> Tree:
+    busybox = f"{volumes.TOOLS_DIRECTORY}/busybox"
+    name, _, group = containers.escape(user).partition(":")
+    container = {
+        "name": "lookup",
+        "image": reference,
+        "imagePullPolicy": "IfNotPresent",
+        "command": [busybox, "sh", "-c", _LOOKUP_SCRIPT, "sh", name, group],
+        "env": [{"name": "TOOLS", "value": busybox}],
+        "volumeMounts": [{"name": "tools", "mountPath": volumes.TOOLS_DIRECTORY}],
+    }
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"generateName": names.object_name(service, "user") + "-"},
+        "spec": {
+            "restartPolicy": "Never",
+            "automountServiceAccountToken": False,
+            "initContainers": [volumes.tools_container(TOOLS_IMAGE)],
+            "containers": [container],
+            "volumes": [{"name": "tools", "emptyDir": {}}],
+        },
+    }

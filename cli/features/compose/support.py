@@ -1,0 +1,99 @@
+"""Name the keys of a project that a conversion does not honor.
+
+The tables list what is honored, so a key that nobody thought of is reported, not dropped. Values
+that cannot be honored are reported by the module that converts their key.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from holdfast.cli.features.compose.context import ComposeConversion
+
+DOCKER_SOCKET = (
+    "cannot be mounted, because it gives root access to the machine and Docker does not know this"
+    " cluster's containers; remove the mount, or leave the service out by giving it a profile"
+)
+
+
+def _keys(names: str) -> dict[str, Any]:
+    return dict.fromkeys(names.split(), True)
+
+
+_FILE_MOUNT = _keys("source target mode uid gid")
+_RESOURCES = _keys("cpus memory")
+# True honors a key with everything below it, and "*" stands for any name.
+_SERVICE: dict[str, Any] = {
+    **_keys("annotations attach cap_add cap_drop command container_name cpu_period cpu_quota"),
+    **_keys("cpu_shares cpus depends_on dns dns_opt dns_search entrypoint environment expose"),
+    **_keys("extra_hosts group_add healthcheck hostname image init ipc label_file labels links"),
+    **_keys("mem_limit mem_reservation network_mode pid platform privileged profiles pull_policy"),
+    **_keys("read_only restart scale security_opt shm_size stdin_open stop_grace_period"),
+    **_keys("stop_signal sysctls tmpfs tty user working_dir"),
+    "build": {
+        **_keys("additional_contexts args context dockerfile dockerfile_inline extra_hosts labels"),
+        **_keys("network no_cache pull shm_size ssh tags target"),
+        "secrets": _keys("source target"),
+    },
+    "configs": _FILE_MOUNT,
+    "secrets": _FILE_MOUNT,
+    "deploy": {
+        **_keys("labels mode replicas"),
+        "placement": {},
+        "resources": {"limits": _RESOURCES, "reservations": _RESOURCES},
+        "restart_policy": _keys("condition max_attempts"),
+        "update_config": _keys("order"),
+    },
+    "networks": {"*": _keys("aliases")},
+    "ports": _keys("app_protocol host_ip mode name protocol published target"),
+    "post_start": _keys("command"),
+    "pre_stop": _keys("command"),
+    "volumes": {
+        **_keys("consistency image read_only source target type"),
+        "bind": _keys("create_host_path propagation"),
+        "tmpfs": _keys("size"),
+        "volume": _keys("nocopy subpath"),
+    },
+}
+_PROJECT: dict[str, Any] = {
+    "name": True,
+    "services": {"*": _SERVICE},
+    "networks": {"*": {**_keys("attachable driver external internal name"), "ipam": {}}},
+    "volumes": {"*": _keys("driver driver_opts external name")},
+    "secrets": {"*": _keys("environment external file name")},
+    "configs": {"*": _keys("content environment external file name")},
+}
+_FIXED_ADDRESS = "pods get their addresses from the cluster, so use service names"
+_REASONS = {
+    "config": _FIXED_ADDRESS,
+    "ipv4_address": _FIXED_ADDRESS,
+    "ipv6_address": _FIXED_ADDRESS,
+    "constraints": "add a nodeSelector to the output of `holdfast compose convert`",
+    "develop": "files are not watched, so run `up --build` after a change",
+    "devices": "pods get devices from a device plugin",
+    "gpus": "pods get devices from a device plugin",
+    "logging": "the node keeps the logs, which `holdfast compose logs` prints",
+    "runtime": "the container runs with the node's default runtime",
+    "ulimits": "containers inherit the limits of the node's runtime",
+    "volumes_from": "mount the same named volume in both services",
+}
+
+
+def report_ignored_keys(conversion: ComposeConversion, model: dict[str, Any]) -> None:
+    """Add a warning for each key of the model that has no effect."""
+    for path in _ignored(model, _PROJECT, ""):
+        reason = _REASONS.get(path.rpartition(".")[2], "the cluster has no equivalent")
+        conversion.warn(path, f"ignored: {reason}")
+
+
+def _ignored(value: Any, honored: dict[str, Any], prefix: str) -> Iterator[str]:
+    for entry in value if isinstance(value, list) else [value or {}]:
+        for key, item in entry.items():
+            below = honored.get(key, honored.get("*"))
+            if isinstance(below, dict):
+                yield from _ignored(item, below, f"{prefix}{key}.")
+            elif below is None and not key.startswith("x-"):
+                yield prefix + key

@@ -1,0 +1,194 @@
+"""Translate the routers of one service into routes, each for one host and path.
+
+Traefik has separate routers for HTTP and HTTPS, and an Ingress serves both, so such pairs merge.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from holdfast.cli.features.compose import short_forms
+from holdfast.cli.features.compose.context import ComposeConversion
+from holdfast.cli.features.compose.traefik import middlewares, proxy, rules
+from holdfast.cli.features.compose.traefik.middlewares import RequestHandling
+from holdfast.cli.features.compose.traefik.proxy import Settings, TraefikProxy
+from holdfast.cli.features.compose.traefik.rules import RuleMatch
+
+DEFAULT_PORT = 80
+_HONORED = re.compile(
+    r"enable|(docker|swarm)\.network|http\.middlewares\..*"
+    r"|http\.routers\.[^.]+\.(rule|entrypoints|middlewares|service|tls|tls\.certresolver)"
+    r"|http\.services\.[^.]+\.loadbalancer\.(server\.(port|scheme)|sticky\.cookie(\.name)?)"
+)
+_VERSION_1 = {
+    "port": "http.services.backend.loadbalancer.server.port",
+    "protocol": "http.services.backend.loadbalancer.server.scheme",
+    "frontend.entrypoints": "http.routers.frontend.entrypoints",
+    "frontend.priority": "http.routers.frontend.priority",
+    "frontend.rule": "http.routers.frontend.rule",
+}
+
+
+class LabelBackend(NamedTuple):
+    """How a service is reached."""
+
+    port: int
+    scheme: str
+    cookie: str
+    """The name of the cookie that keeps a client with one pod, or ""."""
+
+
+class LabelRoute(NamedTuple):
+    """What happens to the requests of a match."""
+
+    backend: LabelBackend
+    handling: RequestHandling
+    issuer: str | None
+    """None without TLS, and "" for a self-signed certificate."""
+
+
+@dataclass(frozen=True, slots=True)
+class RouterReader:
+    """Reads the routers of the service `name`."""
+
+    conversion: ComposeConversion
+    name: str
+    traefik: TraefikProxy
+    defined: Mapping[str, Settings]
+    """The middlewares of all services."""
+
+    def warn(self, reason: str) -> None:
+        """Record that a label is not honored as written."""
+        self.conversion.warn(f"services.{self.name}.labels", reason)
+
+    def read(self, labels: Settings) -> dict[RuleMatch, LabelRoute]:
+        """Return the service's routes. Raises ValueError."""
+        labels = _from_version_1(labels)
+        routers = proxy.sections(labels, "http.routers")
+        if not routers:
+            raise ValueError("it has no HTTP router; publish TCP and UDP ports with ports")
+        candidates: dict[RuleMatch, set[LabelRoute]] = {}
+        for name, router in routers.items():
+            try:
+                variants = set(self._variants(router, labels))
+                for match in rules.parse(router.get("rule", "")) if variants else ():
+                    candidates.setdefault(match, set()).update(variants)
+            except ValueError as error:
+                raise ValueError(f'the router "{name}" cannot be served: {error}') from None
+        if len(candidates) > rules.MATCHES_MAX:
+            raise ValueError(f"its routers have more than {rules.MATCHES_MAX} hosts and paths")
+        routes = {
+            match: route for match in sorted(candidates) if (route := _merge(candidates[match]))
+        }
+        is_ordered = any("priority" in router for router in routers.values())
+        is_ordered |= len({bool(match.host) for match in routes}) > 1
+        if is_ordered and len({route.handling.protection for route in routes.values()}) > 1:
+            raise ValueError("the order of its routers decides which requests are restricted")
+        for key in labels:
+            if not _HONORED.fullmatch(key):
+                self.warn(f"traefik.{key} is ignored")
+        return routes
+
+    def _variants(self, router: Settings, labels: Settings) -> Iterator[LabelRoute]:
+        """Yield a router's route on each of its public entry points."""
+        if router.get("service", "").endswith("@internal"):
+            self.warn(f"the gateway has no {router['service']}")
+            return
+        declared = proxy.sections(self.traefik.settings, "entrypoints")
+        defaults = [name for name in declared if proxy.is_true(declared[name].get("asdefault", ""))]
+        named = (
+            proxy.items(router.get("entrypoints", "").lower()) or defaults or [*declared] or ["web"]
+        )
+        if not any(map(self.traefik.is_public, named)):
+            raise ValueError(f'the gateway is public, and the entry point "{named[0]}" may not be')
+        for name in filter(self.traefik.is_public, named):
+            inherited = proxy.below(declared.get(name, {}), "http")
+            references = f"{inherited.get('middlewares', '')},{router.get('middlewares', '')}"
+            handling = middlewares.translate(proxy.items(references), self.defined, self.warn)
+            if proxy.below(inherited, "redirections"):
+                handling = handling._replace(redirects_to_https=True)
+            if name not in declared and name not in ("web", "http"):
+                inherited["tls"] = "true"
+            issuer = self._issuer({**inherited, **router})
+            yield LabelRoute(self._backend(router, labels), handling, issuer)
+
+    def _issuer(self, router: Settings) -> str | None:
+        tls = proxy.below(router, "tls")
+        if tls.get("options", "default") != "default":
+            raise ValueError("its tls.options may require client certificates")
+        if not (resolver := tls.get("certresolver", "").lower()):
+            return "" if tls or proxy.is_true(router.get("tls", "")) else None
+        acme = proxy.below(self.traefik.settings, f"certificatesresolvers.{resolver}.acme")
+        server = acme.get("caserver", ".api.letsencrypt.org/")
+        uses_dns = any(key.startswith("dnschallenge") for key in acme)
+        is_known = acme or re.fullmatch(r"le|lets-?encrypt.*", resolver)
+        if is_known and not uses_dns and ".api.letsencrypt.org/" in server:
+            return "letsencrypt-staging" if "staging" in server + resolver else "letsencrypt"
+        self.warn(
+            f'the certificate is self-signed: "{resolver}" may not be Let\'s Encrypt over HTTP'
+        )
+        return ""
+
+    def _backend(self, router: Settings, labels: Settings) -> LabelBackend:
+        services = proxy.sections(labels, "http.services")
+        wanted = proxy.local_name(router.get("service", ""))
+        implicit = (self.name.lower(), f"{self.name}-{self.conversion.project.name}".lower())
+        is_known = wanted in (services or implicit) if wanted else len(services) <= 1
+        if not is_known:
+            raise ValueError("it must name one of the services that the same labels define")
+        options = services.get(wanted) or next(iter(services.values()), {})
+        if "loadbalancer.server.url" in options:
+            raise ValueError("its service has a URL instead of a port")
+        port = short_forms.port_range(options.get("loadbalancer.server.port", "0"))[0]
+        is_sticky = proxy.is_true(options.get("loadbalancer.sticky.cookie", ""))
+        return LabelBackend(
+            port or self._lowest_port(),
+            options.get("loadbalancer.server.scheme", "http"),
+            options.get("loadbalancer.sticky.cookie.name", "route" if is_sticky else ""),
+        )
+
+    def _lowest_port(self) -> int:
+        service = self.conversion.project.services[self.name]
+        ports: list[int] = [
+            p["target"] for p in service.get("ports", ()) if p.get("protocol") != "udp"
+        ]
+        exposed = (entry.partition("/") for entry in service.get("expose", ()))
+        ports += [short_forms.port_range(text)[0] for text, _, kind in exposed if kind != "udp"]
+        if not ports:
+            hint = "if the service listens on another one, add it to expose"
+            self.warn(f"requests go to port {DEFAULT_PORT}; {hint}")
+        return min(ports, default=DEFAULT_PORT)
+
+
+def _merge(variants: set[LabelRoute]) -> LabelRoute | None:
+    """Return the one route of a match, or None if its routers only redirect to HTTPS.
+
+    Plain HTTP is served only if it is treated exactly like HTTPS, and is redirected otherwise.
+    """
+    secure = {route for route in variants if route.issuer is not None}
+    plain = {route for route in variants - secure if not route.handling.redirects_to_https}
+    if len(secure or plain) > 1:
+        raise ValueError("two of its routers treat the same host and path differently")
+    if not secure:
+        return plain.pop() if plain else None
+    (route,) = secure
+    redirects = plain != {route._replace(issuer=None)}
+    return route._replace(handling=route.handling._replace(redirects_to_https=redirects))
+
+
+def _from_version_1(labels: Settings) -> Settings:
+    """Return labels with the frontend of Traefik 1 written as a router."""
+    if "frontend.rule" not in labels:
+        return labels
+    renamed = {_VERSION_1.get(key, key): value for key, value in labels.items()}
+    for key in renamed:
+        if "frontend" in key.split(".")[:2] and key != "frontend.passhostheader":
+            raise ValueError(f"traefik.{key} cannot be translated; use the labels of Traefik 3")
+    matchers = (part.partition(":") for part in labels["frontend.rule"].split(";") if part.strip())
+    calls = (f"{name}(`{'`,`'.join(proxy.items(values))}`)" for name, _, values in matchers)
+    return renamed | {_VERSION_1["frontend.rule"]: "&&".join(calls)}

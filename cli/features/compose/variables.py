@@ -1,0 +1,155 @@
+"""Variable interpolation and the syntax of `.env` files, as in compose-go.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import ChainMap
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from holdfast.cli.features.compose.errors import invalid, located
+
+NESTING_MAX = 32
+EXPANDED_BYTES_MAX = 4 << 20
+"""The limit on the text that variables insert into one file."""
+
+_REFERENCE = re.compile(r"\$(?:(\$)|([A-Za-z_]\w*)|\{)", re.ASCII)
+_BRACED = re.compile(r"([A-Za-z_]\w*)(?:(:?)([-+?])(.*))?", re.ASCII | re.DOTALL)
+_BRACES = re.compile(r"[{}]")
+_SKIPPED = re.compile(r"(?:\s+|#[^\n]*)*")
+_ASSIGNMENT = re.compile(r"(?:export[ \t]+)?([\w.\[\]-]+)[ \t\r]*(?:([=:])[ \t]*|\n|\Z)")
+_QUOTED = re.compile(r""""((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'""", re.DOTALL)
+_ESCAPE = re.compile(r"\\(0[0-7]{3}|.)", re.DOTALL)
+_ESCAPES = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)) | {"$": "$$"}
+
+
+class Interpolator:
+    """Replaces `$NAME` and `${NAME...}` in the values of one file."""
+
+    def __init__(self, variables: Mapping[str, str], warn: Callable[[str], None]) -> None:
+        self._variables = variables
+        self._warn = warn
+        self._expanded_bytes = 0
+
+    def tree(self, value: Any, path: str = "") -> Any:
+        """Return a tree with all values interpolated. Raises ApiError that names the key."""
+        if isinstance(value, dict):
+            prefix = f"{path}." if path else ""
+            return {key: self.tree(item, prefix + key) for key, item in value.items()}
+        if isinstance(value, list):
+            return [self.tree(item, f"{path}[{index}]") for index, item in enumerate(value)]
+        if not isinstance(value, str) or "$" not in value:
+            return value
+        with located(path):
+            return self.text(value)
+
+    def text(self, text: str, depth: int = 0) -> str:
+        """Return an interpolated text. Raises ValueError."""
+        if depth > NESTING_MAX:
+            raise ValueError(f"variables are nested more than {NESTING_MAX} deep")
+        parts, offset = [], 0
+        while match := _REFERENCE.search(text, offset):
+            parts.append(text[offset : match.start()])
+            offset = match.end()
+            if match[1] or match[2]:
+                parts.append(match[1] or self._value(match[2]))
+            else:
+                end = _closing_brace(text, offset)
+                parts.append(self._braced(text[offset:end], depth))
+                offset = end + 1
+            self._expanded_bytes += len(parts[-1])
+            if self._expanded_bytes > EXPANDED_BYTES_MAX:
+                raise ValueError(f"variables expand to more than {EXPANDED_BYTES_MAX >> 20} MiB")
+        return "".join(parts) + text[offset:]
+
+    def _value(self, name: str) -> str:
+        if name not in self._variables:
+            self._warn(f'the variable "{name}" is not set, so it is empty')
+        return self._variables.get(name, "")
+
+    def _braced(self, body: str, depth: int) -> str:
+        match = _BRACED.fullmatch(body)
+        if match is None:
+            raise ValueError(f'"${{{body[:40]}}}" is not a variable; write $$ for a dollar sign')
+        name, colon, operator, argument = match.groups()
+        if not operator:
+            return self._value(name)
+        is_set = bool(self._variables.get(name)) if colon else name in self._variables
+        if operator == "+":
+            return self.text(argument, depth + 1) if is_set else ""
+        if is_set:
+            return self._variables[name]
+        argument = self.text(argument, depth + 1)
+        if operator == "?":
+            detail = f": {argument}" if argument else ""
+            raise ValueError(f"the required variable {name} has no value{detail}")
+        return argument
+
+
+def _closing_brace(text: str, offset: int) -> int:
+    depth, last = 1, -1
+    for match in _BRACES.finditer(text, offset):
+        depth += 1 if match[0] == "{" else -1
+        last = match.start() if match[0] == "}" else last
+        if depth == 0:
+            break
+    if last < 0:
+        raise ValueError('"${" has no closing brace; write $$ for a dollar sign')
+    return last
+
+
+def parse_dotenv(
+    text: str, variables: Mapping[str, str], warn: Callable[[str], None]
+) -> dict[str, str]:
+    """Return the assignments of an env file. Raises ApiError with the line.
+
+    Values can refer to `variables` and, with lower precedence, to earlier lines.
+    """
+    assigned: dict[str, str] = {}
+    interpolator = Interpolator(ChainMap(dict(variables), assigned), warn)
+    offset = 0
+    while (skipped := _SKIPPED.match(text, offset)) and (start := skipped.end()) < len(text):
+        try:
+            match = _ASSIGNMENT.match(text, start)
+            if match is None:
+                raise ValueError("expected NAME=VALUE")
+            offset = match.end()
+            if match[2]:
+                assigned[match[1]], offset = _dotenv_value(text, offset, interpolator)
+            elif match[1] in variables:
+                assigned[match[1]] = variables[match[1]]
+        except ValueError as error:
+            line = text.count("\n", 0, start) + 1
+            raise invalid(f"line {line}", str(error)) from None
+    return assigned
+
+
+def parse_raw_env(text: str, variables: Mapping[str, str]) -> dict[str, str]:
+    """Return the assignments of an env file with `format: raw`, which has no quotes or escapes."""
+    assigned = {}
+    for line in text.split("\n"):
+        name, equals, value = line.lstrip().removesuffix("\r").partition("=")
+        if name and not name.startswith("#") and (equals or name in variables):
+            assigned[name] = value if equals else variables[name]
+    return assigned
+
+
+def _dotenv_value(text: str, offset: int, interpolator: Interpolator) -> tuple[str, int]:
+    """Return the value that starts at `offset`, and where it ends."""
+    if not text.startswith(("'", '"'), offset):
+        end = text.find("\n", offset)
+        end = len(text) if end < 0 else end
+        return interpolator.text(text[offset:end].partition(" #")[0].rstrip()), end
+    match = _QUOTED.match(text, offset)
+    if match is None:
+        raise ValueError("the quoted value has no closing quote")
+    if match[1] is None:
+        return match[2].replace("\\'", "'"), match.end()
+    return interpolator.text(_ESCAPE.sub(_unescape, match[1])), match.end()
+
+
+def _unescape(match: re.Match[str]) -> str:
+    return chr(int(match[1], 8)) if len(match[1]) > 1 else _ESCAPES.get(match[1], match[0])

@@ -1,0 +1,1 @@
+"""The commands that manage a federation and read from its members."""

@@ -1,0 +1,1 @@
+"""What the command line knows about the gateway: exposed hosts and access logs."""

@@ -1,0 +1,184 @@
+"""The part of `holdfast expose` that puts a Service behind a host name, with an Ingress."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from holdfast.api import codec
+from holdfast.api.client.events import Write, WriteVerb
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.gateway import gateway
+from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
+from holdfast.api.kinds.columns.ingresses import is_default
+from holdfast.api.objects import load_balancer_pool
+from holdfast.cli import creation
+from holdfast.cli.input.pending_references import PendingObject, correct_warnings
+from holdfast.cli.output import write_results
+
+if TYPE_CHECKING:
+    from holdfast.api.client import Client
+
+HTTP_PORT = 80
+POLLS_MAX = 20
+"""How often the new Ingress is read while its status is empty."""
+POLL_S = 0.1
+
+
+async def expose_host(client: Client, wanted: creation.NewObject, opts: dict[str, Any]) -> None:
+    """Create the Ingress, and in the same transaction the Service unless a fitting one exists."""
+    namespace, name = wanted.message.metadata.namespace, wanted.message.metadata.name
+    existing = await _get_or_none(client, "services", name, namespace)
+    service = wanted if existing is None else wanted._replace(message=existing)
+    port = _backend_port(wanted.message, existing, opts)
+    ingress = creation.from_tree(_ingress(wanted.message, port, opts))
+    if await _needs_built_in_class(client):
+        ingress.message.spec.ingressClassName = gateway.CLASS_NAME
+    new_objects = [service, ingress] if existing is None else [ingress]
+    dry_run, output_format = opts["dry_run"], opts["output"]
+    if dry_run != "client":
+        correct_warnings(
+            client, [PendingObject(new.kind, namespace, new.message) for new in new_objects]
+        )
+        new_objects = await _create_together(client, new_objects, opts)
+    if not output_format.table:
+        reused = [] if existing is None else [service]
+        write_results.show([new[:2] for new in reused + new_objects], output_format)
+        return
+    verb = "created" if existing is None else "unchanged"
+    click.echo(write_results.format_line(service.kind, name, verb, dry_run))
+    click.echo(write_results.format_line(ingress.kind, name, "created", dry_run))
+    if dry_run == "none":
+        click.echo(await _directions(client, namespace, name, opts))
+
+
+async def _get_or_none(client: Client, resource: str, name: str, namespace: str) -> Any:
+    try:
+        return await client.get(resource, name, namespace)
+    except ApiError as error:
+        if error.reason is not Reason.NOT_FOUND:
+            raise
+        return None
+
+
+def _backend_port(wanted: Any, existing: Any, opts: dict[str, Any]) -> int:
+    """Return the Service's port for the Ingress. Raises ApiError if the Service does not fit."""
+    wanted_ports = [port for port in wanted.spec.ports if port.protocol == "TCP"]
+    if not wanted_ports:
+        raise ApiError(Reason.BAD_REQUEST, "--host needs a TCP port: give --port")
+    if existing is None:
+        return _http_port(wanted_ports)
+    ports = [port for port in existing.spec.ports if port.protocol == "TCP"]
+    if opts["port"]:
+        ports = [port for port in ports if any(port.port == new.port for new in wanted_ports)]
+    if opts["target_port"]:
+        target = codec.to_json(wanted_ports[0])["targetPort"]
+        ports = [port for port in ports if codec.to_json(port).get("targetPort") == target]
+    differences = {
+        "selects other pods": dict(existing.spec.selector) != dict(wanted.spec.selector),
+        "has other ports": not ports,
+        "has another type": wanted.spec.type not in ("ClusterIP", existing.spec.type),
+        "has another cluster IP": wanted.spec.clusterIP not in ("", existing.spec.clusterIP),
+        "has another session affinity": (
+            wanted.spec.sessionAffinity not in ("", existing.spec.sessionAffinity)
+        ),
+    }
+    for difference, applies in differences.items():
+        if applies:
+            message = f'the Service "{existing.metadata.name}" exists and {difference}: give --name'
+            raise ApiError(Reason.ALREADY_EXISTS, message)
+    return _http_port(ports)
+
+
+def _http_port(ports: list[Any]) -> int:
+    """Return the only port, or else the one that is named "http" or has the number 80."""
+    likely = ports
+    if len(ports) > 1:
+        likely = [port for port in ports if port.name == "http" or port.port == HTTP_PORT]
+    if len(likely) != 1:
+        numbers = ", ".join(str(port.port) for port in ports)
+        raise ApiError(Reason.BAD_REQUEST, f"--host needs one of the ports {numbers}: give --port")
+    return int(likely[0].port)
+
+
+def _ingress(service: Any, port: int, opts: dict[str, Any]) -> dict[str, Any]:
+    """Return the JSON of the Ingress, which has the Service's name and labels."""
+    name, host = service.metadata.name, opts["host"]
+    metadata = {
+        "name": name,
+        "namespace": service.metadata.namespace,
+        "labels": dict(service.metadata.labels),
+    }
+    backend = {"service": {"name": name, "port": {"number": port}}}
+    path = {"path": opts["path"] or "/", "pathType": "Prefix", "backend": backend}
+    spec: dict[str, Any] = {"rules": [{"host": host, "http": {"paths": [path]}}]}
+    if opts["issuer"]:
+        metadata["annotations"] = {gateway.ISSUER_ANNOTATION: opts["issuer"]}
+        spec["tls"] = [{"hosts": [host], "secretName": f"{name}-tls"}]
+    return {
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "Ingress",
+        "metadata": metadata,
+        "spec": spec,
+    }
+
+
+async def _needs_built_in_class(client: Client) -> bool:
+    """Return whether the gateway's class exists and none is the default, if the user may know."""
+    try:
+        classes = (await client.list(INGRESS_CLASSES)).objects
+    except ApiError as error:
+        if error.reason is not Reason.FORBIDDEN:
+            raise
+        return False
+    exists = any(item.metadata.name == gateway.CLASS_NAME for item in classes)
+    return exists and not any(map(is_default, classes))
+
+
+async def _create_together(
+    client: Client, new_objects: list[creation.NewObject], opts: dict[str, Any]
+) -> list[creation.NewObject]:
+    """Create all objects or none, and return them as stored. Raises ApiError."""
+    writes = [Write(WriteVerb.CREATE, new.kind.resource, new.message) for new in new_objects]
+    if opts["dry_run"] == "server":
+        stored = [
+            await client.create(write.resource, write.message, dry_run=True) for write in writes
+        ]
+    else:
+        for outcome in await client.batch(writes, atomic=True):
+            if outcome.error is not None:
+                raise outcome.error
+        metadata = new_objects[0].message.metadata
+        stored = [
+            await client.get(write.resource, metadata.name, metadata.namespace) for write in writes
+        ]
+    return [new._replace(message=message) for new, message in zip(new_objects, stored, strict=True)]
+
+
+async def _directions(client: Client, namespace: str, name: str, opts: dict[str, Any]) -> str:
+    """Wait briefly for the Ingress's status, and return how to reach it or to get an address."""
+    for _ in range(POLLS_MAX):
+        ingress = await client.get(INGRESSES, name, namespace)
+        if entries := ingress.status.loadBalancer.ingress:
+            break
+        await asyncio.sleep(POLL_S)
+    # An error on port 443 alone is the certificate, which is still being issued.
+    errors = (port.error for entry in entries for port in entry.ports if port.port == HTTP_PORT)
+    if error := next(filter(None, errors), ""):
+        command = f"holdfast why ingress/{name} -n {namespace}"
+        return f"The Ingress is not served ({error.rpartition('/')[2]}). See: {command}"
+    url = f"{'https' if opts['issuer'] else 'http'}://{opts['host']}{opts['path'] or '/'}"
+    if addresses := [entry.ip or entry.hostname for entry in entries if entry.ip or entry.hostname]:
+        return f"To reach {url}, point {opts['host']} at {', '.join(addresses)} in DNS."
+    watch = f"holdfast get ingress {name} -n {namespace}"
+    if ingress.spec.ingressClassName != gateway.CLASS_NAME:
+        return f"{url} has no address yet. An ingress controller must provide one. See: {watch}"
+    host_ports = f"{gateway.SETTINGS_NAMESPACE} {gateway.HOST_PORTS_ANNOTATION}=80,443"
+    return (
+        f"{url} has no address yet. An administrator can provide one in either way:\n"
+        f"  {load_balancer_pool.SET_POOL_COMMAND}\n"
+        f"  holdfast annotate namespace {host_ports}\n"
+        f"The address then appears in: {watch}"
+    )

@@ -1,0 +1,169 @@
+"""`holdfast volume`: list the built-in volumes, and move them between nodes."""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from holdfast.api.features.volumes import moves
+from holdfast.api.objects.storage import claims
+from holdfast.cli import completers, session
+from holdfast.cli.progress import StatusLine
+from holdfast.cli.session import ClusterTarget
+from holdfast.cli.waits import parse_duration
+
+if TYPE_CHECKING:
+    from holdfast.api.client import Client
+    from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove, VolumeMoveSpec
+
+_SECONDS_MAX = 2**31 - 1
+
+
+@click.group("volume")
+def command() -> None:
+    """List the volumes of the built-in storage class, and move them between nodes."""
+
+
+@command.command("list")
+@session.flags
+def list_volumes(target: ClusterTarget) -> None:
+    """List the built-in volumes, and whether their size is enforced.
+
+    With -n, it lists only those of that namespace's claims.
+    """
+    from holdfast.api.kinds.columns.storage import node_of
+    from holdfast.api.objects.storage import matching, size_limits
+
+    async def work(client: Client) -> None:
+        rows = sorted(
+            (
+                volume.spec.claimRef.namespace or "<none>",
+                volume.spec.claimRef.name or "<none>",
+                node_of(volume),
+                volume.spec.capacity.get(matching.STORAGE).string,
+                size_limits.explanation(volume),
+            )
+            for volume in filter(claims.is_builtin, (await client.list(claims.VOLUMES)).objects)
+            if target.namespace_flag in (None, volume.spec.claimRef.namespace)
+        )
+        if not rows:
+            click.echo("No built-in volumes found.", err=True)
+            return
+        table = [("NAMESPACE", "CLAIM", "NODE", "SIZE", "LIMIT"), *rows]
+        widths = [max(map(len, column)) for column in zip(*table, strict=True)]
+        for row in table:
+            click.echo("   ".join(map(str.ljust, row, widths)).rstrip())
+
+    session.run(target, work)
+
+
+@command.command("move")
+@click.argument("claim", shell_complete=completers.names_of(claims.CLAIMS))
+@session.flags
+@click.option(
+    "--to",
+    default="",
+    metavar="NODE",
+    shell_complete=completers.names_of("nodes"),
+    help="The node to move to. By default, the scheduler's rules choose one.",
+)
+@click.option(
+    "--force", is_flag=True, help="Also evict pods that have no controller. They are not recreated."
+)
+@click.option(
+    "--downtime-limit",
+    type=parse_duration,
+    metavar="DURATION",
+    default="10m",
+    show_default=True,
+    help="Give up, and start the pods where they were, this long after their eviction.",
+)
+@click.option(
+    "--deadline",
+    type=parse_duration,
+    metavar="DURATION",
+    default="24h",
+    show_default=True,
+    help="Give up if the pods could not be evicted within this time.",
+)
+@click.option("--wait/--no-wait", default=True, help="Show the progress, or return at once.")
+def move_claim(target: ClusterTarget, claim: str, **opts: Any) -> None:
+    """Move the data of CLAIM to another node, with the other built-in claims of its pods.
+
+    The data is copied while the pods run. They are then evicted, within their disruption budgets,
+    and replaced on the other node once the last changes are there. The command creates a
+    VolumeMove, which continues if you interrupt it.
+    """
+    from holdfast.api.features.volumes import volume_moves
+    from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMoveSpec
+
+    prefix, _, name = claim.rpartition("/")
+    if prefix not in ("", "pvc", "persistentvolumeclaim", claims.CLAIMS):
+        raise click.UsageError(f'"{claim}" is not the name of a claim')
+    try:
+        spec = VolumeMoveSpec(
+            claimName=name,
+            targetNode=opts["to"] or None,
+            force=opts["force"] or None,
+            activeDeadlineSeconds=math.ceil(min(opts["deadline"], _SECONDS_MAX)),
+            downtimeLimitSeconds=math.ceil(min(opts["downtime_limit"], _SECONDS_MAX)),
+        )
+    except ValueError:
+        raise click.UsageError("a name is not valid UTF-8, or a duration is out of range") from None
+
+    async def work(client: Client) -> None:
+        await client.get(claims.CLAIMS, name, target.namespace)
+        if opts["wait"]:
+            await move_and_report(client, target.namespace, spec)
+        else:
+            _print_created(await volume_moves.start(client, target.namespace, spec))
+
+    session.run(target, work)
+
+
+@command.command("cancel")
+@click.argument("name", shell_complete=completers.names_of(moves.RESOURCE))
+@session.flags
+def cancel(target: ClusterTarget, name: str) -> None:
+    """Cancel the VolumeMove NAME. The data stays where it was, and so do the pods."""
+
+    async def work(client: Client) -> None:
+        short_name, patch = name.rpartition("/")[2], b'{"spec": {"cancel": true}}'
+        move = await client.patch(moves.RESOURCE, short_name, target.namespace, "merge", patch)
+        result = "had already finished" if moves.is_finished(move) else "cancelled"
+        click.echo(f"volumemove.holdfast.dev/{short_name} {result}")
+
+    session.run(target, work)
+
+
+def _print_created(move: VolumeMove) -> None:
+    click.echo(f"volumemove.holdfast.dev/{move.metadata.name} created")
+
+
+async def move_and_report(client: Client, namespace: str, spec: VolumeMoveSpec) -> VolumeMove:
+    """Create a move, print its progress and return it. Raises ApiError unless it succeeds."""
+    from holdfast.api.features.volumes import volume_moves
+
+    created = await volume_moves.start(client, namespace, spec)
+    _print_created(created)
+    printed = (str(moves.MovePhase.PENDING), "")
+    async with StatusLine("waiting for the move to start") as progress:
+
+        def show(move: VolumeMove) -> None:
+            nonlocal printed
+            status = move.status
+            if moves.is_finished(move):
+                progress.text("cleaning up")
+            elif status.message:
+                progress.text(status.message)
+                if (current := (status.phase, moves.waiting_message(move))) != printed:
+                    printed = current
+                    progress.echo(status.message)
+
+        move = await volume_moves.follow(client, created, show)
+    click.echo(move.status.message)
+    if blocked := moves.waiting_message(move):
+        session.WarningPrinter().warn(f"the move is still {blocked}")
+    return move

@@ -1,6 +1,0 @@
-"""The Ingress controller: translates the Ingresses of the gateway's classes into routing items.
-
-Each Ingress has items of its own, so a change costs the same however many others there are.
-`queries` answers questions about Ingresses without a running controller. Annotations and the
-ownership of hosts are in `api.objects.ingress`, because admission needs them too.
-"""

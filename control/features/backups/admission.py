@@ -1,0 +1,185 @@
+"""Ties BackupRepositories, BackupSchedules and Backups to the permissions of their writers.
+
+A backup copies Secrets and files, and runs commands in pods. Its creator must therefore be allowed
+to do both in its namespaces. A schedule creates its Backups as the user who last changed its spec,
+so the check is repeated for each. A repository decides where control nodes and agents write, so it
+needs these permissions in all namespaces.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from holdfast.api.errors import ApiError, Cause, Reason
+from holdfast.api.features.backups import backups
+from holdfast.api.features.backups.backups import BackupPhase
+from holdfast.api.identity import ADMINS, Identity
+from holdfast.api.objects import conditions
+from holdfast.api.objects.field_errors import FieldErrors
+from holdfast.control.access.authorization import decide
+from holdfast.control.features.backups.standby import admission as standby
+from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.registry.strategies.generic import Strategy
+from holdfast.control.store import formats
+from holdfast.control.store.commands import StoreWrite
+
+
+class _BackupKindStrategy(Strategy):
+    """What the three kinds have in common."""
+
+    checks_permissions = True
+
+    def validate_status(self, _new: Any, _old: Any, context: RequestContext) -> list[Cause]:
+        errors = FieldErrors()
+        if ADMINS not in context.caller.groups:  # Its members can impersonate anyone anyway.
+            errors.forbidden("status", "only Holdfast writes it")
+        return errors
+
+
+class BackupRepositoryStrategy(_BackupKindStrategy):
+    """Lets only those write a repository's spec who could back up the whole cluster."""
+
+    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+        if old is None or new.spec != old.spec:
+            _admit(backups.REPOSITORIES, new.metadata.name, (), context)
+
+
+class BackupScheduleStrategy(_BackupKindStrategy):
+    """Records who last changed a schedule's spec."""
+
+    def allocate(self, new: Any, old: Any, context: RequestContext) -> list[StoreWrite]:
+        if old is None or new.spec != old.spec:
+            _record_creator(new.status, context.caller)
+        return []
+
+    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+        if old is not None and new.spec == old.spec:
+            return
+        _admit(backups.SCHEDULES, new.metadata.name, new.spec.template.namespaces, context)
+        if old is not None:  # The new retention also applies to the existing backups.
+            _admit(backups.SCHEDULES, new.metadata.name, old.spec.template.namespaces, context)
+        _admit_history(new.metadata.name, context)
+
+
+class BackupStrategy(_BackupKindStrategy):
+    """Records who creates a Backup, and keeps it until its data has been deleted."""
+
+    def before_create(self, new: Any, context: RequestContext) -> None:
+        if backups.FINALIZER not in new.metadata.finalizers:
+            new.metadata.finalizers.append(backups.FINALIZER)
+        if context.caller.is_controller and new.status.id:
+            return  # The backup was found in its repository.
+        super().before_create(new, context)
+        status = new.status
+        status.phase = BackupPhase.PENDING
+        conditions.set_condition(
+            status.conditions, backups.RECONCILING, "True", context.now, BackupPhase.PENDING
+        )
+        _record_creator(status, context.caller)
+
+    def before_update(self, new: Any, old: Any) -> None:
+        super().before_update(new, old)
+        if not backups.is_deleted(old) and backups.FINALIZER not in new.metadata.finalizers:
+            new.metadata.finalizers.append(backups.FINALIZER)  # A replaced manifest lacks it.
+
+    def check_delete(self, old: Any, context: RequestContext) -> None:
+        """Keep data from `delete backups --all`, which may be meant for another tool's Backups."""
+        name = old.metadata.name
+        repository = context.view.get(backups.REPOSITORIES, "", old.spec.repository)
+        loses_data = (
+            old.status.phase == BackupPhase.COMPLETED
+            and not backups.is_deleted(old)
+            and repository is not None
+            and not repository.message.spec.readOnly
+        )
+        is_confirmed = old.metadata.annotations.get(backups.DELETE_DATA) == "true"
+        if loses_data and not is_confirmed and not context.caller.is_controller:
+            message = (
+                f'deleting backup "{name}" also deletes its data in the repository: run `holdfast'
+                f" backup delete {name}`, or first set the annotation {backups.DELETE_DATA}=true"
+            )
+            raise ApiError(Reason.FORBIDDEN, message, backups.BACKUPS, name)
+
+    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+        _admit_owners(new, old, context)
+        if old is not None:
+            return
+        _admit(backups.BACKUPS, new.metadata.name, new.spec.namespaces, context)
+        if not new.spec.schedule:
+            return
+        # A new backup makes the schedule's older ones expire.
+        caller, name = context.caller, new.spec.schedule
+        entry = context.view.get(backups.SCHEDULES, "", name)
+        if entry is None or entry.message.status.creator.username != caller.name:
+            decision = decide(caller, "update", backups.SCHEDULES, name=name, view=context.view)
+            if not decision.allowed:
+                message = f"spec.schedule needs the permission to change it: {decision.reason}"
+                raise ApiError(Reason.FORBIDDEN, message, backups.BACKUPS, new.metadata.name)
+
+
+def _admit_history(schedule: str, context: RequestContext) -> None:
+    """Raise ApiError unless the caller could have made the backups that the schedule can expire.
+
+    They may come from an earlier schedule of the same name, with other namespaces.
+    """
+    entries = context.view.by_index(backups.BACKUPS, backups.BY_SCHEDULE, schedule)
+    examples = {tuple(entry.message.spec.namespaces): entry.key.name for entry in entries}
+    for namespaces, name in examples.items():
+        try:
+            _admit(backups.SCHEDULES, schedule, namespaces, context)
+        except ApiError as error:
+            message = f'a schedule of this name could expire the backup "{name}": {error.message}'
+            raise ApiError(Reason.FORBIDDEN, message, backups.SCHEDULES, schedule) from None
+
+
+def _admit_owners(new: Any, old: Any, context: RequestContext) -> None:
+    """Raise ApiError if the caller may not delete a Backup, but has the garbage collector do so."""
+    owners, name = new.metadata.ownerReferences, new.metadata.name
+    if old is None or not owners or owners == old.metadata.ownerReferences:
+        return
+    decision = decide(context.caller, "delete", backups.BACKUPS, name=name, view=context.view)
+    if not decision.allowed:
+        message = f"metadata.ownerReferences needs the permission to delete it: {decision.reason}"
+        raise ApiError(Reason.FORBIDDEN, message, backups.BACKUPS, name)
+
+
+def _admit(resource: str, name: str, namespaces: Sequence[str], context: RequestContext) -> None:
+    """Raise ApiError unless the caller may back up the namespaces. None means all of them."""
+    if formats.in_view(context.view) < formats.DATA_PROTECTION:
+        message = f"scheduled backups are unavailable {formats.until(formats.DATA_PROTECTION)}"
+        raise ApiError(Reason.FORBIDDEN, message, resource, name)
+    caller, view = context.caller, context.view
+    for namespace in namespaces or ("",):
+        for decision in (
+            decide(caller, "list", "secrets", namespace=namespace, view=view),
+            decide(caller, "create", "pods", namespace=namespace, subresource="exec", view=view),
+        ):
+            if not decision.allowed:
+                message = "backups need the permissions to list Secrets and to exec in pods"
+                raise ApiError(Reason.FORBIDDEN, f"{message}: {decision.reason}", resource, name)
+
+
+def _record_creator(status: Any, caller: Identity) -> None:
+    status.ClearField("creator")
+    status.creator.username = caller.name
+    if caller.uid:
+        status.creator.uid = caller.uid
+    status.creator.groups.extend(caller.groups)
+    for key, values in caller.extra:
+        status.creator.extra.get_or_create(key).items.extend(values)
+
+
+STRATEGIES = {
+    backups.REPOSITORIES: BackupRepositoryStrategy(),
+    backups.SCHEDULES: BackupScheduleStrategy(),
+    backups.BACKUPS: BackupStrategy(),
+}
+
+
+def register(strategies: dict[str, Strategy]) -> None:
+    """Add the strategies of this feature's kinds."""
+    strategies.update(STRATEGIES)
+    strategies.update(standby.STRATEGIES)

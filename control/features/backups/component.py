@@ -1,0 +1,104 @@
+"""The leader's component for backups. It loads and watches nothing else until they are used."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+from holdfast.api.features.backups import backups, standbys
+
+if TYPE_CHECKING:
+    from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRepository, BackupSchedule
+    from holdfast.api.client import Endpoint
+    from holdfast.api.standbys.v1.standbys_pb2 import Standby
+    from holdfast.control.cache import Cache
+    from holdfast.control.features.backups.cluster_file import ClusterFile
+    from holdfast.control.recorder import EventRecorder
+    from holdfast.control.registry import Registry
+    from holdfast.control.sessions.volume_tasks import VolumeAgents
+
+_RESOURCES = (backups.REPOSITORIES, backups.SCHEDULES, backups.BACKUPS, standbys.RESOURCE)
+
+
+class BackupInventory(NamedTuple):
+    """The objects that /metrics reports. It is replaced as a whole, for the scraping thread."""
+
+    repositories: Sequence[BackupRepository] = ()
+    schedules: Sequence[BackupSchedule] = ()
+    newest: Sequence[Backup] = ()
+    """The newest good backup of each schedule that has one."""
+    standbys: Sequence[Standby] = ()
+
+
+@dataclass
+class BackupComponent:
+    """Takes, lists and expires backups. Create it once, when the control node starts."""
+
+    cache: Cache
+    registry: Registry
+    agents: VolumeAgents
+    cluster_file: ClusterFile
+    work_dir: Path
+    """restic's working directory."""
+    clock: Callable[[], float]
+    """Returns Unix seconds."""
+    endpoint: Callable[[], Endpoint]
+    """Returns the way to this cluster's API with all permissions, for standbys."""
+    inventory: BackupInventory = field(default=BackupInventory(), init=False)
+
+    def __post_init__(self) -> None:
+        """Remove the credentials that a killed control node has left on the disk."""
+        if self.work_dir.exists():
+            from holdfast.api.features.backups.restic import process
+
+            process.remove_leftovers(self.work_dir)
+
+    async def run(self, term: int, recorder: EventRecorder) -> None:
+        """Run for one leader term, until cancelled."""
+        if not any(map(self.cache.count, _RESOURCES)):
+            created = asyncio.Event()
+            with contextlib.ExitStack() as subscriptions:
+                for resource in _RESOURCES:
+                    subscriptions.callback(self.cache.subscribe(resource, lambda _: created.set()))
+                await created.wait()
+
+        from holdfast.control.features.backups.dispatcher import BackupDispatcher
+        from holdfast.control.features.backups.term import BackupTerm
+
+        shared = BackupTerm(
+            number=term,
+            cache=self.cache,
+            registry=self.registry,
+            recorder=recorder,
+            agents=self.agents,
+            cluster_file=self.cluster_file,
+            work_dir=self.work_dir,
+            clock=self.clock,
+        )
+        with contextlib.ExitStack() as subscriptions:
+            for resource in (backups.REPOSITORIES, backups.SCHEDULES, standbys.RESOURCE):
+                subscriptions.callback(self.cache.subscribe(resource, self._take_inventory))
+            self._take_inventory()
+            subscriptions.callback(self.cache.subscribe(standbys.RESOURCE, shared.notify))
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(BackupDispatcher(shared).run())
+                while not self.cache.count(standbys.RESOURCE):
+                    await shared.next_change.wait()
+                from holdfast.control.features.backups.standby.worker import run_standbys
+
+                await run_standbys(shared, self.endpoint)
+
+    def _take_inventory(self, _updates: object = None) -> None:
+        cache = self.cache
+        schedules = [entry.message for entry in cache.list(backups.SCHEDULES)]
+        newest = (cache.get(backups.BACKUPS, "", s.status.lastSuccessfulBackup) for s in schedules)
+        self.inventory = BackupInventory(
+            [entry.message for entry in cache.list(backups.REPOSITORIES)],
+            schedules,
+            [entry.message for entry in newest if entry is not None],
+            [entry.message for entry in cache.list(standbys.RESOURCE)],
+        )

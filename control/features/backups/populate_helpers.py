@@ -1,0 +1,86 @@
+"""Builds the helper claim and the helper pod through which a backup reaches a volume.
+
+A volume that is not a built-in directory can only be written where a pod has it mounted. As with
+Kubernetes' volume populators, a helper claim gets the volume and a helper pod mounts it. Both are
+in kube-system, so they use no quota of the claim's namespace, and its users cannot change them.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.features.backups import restores
+from holdfast.api.kinds.columns.storage import class_of
+from holdfast.api.objects.storage import claims
+from holdfast.control.controllers.reconcile import ReconcileKey
+
+NAMESPACE, PREFIX = restores.HELPER_NAMESPACE, restores.HELPER_PREFIX
+TARGET = "holdfast.dev/restores-claim"
+"""The annotation of a helper: the claim that it works for, as NAMESPACE/NAME."""
+VOLUME = "data"
+"""The name of the volume in the helper pod."""
+IMAGE = "localhost/holdfast-pause:1"
+
+
+def name_for(uid: str) -> str:
+    """Return the name of both helpers of the claim with this UID."""
+    return PREFIX + uid
+
+
+def target_of(metadata: Any) -> ReconcileKey | None:
+    """Return the claim that an object is a helper of, or None if it is no helper."""
+    if not restores.is_helper(metadata.namespace, metadata.name):
+        return None
+    namespace, _, name = metadata.annotations.get(TARGET, "").partition("/")
+    return ReconcileKey(namespace, name, metadata.name.removeprefix(PREFIX)) if name else None
+
+
+def build_claim(claim: core.PersistentVolumeClaim) -> core.PersistentVolumeClaim:
+    """Return a claim for the same kind of volume as `claim`, but an empty one."""
+    helper = core.PersistentVolumeClaim(spec=claim.spec)
+    _set_metadata(helper.metadata, claim)
+    helper.spec.ClearField("dataSource")
+    helper.spec.ClearField("dataSourceRef")
+    helper.spec.storageClassName = class_of(claim)
+    if node := claim.metadata.annotations.get(claims.SELECTED_NODE):
+        helper.metadata.annotations[claims.SELECTED_NODE] = node
+    return helper
+
+
+def build_pod(claim: core.PersistentVolumeClaim, users: Iterable[core.Pod]) -> core.Pod:
+    """Return an idle pod with the helper claim. It tolerates what the claim's `users` do."""
+    pod = core.Pod()
+    _set_metadata(pod.metadata, claim)
+    spec = pod.spec
+    spec.automountServiceAccountToken = False
+    spec.enableServiceLinks = False
+    spec.terminationGracePeriodSeconds = 1
+    for user in users:
+        for toleration in user.spec.tolerations:
+            if toleration not in spec.tolerations:
+                spec.tolerations.append(toleration)
+    volume = spec.volumes.add(name=VOLUME)
+    volume.volumeSource.persistentVolumeClaim.claimName = pod.metadata.name
+    container = spec.containers.add(name="pause", image=IMAGE, imagePullPolicy="Never")
+    container.volumeMounts.add(name=VOLUME, mountPath="/data")
+    return pod
+
+
+def has_mounted(pod: core.Pod) -> bool:
+    """Return whether the helper pod's node has mounted the volume.
+
+    A node with another sandbox image lacks `IMAGE`, which it notices only after it has mounted.
+    """
+    return pod.status.phase == "Running" or any(
+        container.state.waiting.reason == "ErrImageNeverPull"
+        for container in pod.status.containerStatuses
+    )
+
+
+def _set_metadata(metadata: Any, claim: core.PersistentVolumeClaim) -> None:
+    metadata.namespace, metadata.name = NAMESPACE, name_for(claim.metadata.uid)
+    metadata.annotations[TARGET] = f"{claim.metadata.namespace}/{claim.metadata.name}"

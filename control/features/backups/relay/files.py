@@ -1,0 +1,73 @@
+"""The files of a restic repository, opened with its master key."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING, Any
+
+from holdfast.api.features.backups.restic import ResticCause, ResticError, failures
+from holdfast.control.features.backups.relay import encoding
+from holdfast.control.features.backups.relay.encoding import ResticKey
+
+if TYPE_CHECKING:
+    from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess
+    from holdfast.control.features.backups.relay.backend import RepositoryBackend
+
+KEYS_MAX = 20
+"""The most key files that are tried, as in restic."""
+_FILE_NAME = re.compile(r"[0-9a-f]{64}")
+
+
+class RepositoryFiles:
+    """The methods raise ResticError or OSError. `known_key` is tried before the password."""
+
+    def __init__(
+        self, backend: RepositoryBackend, access: RepositoryAccess, known_key: bytes = b""
+    ) -> None:
+        self.backend = backend
+        self._url = access.url
+        self.key, self.config = self._open(access.password, known_key)
+        self.version: int = self.config["version"]
+        if self.version not in (1, 2):
+            raise self.error(ResticCause.OTHER, f"its format {self.version} is not supported")
+
+    def error(self, cause: ResticCause, detail: str = "") -> ResticError:
+        """Return an error that names this repository."""
+        return failures.describe(cause, self._url, detail)
+
+    def names(self, directory: str) -> list[str]:
+        """Return the names of the complete files in a directory."""
+        return sorted(filter(_FILE_NAME.fullmatch, self.backend.names(directory)))
+
+    def load(self, directory: str, name: str) -> dict[str, Any]:
+        """Return the document in an index, lock or snapshot file. Raises FileNotFoundError."""
+        try:
+            return encoding.decode_document(self.key, self.backend.load(f"{directory}/{name}"))
+        except ValueError as error:
+            raise self.error(ResticCause.DAMAGED, f"{directory}/{name}: {error}") from None
+
+    def save(self, directory: str, document: Mapping[str, Any]) -> str:
+        """Create an index, lock or snapshot file, and return its name."""
+        data = encoding.encode_document(self.key, document, self.version)
+        name = encoding.file_name(data)
+        self.backend.save(f"{directory}/{name}", data)
+        return name
+
+    def _open(self, password: str, known_key: bytes) -> tuple[ResticKey, dict[str, Any]]:
+        try:
+            config = self.backend.load("config")
+        except FileNotFoundError:
+            raise self.error(ResticCause.NO_REPOSITORY) from None
+        for key in self._keys(password, known_key):
+            with contextlib.suppress(ValueError):
+                return key, encoding.decode_document(key, config)
+        raise self.error(ResticCause.WRONG_PASSWORD)
+
+    def _keys(self, password: str, known_key: bytes) -> Iterator[ResticKey]:
+        if known_key:
+            yield ResticKey(known_key)
+        for name in self.names("keys")[:KEYS_MAX]:
+            with contextlib.suppress(ValueError):
+                yield encoding.decode_key_file(self.backend.load(f"keys/{name}"), password)

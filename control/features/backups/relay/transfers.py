@@ -1,0 +1,122 @@
+"""Runs a backup or restore task on a node whose restic goes through the leader."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hmac
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+from weakref import WeakValueDictionary
+
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.backups.restic import Restic, ResticCause, ResticError, layout
+from holdfast.api.rpc.v1.repository_relay_pb2 import RelayOrder, RelayOutput
+from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess, VolumeTask, VolumeTaskUpdate
+from holdfast.control.features.backups.relay.process import run_relay
+
+if TYPE_CHECKING:
+    from holdfast.control.sessions.volume_tasks import OnProgress, VolumeTaskCaller
+
+RELAYS_MAX = 8
+NODE_RELAYS_MAX = 2
+"""The most relay processes for one node, so that it cannot take them all."""
+MASTER_KEYS_MAX = 1000
+CANCEL_S = 15.0
+
+
+class RelayedTransfers:
+    """The relayed tasks of one control node. `work_dir` is restic's."""
+
+    def __init__(
+        self, caller: VolumeTaskCaller, work_dir: Path, random_bytes: Callable[[int], bytes]
+    ) -> None:
+        self._random_bytes = random_bytes
+        self._caller = caller
+        self._work_dir = work_dir
+        self._slots = asyncio.Semaphore(RELAYS_MAX)
+        self._node_slots: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()
+        self._master_keys: dict[tuple[str, str], bytes] = {}
+        """By URL and password. Deriving one takes up to a second."""
+
+    async def run(
+        self, node: str, task: VolumeTask, on_progress: OnProgress | None = None
+    ) -> VolumeTaskUpdate:
+        """See `VolumeAgents.run`. The node does not get the credentials in `task`."""
+        try:
+            return await self._attempt(node, task, on_progress)
+        except ResticError as error:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(CANCEL_S):
+                    await self._caller.cancel(node, task.id)
+            raise error.to_api_error() from None
+
+    async def _attempt(
+        self, node: str, task: VolumeTask, on_progress: OnProgress | None
+    ) -> VolumeTaskUpdate:
+        order = RelayOrder(task=task, node_password=_node_password(node, task, self._random_bytes))
+        access, saved = layout.task_access(task), list[RelayOutput.Saved]()
+
+        async def serve(
+            read: Callable[[], Awaitable[bytes]], write: Callable[[bytes], Awaitable[None]]
+        ) -> None:
+            async def on_output(output: RelayOutput) -> None:
+                if output.HasField("saved"):
+                    saved.append(output.saved)
+                elif output.HasField("frame"):
+                    await write(output.frame)
+                elif len(self._master_keys) < MASTER_KEYS_MAX:
+                    self._master_keys[access.url, access.password] = output.master_key
+
+            first = await read()  # A task that waits for its turn on the node takes no slot.
+            node_slots = self._node_slots.setdefault(node, asyncio.Semaphore(NODE_RELAYS_MAX))
+            async with node_slots, self._slots:
+                order.master_key = self._master_keys.get((access.url, access.password), b"")
+                try:
+                    await run_relay(order, self._work_dir, _requests(first, read), on_output)
+                except ResticError as error:
+                    if error.cause is not ResticCause.LOCKED:
+                        raise
+                # The lock may be stale. The node still waits for the reply to its first request.
+                await Restic(access, self._work_dir).unlock()
+                await run_relay(order, self._work_dir, _requests(first, read), on_output)
+
+        sent = VolumeTask()
+        sent.CopyFrom(task)
+        relayed = RepositoryAccess(password=order.node_password, relayed=True)
+        layout.task_access(sent).CopyFrom(relayed)
+        update = await self._caller.run(node, sent, on_progress, serve)
+        _resolve_snapshots(node, task, update, saved)
+        return update
+
+
+async def _requests(first: bytes, read: Callable[[], Awaitable[bytes]]) -> AsyncIterator[bytes]:
+    yield first
+    while True:
+        yield await read()
+
+
+def _node_password(node: str, task: VolumeTask, random_bytes: Callable[[int], bytes]) -> str:
+    """Return the password for a task. The node starts the task again if its password changes.
+
+    A backup must start again with each relay process, which alone knows what the node has sent.
+    """
+    if task.HasField("backup"):
+        return random_bytes(32).hex()
+    subject = f"{node} {task.id} {task.restore.snapshot}".encode()
+    return hmac.digest(task.restore.repository.password.encode(), subject, "sha256").hex()
+
+
+def _resolve_snapshots(
+    node: str, task: VolumeTask, update: VolumeTaskUpdate, saved: Sequence[RelayOutput.Saved]
+) -> None:
+    """Put the real snapshots into a node's results. Raises ApiError if it has not saved one."""
+    for volume, result in zip(task.backup.volumes, update.backups, strict=False):
+        claim = volume.location.claim
+        snapshots = {item.alias: item for item in saved if item.claim == claim}
+        if result.snapshot not in snapshots:
+            message = f'node "{node}" reported a snapshot of claim "{claim}" that it has not saved'
+            raise ApiError(Reason.INTERNAL, message)
+        result.snapshot = snapshots[result.snapshot].id
+        result.added_bytes = sum(item.added_bytes for item in snapshots.values())

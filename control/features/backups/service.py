@@ -1,0 +1,84 @@
+"""The Backups service, which lists, reads and verifies the backups in restic repositories."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from contextlib import aclosing
+from functools import cached_property
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import grpc
+
+from holdfast.api.rpc.v1 import backups_pb2 as wire
+from holdfast.control.rpc.interceptors import Authenticate, streaming_handler
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
+    from holdfast.api.identity import Identity
+    from holdfast.control.cache import Cache
+    from holdfast.control.features.backups.reader import RepositoryReader
+    from holdfast.control.registry import Registry
+    from holdfast.control.verbs.flowcontrol.controller import FlowController
+    from holdfast.control.verbs.verbs import RequireLeader
+
+NAME = "holdfast.api.rpc.v1.Backups"
+
+
+class RepositoryBackupsService:
+    """Implements holdfast.api.rpc.v1.Backups. `work_dir` is restic's."""
+
+    def __init__(
+        self, cache: Cache, registry: Registry, work_dir: Path, clock: Callable[[], float]
+    ) -> None:
+        self._arguments = cache, registry, work_dir, clock
+
+    @cached_property
+    def _reader(self) -> RepositoryReader:
+        from holdfast.control.features.backups.reader import (
+            RepositoryReader,  # Many clusters never need it.
+        )
+
+        return RepositoryReader(*self._arguments)
+
+    def handler(
+        self, authenticate: Authenticate, require: RequireLeader, flow_control: FlowController
+    ) -> grpc.GenericRpcHandler:
+        """Return the handler to register with the gRPC server.
+
+        A call holds its seat only until its first reply, so a slow reader holds none.
+        """
+
+        def method(
+            name: str,
+            request_type: type[Message],
+            replies: Callable[[Any, Identity], AsyncGenerator[Message, None]],
+        ) -> grpc.RpcMethodHandler[Any, Any]:
+            async def stream(request: Any, caller: Identity, _: object) -> AsyncIterator[bytes]:
+                await require()
+                with (
+                    flow_control.acquire_long_running(caller),
+                    await flow_control.acquire(caller) as seat,
+                ):
+                    async with aclosing(replies(request, caller)) as messages:
+                        async for message in messages:
+                            seat.release()
+                            yield message.SerializeToString()
+
+            return streaming_handler(f"Backups/{name}", authenticate, request_type, stream)
+
+        methods = {
+            "List": method(
+                "List", wire.BackupListRequest, lambda *call: self._reader.list_backups(*call)
+            ),
+            "ReadObjects": method(
+                "ReadObjects",
+                wire.BackupObjectsRequest,
+                lambda *call: self._reader.read_objects(*call),
+            ),
+            "Verify": method(
+                "Verify", wire.BackupVerifyRequest, lambda *call: self._reader.verify(*call)
+            ),
+        }
+        return grpc.method_handlers_generic_handler(NAME, methods)

@@ -1,0 +1,89 @@
+"""Explains for `why` what a workload waits for, and follows the chain to its cause.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from holdfast.api.objects import dependencies, dependency_states
+from holdfast.api.objects.dependencies import PODS, SERVICES, Dependency, DependencyNode
+from holdfast.api.rollout import status as rollout_status
+from holdfast.control.features.dependencies.admission.lookup import CachedNamespace
+
+if TYPE_CHECKING:
+    from holdfast.control.cache import CacheEntry
+    from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext
+
+CHAIN_MAX = 8
+"""The most dependencies that one sentence follows."""
+PODS_MAX = 50
+"""The most pods of a dependency that are searched for a cause."""
+
+
+def add_waits(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """Add what a workload waits for, and relate those objects, so that they are examined too."""
+    resource, namespace, _ = entry.key
+    lookup, message = CachedNamespace(context, namespace), entry.message
+    if resource == SERVICES:
+        waiting = filter(dependencies.is_waiting, lookup.selected(message))
+        _relate(context, namespace, [*map(dependencies.node_of, waiting)], diagnosis)
+    if resource not in dependencies.WORKLOADS.values():
+        return
+    if dependencies.is_delegated(message):
+        workload = dependencies.top_workload(message, lookup.get)
+        if workload is not None and dependencies.is_waiting(workload):
+            _relate(context, namespace, [dependencies.node_of(workload)], diagnosis)
+    if not dependencies.is_waiting(message):
+        return
+    unmet = _unmet(message, lookup)
+    if cycle := unmet and dependency_states.find_cycle(dependencies.node_of(message), lookup):
+        hint = f"remove one of them from the annotation {dependencies.DEPENDS_ON}"
+        diagnosis.add(f"its dependencies form a cycle: {cycle}", hint)
+        return
+    if not unmet:
+        diagnosis.add("its dependencies are met, and it is about to start")
+    for item in unmet:
+        diagnosis.add(f"it waits for {_chain(context, namespace, item, CHAIN_MAX)}")
+        if context.is_missing(item.resource, namespace, item.name):
+            diagnosis.suggest(f"create {item.node}, or correct {dependencies.DEPENDS_ON}")
+    _relate(context, namespace, [item.node for item in unmet], diagnosis)
+
+
+def _relate(
+    context: DiagnosisContext, namespace: str, nodes: list[DependencyNode], diagnosis: Diagnosis
+) -> None:
+    entries = (context.get(node.resource, namespace, node.name) for node in nodes)
+    diagnosis.related += [entry for entry in entries if entry is not None]
+
+
+def _unmet(workload: Any, lookup: CachedNamespace) -> list[Dependency]:
+    """Return the dependencies that the controller has reported, or else those that look unmet."""
+    status = dependencies.status_of(workload)
+    assert status is not None
+    items = dependencies.of(workload)
+    if status.pending == dependencies.revision(workload):
+        return [item for item in items if str(item) in status.waiting]
+    return [i for i in items if not dependency_states.evaluate(i, lookup, status.completed).is_met]
+
+
+def _chain(context: DiagnosisContext, namespace: str, item: Dependency, steps: int) -> str:
+    """Return the dependency's name, followed by the reasons for which it is not met."""
+    if not context.may_read(item.resource, namespace, item.name):
+        return f"{item}, which you may not read"
+    lookup = CachedNamespace(context, namespace)
+    target = lookup.get(item.resource, item.name)
+    state = dependency_states.evaluate(item, CachedNamespace(context.cluster, namespace))
+    if target is None or not steps or dependencies.failure_of(item, target):
+        return f"{item}, which {state.text}"
+    is_service = item.resource == SERVICES
+    for workload in lookup.selected(target) if is_service else [target]:
+        if dependencies.is_waiting(workload) and (unmet := _unmet(workload, lookup)):
+            subject = f"whose {dependencies.node_of(workload)}" if is_service else "which"
+            return f"{item}, {subject} waits for {_chain(context, namespace, unmet[0], steps - 1)}"
+    pods = () if is_service or item.resource == PODS else lookup.pods(target)
+    for _, pod in zip(range(PODS_MAX), pods, strict=False):
+        if problem := rollout_status.pod_problem(pod):
+            return f"{item}, whose pod {pod.metadata.name} fails: {problem}"
+    return f"{item}, which {state.text}"

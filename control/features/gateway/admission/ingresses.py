@@ -1,0 +1,105 @@
+"""Admits Ingresses: assigns the default class, protects hosts, and warns about annotations.
+
+A new Ingress without a class gets the default one, as with the DefaultIngressClass plugin. The rest
+applies only to the classes of the built-in gateway.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.federation import placements
+from holdfast.api.features.gateway.ingress import claims
+from holdfast.api.features.gateway.ingress.annotations import parse_options
+from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
+from holdfast.api.kinds.columns.ingresses import is_default
+from holdfast.api.objects.rules.ingresses import CLASS_ANNOTATION
+from holdfast.control.features.gateway.admission.ingress_claims import (
+    covered_hosts,
+    stored_claimants,
+    stored_classes,
+)
+from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.registry.strategies.generic import Strategy
+from holdfast.control.store.commands import StoreWrite
+
+WARNINGS_MAX = 50
+
+
+class IngressStrategy(Strategy):
+    """Assigns the default IngressClass. If several are marked as default, the newest wins."""
+
+    def allocate(self, new: Any, old: Any, context: RequestContext) -> list[StoreWrite]:
+        """Set the default class on a new Ingress. No address is allocated, so return no writes."""
+        has_legacy_annotation = CLASS_ANNOTATION in new.metadata.annotations
+        if old is not None or has_legacy_annotation or new.spec.HasField("ingressClassName"):
+            return []
+        defaults = [e.message for e in context.view.list(INGRESS_CLASSES) if is_default(e.message)]
+        defaults.sort(
+            key=lambda ingress_class: (
+                -ingress_class.metadata.creationTimestamp.seconds,
+                ingress_class.metadata.name,
+            )
+        )
+        if defaults:
+            new.spec.ingressClassName = defaults[0].metadata.name
+        return []
+
+    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+        """Reject an update that would take a host from another namespace.
+
+        The oldest Ingress owns a host, so an old one must not add a host that a newer one has.
+        """
+        view, namespace = context.view, new.metadata.namespace
+        if placements.target_namespace(view, namespace):  # A template claims no host.
+            return
+        stored = None if old is None else view.get(INGRESSES, namespace, new.metadata.name)
+        if stored is None or not (served := stored_classes(view)).serves(new):
+            return
+        added = set(claims.claimed_hosts(new, parse_options(new)))
+        if served.serves(old):
+            added.difference_update(claims.claimed_hosts(old, parse_options(old)))
+        for wildcard in [host for host in added if host.startswith("*")]:
+            added |= covered_hosts(view, wildcard)
+        lookup = stored_claimants(view)
+        for host in sorted(added):
+            owner = claims.host_owner(lookup, host)
+            if owner and owner.namespace != namespace and owner.created > stored.created:
+                message = (
+                    f"spec: {claims.describe_host(host)} belongs to the namespace "
+                    f'"{owner.namespace}", and this older Ingress would take it over; '
+                    "create a new Ingress instead"
+                )
+                raise ApiError(Reason.FORBIDDEN, message, INGRESSES)
+
+    def content_warnings(self, new: Any, context: RequestContext) -> tuple[str, ...]:
+        """Warn about unsupported and invalid annotations, and about other namespaces' hosts."""
+        if context.caller.is_controller:
+            return ()
+        if not stored_classes(context.view).serves(new):
+            return _unknown_class_warnings(new, context)
+        options = parse_options(new)
+        lookup = stored_claimants(context.view)
+        is_template = placements.target_namespace(context.view, new.metadata.namespace)
+        hosts = [] if is_template else claims.claimed_hosts(new, options)
+        problems = (
+            claims.ownership_problems(lookup, new.metadata.namespace, hosts) + options.problems
+        )
+        return tuple(problem.message for problem in problems[:WARNINGS_MAX])
+
+
+def _unknown_class_warnings(new: Any, context: RequestContext) -> tuple[str, ...]:
+    """Warn if the annotation names a class that neither exists nor has given it an address."""
+    name = "" if new.spec.ingressClassName else new.metadata.annotations.get(CLASS_ANNOTATION, "")
+    if not name or new.status.loadBalancer.ingress or context.view.get(INGRESS_CLASSES, "", name):
+        return ()
+    return (
+        f"The annotation {CLASS_ANNOTATION} names {name[:100]!a}, which is not an IngressClass, "
+        "so the built-in gateway does not serve this Ingress",
+    )
+
+
+STRATEGIES = {INGRESSES: IngressStrategy()}

@@ -1,0 +1,90 @@
+"""Decides for which hosts a namespace may get a certificate.
+
+An ACME issuer checks that the requester's own frontend answers for the host. All Ingresses share a
+frontend, so they must also own the host. The cluster's CA checks nothing, so it issues only names
+that no other namespace uses.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from holdfast.api import names
+from holdfast.api.features.gateway.gateway import GATEWAYS
+from holdfast.control.features.gateway.admission.ingress_claims import covered_hosts
+from holdfast.control.features.gateway.certificates import service_names
+from holdfast.control.features.gateway.certificates.requesters import (
+    CertificateRequester,
+    is_served,
+)
+from holdfast.control.features.gateway.controllers.gateway_api.hostnames import covers
+from holdfast.control.features.gateway.controllers.gateway_api.objects import spec_of
+from holdfast.control.features.gateway.controllers.ingress.queries import may_use_host
+
+if TYPE_CHECKING:
+    from holdfast.control.controllers.reconcile import ClusterView
+
+_API_SERVER_NAMES = (
+    "localhost",
+    "kubernetes",
+    "kubernetes.default",
+    "kubernetes.default.svc",
+    "kubernetes.default.svc.cluster.local",
+)
+"""A precaution for clients that trust both roots. The cluster's components never trust this CA."""
+_TAKEN = "is used by another namespace"
+
+
+def acme_rejection(view: ClusterView, requester: CertificateRequester, host: str) -> str:
+    """Return why a host cannot be ordered with ACME, as the end of a sentence, or ""."""
+    if host.startswith("*"):
+        return "is a wildcard, which ACME's HTTP-01 challenge cannot validate; list the exact hosts"
+    if not requester.frontends:
+        return "cannot be validated, because the Gateway has no HTTP listener; add one on port 80"
+    return _common_rejection(view, requester, host)
+
+
+def cluster_ca_rejection(
+    view: ClusterView, requester: CertificateRequester, host: str, *, is_held: bool
+) -> str:
+    """Return why the cluster's CA does not issue a host, as the end of a sentence, or "".
+
+    `is_held` says that the namespace has a valid certificate of that CA for the host. Another
+    namespace then cannot stop its renewal by starting to use the name.
+    """
+    namespace = requester.entry.key.namespace
+    if any(covers(host, name) for name in _API_SERVER_NAMES):
+        return "is a name of the API server"
+    if service_names.names_foreign_service(view, namespace, host):
+        return "is the name of a Service in another namespace"
+    if (rejection := _common_rejection(view, requester, host)) or is_held:
+        return rejection
+    if service_names.may_name_foreign_service(view, namespace, host):
+        return "can be the short name of a Service in another namespace; use a longer name"
+    covered = covered_hosts(view, host) if host.startswith("*") else ()
+    if not all(may_use_host(view, namespace, name) for name in (host, *covered)):
+        return _TAKEN
+    return _TAKEN if _has_foreign_listener(view, namespace, host) else ""
+
+
+def _common_rejection(view: ClusterView, requester: CertificateRequester, host: str) -> str:
+    if not names.ip(host):
+        return "is an IP address"
+    if names.subdomain(host.removeprefix("*.")):
+        return "is not a DNS name"
+    if requester.is_ingress and not may_use_host(view, requester.entry.key.namespace, host):
+        return _TAKEN
+    return ""
+
+
+def _has_foreign_listener(view: ClusterView, namespace: str, host: str) -> bool:
+    """Return whether a Gateway of another namespace has a hostname that overlaps the host."""
+    for entry in view.list(GATEWAYS):
+        listeners = spec_of(entry).get("listeners", ()) if entry.key.namespace != namespace else ()
+        hostnames = filter(None, (listener.get("hostname") for listener in listeners))
+        overlaps = any(covers(name, host) or covers(host, name) for name in hostnames)
+        if overlaps and is_served(view, entry):
+            return True
+    return False

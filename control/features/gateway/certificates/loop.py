@@ -1,0 +1,237 @@
+"""The leader's loop that keeps automatic certificates current, and reports on them in Events.
+
+It reconciles one Secret at a time. A Secret that is due stays taken from the workqueue until its
+order has ended. Namespaces take turns, with one order each, so none can hold up the others.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+import structlog
+
+from holdfast.api import kinds
+from holdfast.api.event_correlator import RecordedEvent
+from holdfast.api.features.federation import placements
+from holdfast.api.features.gateway import gateway
+from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
+from holdfast.api.objects.events import EventInfo, EventSeverity, EventSource, object_reference
+from holdfast.control.controllers.reconcile import ReconcileKey
+from holdfast.control.controllers.workqueue import ReconcileResult, WorkQueue
+from holdfast.control.features.gateway.certificates import history, issuers, requesters
+from holdfast.control.features.gateway.certificates.fulfillment import CONTROLLER, OrderFulfiller
+from holdfast.control.features.gateway.certificates.orders import (
+    CertificateOrder,
+    OrderFailedError,
+    format_time,
+)
+from holdfast.control.features.gateway.certificates.status import (
+    CertificateState,
+    CertificateStatus,
+    describe_delay,
+    evaluate,
+)
+from holdfast.control.informer import Informer
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from holdfast.control.access.ca import CertificateAuthority
+    from holdfast.control.cache import Cache, CacheUpdate
+    from holdfast.control.features.gateway.distributor import RoutingTerm
+    from holdfast.control.registry import Registry
+
+CA_NAME = "holdfast-hosts"
+"""The common name of the issuer cluster-ca, from which its key is derived. It must never change."""
+ORDERS_IN_PROGRESS_MAX = 8
+INTERVAL_S = 1.0
+"""The least time between two reconciles of a Secret."""
+RECHECK_S = 60.0
+"""How often a Secret with a problem is checked. No update announces that a host is free."""
+SLEEP_S_MAX = 3600.0
+"""The longest time between two checks of a Secret, in case the clock is set or a host is lost."""
+REPEAT_S = 1800.0
+"""How often a lasting problem is reported again, because Events expire."""
+EVENTS_MAX = 20
+"""The most problems that are reported for one Secret, or for the settings."""
+SOURCE = EventSource(CONTROLLER)
+_RESOURCES = (INGRESSES, INGRESS_CLASSES, kinds.CUSTOM, "secrets", "configmaps")
+
+log = structlog.get_logger()
+
+
+class CertificateLoop:
+    """Orders and renews certificates during one leader term."""
+
+    def __init__(
+        self,
+        cache: Cache,
+        registry: Registry,
+        routing: RoutingTerm,
+        cluster_ca: CertificateAuthority,
+        clock: Callable[[], float],
+        record: Callable[[RecordedEvent], None],
+        term: int,
+    ) -> None:
+        """`clock` returns Unix seconds, and `record` receives the Events."""
+        self._cache = cache
+        self._clock = clock
+        self._record = record
+        self._fulfiller = OrderFulfiller(
+            cache=cache,
+            registry=registry,
+            routing=routing,
+            ca=cluster_ca.derive(CA_NAME),
+            clock=clock,
+            term=term,
+            is_wanted=self._is_wanted,
+        )
+        self._index = requesters.RequesterIndex()
+        self._queue = WorkQueue(INTERVAL_S)
+        self._informer = Informer(cache, _RESOURCES, self._on_updates)
+        self._tasks: dict[asyncio.Task[None], None] = {}
+        self._ordering: set[str] = set()  # the namespaces with an order in progress
+        self._waiting: dict[str, list[ReconcileKey]] = {}  # by namespace, in the order of turns
+        self._reported: dict[ReconcileKey, dict[tuple[str, str], float]] = {}
+
+    async def run(self) -> None:
+        """Reconcile until cancelled."""
+        await self._informer.run(self._step, self._timeout_s)
+
+    def _timeout_s(self) -> float | None:
+        deadline = self._queue.deadline()
+        return None if deadline is None else deadline - self._clock()
+
+    def _on_updates(self, _resource: str, updates: Sequence[CacheUpdate]) -> None:
+        for update in updates:
+            try:
+                for key in self._affected(update):
+                    self._queue.add(key, self._clock())
+            except Exception:
+                log.exception("event handler failed", controller=CONTROLLER)
+
+    def _affected(self, update: CacheUpdate) -> Sequence[ReconcileKey]:
+        entry = update.new or update.old
+        assert entry is not None, "an update must have an old or a new object"
+        resource, namespace, name = entry.key
+        if placements.is_template(self._cache, resource, namespace, name):
+            return ()
+        if resource in requesters.RESOURCES:
+            return self._index.update(update)
+        if resource in (INGRESS_CLASSES, gateway.GATEWAY_CLASSES):
+            return self._index.secrets()
+        if resource == "secrets" and (key := ReconcileKey(namespace, name)) in self._index:
+            return [key]
+        if (resource, namespace) == ("configmaps", gateway.SETTINGS_NAMESPACE):
+            if name == issuers.SETTINGS_NAME:
+                about = object_reference(kinds.by_resource(resource), entry.message)
+                for error in issuers.settings_errors(self._cache)[:EVENTS_MAX]:
+                    info = EventInfo(EventSeverity.WARNING, "InvalidIssuer", error)
+                    self._record(RecordedEvent(about, info, SOURCE))
+                return self._index.secrets()
+            if name.startswith(history.NAME_PREFIX) and update.new is None:
+                return self._index.secrets(name.removeprefix(history.NAME_PREFIX))
+        return ()
+
+    async def _step(self) -> bool:
+        key = self._take_turn() or self._queue.take(self._clock())
+        if key is None:
+            return False
+        try:
+            self._reconcile(key)
+        except Exception:
+            log.exception("reconcile failed", controller=CONTROLLER, key=tuple(key))
+            self._queue.finish(key, ReconcileResult.FAILED, self._clock())
+        return True
+
+    def _take_turn(self) -> ReconcileKey | None:
+        """Return a Secret that was waiting for its turn, if it may be ordered now."""
+        if len(self._ordering) >= ORDERS_IN_PROGRESS_MAX:
+            return None
+        namespace = next((name for name in self._waiting if name not in self._ordering), None)
+        if namespace is None:
+            return None
+        keys = self._waiting.pop(namespace)
+        key = keys.pop(0)
+        if keys:
+            self._waiting[namespace] = keys
+        return key
+
+    def _evaluate(self, key: ReconcileKey) -> CertificateStatus:
+        ca = self._fulfiller.ca.certificate.x509
+        return evaluate(self._cache, key, self._index.requesters(key), self._clock(), ca)
+
+    def _is_wanted(self, order: CertificateOrder) -> bool:
+        current = self._evaluate(ReconcileKey(order.namespace, order.secret)).order
+        return current is not None and current.identity == order.identity
+
+    def _reconcile(self, key: ReconcileKey) -> None:
+        status, now = self._evaluate(key), self._clock()
+        order = status.order if status.state is CertificateState.DUE else None
+        if order and order.issuer.is_acme and not self._fulfiller.can_answer(order):
+            message = f'The Secret "{key.name}" is ordered once a gateway serves HTTP for its hosts'
+            status.report(status.requesters, "CertificatePending", message)
+            self._report_problems(key, status)
+            self._queue.finish(key, ReconcileResult.FAILED, now)  # poll, with the queue's backoff
+            return
+        self._report_problems(key, status)
+        if order is None:
+            latest = now + (RECHECK_S if status.problems else SLEEP_S_MAX)
+            requeue_at = min(status.due_at or latest, latest) if key in self._index else None
+            self._queue.finish(key, ReconcileResult.DONE, now, requeue_at)
+        elif key.namespace in self._ordering or len(self._ordering) >= ORDERS_IN_PROGRESS_MAX:
+            self._waiting.setdefault(key.namespace, []).append(key)
+        else:
+            self._ordering.add(key.namespace)
+            self._informer.spawn(self._tasks, self._place(key, status, order))
+
+    async def _place(
+        self, key: ReconcileKey, status: CertificateStatus, order: CertificateOrder
+    ) -> None:
+        """Perform an order, and finish its key."""
+        subject = f'a certificate from {order.issuer.name} for the Secret "{order.secret}"'
+        if order.issuer.is_acme:
+            self._notify(status, EventSeverity.NORMAL, "CertificateOrdered", f"Ordering {subject}")
+        pause_s = INTERVAL_S
+        try:
+            if certificate := await self._fulfiller.fulfill(order):
+                message = (
+                    f"Stored {subject}; it expires at {format_time(certificate.expires_at)} and is "
+                    f"renewed at {format_time(certificate.renew_at)}"
+                )
+                self._notify(status, EventSeverity.NORMAL, "CertificateIssued", message)
+        except OrderFailedError as error:
+            # A failure in the history is reported by the next reconcile, with its back-off.
+            if self._evaluate(key).state is CertificateState.DUE:
+                pause_s = RECHECK_S
+                delay = history.OrderDelay(self._clock() + pause_s, str(error))
+                message = describe_delay(order, delay)
+                self._notify(status, EventSeverity.WARNING, "CertificateFailed", message)
+        except Exception:
+            pause_s = RECHECK_S
+            log.exception("order failed", controller=CONTROLLER, key=tuple(key))
+        finally:
+            self._ordering.discard(key.namespace)
+            now = self._clock()
+            self._queue.finish(key, ReconcileResult.DONE, now, now + pause_s)
+
+    def _notify(
+        self, status: CertificateStatus, severity: EventSeverity, reason: str, message: str
+    ) -> None:
+        info = EventInfo(severity, reason, message)
+        for requester in status.requesters:
+            self._record(RecordedEvent(requester.reference, info, SOURCE))
+
+    def _report_problems(self, key: ReconcileKey, status: CertificateStatus) -> None:
+        """Record the problems that are new, or were last reported more than `REPEAT_S` ago."""
+        previous, now = self._reported.pop(key, {}), self._clock()
+        for requester, reason, message in status.problems[:EVENTS_MAX]:
+            about = requester.reference
+            reported_at = previous.get((about.uid, message))
+            if reported_at is None or now - reported_at >= REPEAT_S:
+                reported_at = now
+                is_pending = reason == "CertificatePending"
+                severity = EventSeverity.NORMAL if is_pending else EventSeverity.WARNING
+                self._record(RecordedEvent(about, EventInfo(severity, reason, message), SOURCE))
+            self._reported.setdefault(key, {})[about.uid, message] = reported_at

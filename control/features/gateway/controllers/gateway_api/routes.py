@@ -1,0 +1,278 @@
+"""Attaches a route to its parents' listeners, and computes its routing items and status.
+
+The result for an HTTPRoute or GRPCRoute does not depend on other routes or on any status. The
+result for a TLSRoute also depends on the other listeners of its Gateways, and on certificates.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, NamedTuple
+
+from holdfast.api.features.gateway.gateway import CONTROLLER_NAME, TLS_ROUTES
+from holdfast.api.rpc.v1.gateways_pb2 import (
+    HttpRoute,
+    RouteAttachment,
+    RouteOwner,
+    RouteRule,
+    RoutingItem,
+    TlsHost,
+)
+from holdfast.control.features.gateway.controllers.gateway_api import hostnames
+from holdfast.control.features.gateway.controllers.gateway_api.gateways import frontend_key
+from holdfast.control.features.gateway.controllers.gateway_api.objects import (
+    KIND_NAMES,
+    SpecError,
+    Tree,
+    check_fields,
+    object_key,
+    parent_key,
+    seniority,
+)
+from holdfast.control.features.gateway.controllers.gateway_api.rules import RuleTranslator
+from holdfast.control.features.gateway.controllers.gateway_api.statuses import (
+    GatewayApiCondition,
+    condition_trees,
+    outcome,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from holdfast.control.cache import CacheEntry
+    from holdfast.control.controllers.reconcile import ReconcileKey
+    from holdfast.control.features.gateway.controllers.gateway_api.dependencies import (
+        RecordingView,
+        Source,
+    )
+    from holdfast.control.features.gateway.controllers.gateway_api.listeners import ListenerSpec
+    from holdfast.control.features.gateway.controllers.gateway_api.parents import RouteParent
+    from holdfast.control.features.gateway.controllers.gateway_api.state import GatewayApiState
+
+TLS_HOSTS_MAX = 1024
+"""The most pairs of listener and hostname of one TLSRoute."""
+PARENTS_MAX = 32
+"""The most entries of `status.parents`, according to the CRDs."""
+_REFERENCE_FIELDS = frozenset({"group", "kind", "namespace", "name", "sectionName", "port"})
+
+
+class _Attachment(NamedTuple):
+    parent: RouteParent
+    listener: ListenerSpec
+    hostnames: list[str]
+
+
+@dataclass(slots=True)
+class TranslatedRoute:
+    """What follows from a route."""
+
+    items: list[RoutingItem] = field(default_factory=list)
+    listeners: list[tuple[ReconcileKey, str]] = field(default_factory=list)
+    """The parents and names of the listeners in whose attachedRoutes it counts."""
+    conditions: list[tuple[Tree, list[GatewayApiCondition]]] = field(default_factory=list)
+    """Each parentRef that the built-in gateway is responsible for, with its conditions."""
+
+
+def translate_route(
+    view: RecordingView, state: GatewayApiState, entry: CacheEntry, spec: Tree
+) -> TranslatedRoute:
+    """Return the items and conditions of a route."""
+    key, route = object_key(entry), TranslatedRoute()
+    attachments, references = _attach(view, state, key, spec)
+    if not references:
+        return route
+    passes_through = key.resource == TLS_ROUTES and not any(
+        attachment.listener.certificate_references for attachment in attachments
+    )
+    backend_tls = None if passes_through else state.backend_tls
+    translator = RuleTranslator(view, state.grants, backend_tls, key)
+    rules = translator.translate(spec, seniority(entry))
+    errors = translator.rule_errors
+    rejection = _combined(errors) if len(errors) == len(rules) else None
+    owner = RouteOwner(kind=KIND_NAMES[key.resource], namespace=key.namespace, name=key.name)
+    if key.resource != TLS_ROUTES:
+        route.items = _http_items(owner, attachments, rules)
+    elif sum(len(attachment.hostnames) for attachment in attachments) > TLS_HOSTS_MAX:
+        rejection = SpecError(f"The route has more than {TLS_HOSTS_MAX} hostnames on all listeners")
+    else:
+        backends = [] if errors else [backend for rule in rules for backend in rule.backends]
+        template = TlsHost(owner=owner, precedence=seniority(entry), backends=backends)
+        for attachment in attachments:
+            route.items += _tls_items(view, state, attachment, template)
+    if rejection is None:
+        route.listeners = [(parent.key, listener.name) for parent, listener, _ in attachments]
+    unresolved = _combined(translator.reference_errors)
+    for reference, parent_error in references:
+        error = parent_error or rejection
+        conditions = [
+            outcome("Accepted", error, "The route is accepted"),
+            outcome("ResolvedRefs", unresolved, "All references are valid"),
+        ]
+        if error is None and (dropped := _combined(errors)):
+            # The specification prescribes the first two words.
+            message = f"Dropped Rules respond with 500: {dropped.message}"
+            conditions.append(
+                GatewayApiCondition("PartiallyInvalid", True, "UnsupportedValue", message)
+            )
+        route.conditions.append((reference, conditions))
+    return route
+
+
+def parent_statuses(
+    route: TranslatedRoute, previous: Sequence[Tree], entry: CacheEntry, now: float
+) -> list[Tree]:
+    """Return the new `status.parents`. The entries of other controllers stay where they are."""
+    remaining = list(route.conditions)
+
+    def status(index: int, old: Tree) -> Tree:
+        reference, conditions = remaining.pop(index)
+        return {
+            "parentRef": reference,
+            "controllerName": CONTROLLER_NAME,
+            "conditions": condition_trees(conditions, old, entry, now),
+        }
+
+    statuses = []
+    for old in previous:
+        references = [reference for reference, _ in remaining]
+        if old.get("controllerName") != CONTROLLER_NAME:
+            statuses.append(old)
+        elif old["parentRef"] in references:
+            statuses.append(status(references.index(old["parentRef"]), old))
+    while remaining and len(statuses) < PARENTS_MAX:
+        statuses.append(status(0, {}))
+    return statuses
+
+
+def _combined(errors: Sequence[SpecError]) -> SpecError | None:
+    if not errors:
+        return None
+    return SpecError(". ".join(dict.fromkeys(error.message for error in errors)), errors[0].reason)
+
+
+def _attach(
+    view: RecordingView, state: GatewayApiState, route: ReconcileKey, spec: Tree
+) -> tuple[list[_Attachment], list[tuple[Tree, SpecError | None]]]:
+    """Return a route's attachments, and each parentRef of ours with the reason why it has none."""
+    attachments: dict[str, _Attachment] = {}
+    references = []
+    for index, reference in enumerate(spec.get("parentRefs", ())):
+        key = parent_key(reference, route.namespace)
+        parent = None if key is None else state.parents.get(view, key)
+        gateway = None if parent is None else state.parents.served_gateway(view, parent)
+        if parent is None or gateway is None:
+            continue
+        rejection = None
+        try:
+            check_fields(reference, _REFERENCE_FIELDS, f"spec.parentRefs[{index}]")
+            policy = gateway.listener_set_namespaces
+            if parent is not gateway and not policy.allows(view, parent.key.namespace):
+                message = f"The {gateway.describe()} does not allow the {parent.describe()}"
+                raise SpecError(message, "NoMatchingParent")
+            for attachment in _attachments(view, route, spec, reference, parent):
+                attachments[parent.listener_key(attachment.listener)] = attachment
+        except SpecError as error:
+            rejection = error.with_traceback(None)
+        view.sources.update(_listener_sources(parent, reference, spec, rejection))
+        references.append((reference, rejection))
+    return list(attachments.values()), references
+
+
+def _listener_sources(
+    parent: RouteParent, reference: Tree, spec: Tree, rejection: SpecError | None
+) -> list[Source]:
+    """Return the sources for the listeners that can change the outcome of a parentRef."""
+    if "sectionName" in reference:
+        return [parent.listener_source("name", reference["sectionName"])]
+    names = spec.get("hostnames", ())
+    # Any listener can change the reason of a rejection, or lie within a wildcard.
+    if rejection is not None or not names or any(name.startswith("*") for name in names):
+        return [parent.listener_source()]
+    return [
+        parent.listener_source("hostname", covering)
+        for name in names
+        for covering in hostnames.covering(name)
+    ]
+
+
+def _attachments(
+    view: RecordingView, route: ReconcileKey, spec: Tree, reference: Tree, parent: RouteParent
+) -> list[_Attachment]:
+    """Return the attachments for one parentRef. Raises SpecError if there are none."""
+    listeners = [
+        listener
+        for listener in parent.listeners
+        if reference.get("sectionName", listener.name) == listener.name
+        and reference.get("port", listener.port) == listener.port
+    ]
+    if not listeners:
+        message = f"The {parent.describe()} has no listener with this sectionName and port"
+        raise SpecError(message, "NoMatchingParent")
+    kind = KIND_NAMES[route.resource]
+    listeners = [
+        listener
+        for listener in listeners
+        if kind in listener.route_kinds and listener.route_namespaces.allows(view, route.namespace)
+    ]
+    if not listeners:
+        raise SpecError(
+            f"No matching listener of the {parent.describe()} allows {kind}s from the namespace"
+            f' "{route.namespace}"',
+            "NotAllowedByListeners",
+        )
+    attachments = [
+        _Attachment(parent, listener, shared)
+        for listener in listeners
+        if (shared := hostnames.intersection(listener.hostname, spec.get("hostnames", ())))
+    ]
+    if not attachments:
+        message = f"No matching listener of the {parent.describe()} serves the route's hostnames"
+        raise SpecError(message, "NoMatchingListenerHostname")
+    return attachments
+
+
+def _http_items(
+    owner: RouteOwner, attachments: Sequence[_Attachment], rules: Iterable[RouteRule]
+) -> list[RoutingItem]:
+    rules = [rule for rule in rules if rule.matches]
+    if not attachments or not rules:
+        return []
+    route = HttpRoute(
+        owner=owner,
+        rules=rules,
+        attachments=[
+            RouteAttachment(listener=parent.listener_key(listener), hostnames=shared)
+            for parent, listener, shared in attachments
+        ],
+    )
+    return [RoutingItem(key=f"route/{owner.kind}/{owner.namespace}/{owner.name}", route=route)]
+
+
+def _tls_items(
+    view: RecordingView, state: GatewayApiState, attachment: _Attachment, template: TlsHost
+) -> list[RoutingItem]:
+    """Return a TlsHost for each hostname that no more specific listener of the port takes."""
+    parent, spec, shared = attachment
+    merged = state.merged(view, parent)
+    listeners = merged.ports.get(spec.port, {}) if merged else {}
+    listener = listeners.get(spec.hostname)
+    if listener is None or listener.spec is not spec or not listener.is_valid:
+        return []
+    owner, digest = template.owner, hashlib.sha256(listener.key.encode()).hexdigest()[:32]
+    items = []
+    for hostname in shared:
+        if next(filter(listeners.__contains__, hostnames.covering(hostname))) != spec.hostname:
+            continue
+        tls_host = TlsHost(
+            frontend=frontend_key(parent.gateway, spec.port),
+            hostname=hostname,
+            certificates=listener.certificates,
+            forwards_tcp=bool(listener.certificates),
+        )
+        tls_host.MergeFrom(template)
+        key = f"route/{owner.kind}/{owner.namespace}/{owner.name}/{digest}/{hostname}"
+        items.append(RoutingItem(key=key, tls_host=tls_host))
+    return items

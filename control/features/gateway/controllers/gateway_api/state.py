@@ -1,0 +1,171 @@
+"""The Gateway API controller's indexes, and the event handlers that maintain them.
+
+Nothing here outlives a leader term, and all of it follows from the cluster's objects.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from holdfast.api.features.gateway.gateway import (
+    GATEWAY_CLASSES,
+    REFERENCE_GRANTS,
+    SERVICE_LABEL,
+    SETTINGS_NAMESPACE,
+)
+from holdfast.control.features.gateway.controllers.gateway_api.attachments import AttachedRoutes
+from holdfast.control.features.gateway.controllers.gateway_api.backend_tls import (
+    BACKEND_TLS_POLICIES,
+    BackendTlsIndex,
+)
+from holdfast.control.features.gateway.controllers.gateway_api.dependencies import (
+    DependencyIndex,
+    RecordingView,
+    Source,
+)
+from holdfast.control.features.gateway.controllers.gateway_api.grants import GrantIndex
+from holdfast.control.features.gateway.controllers.gateway_api.merging import (
+    ListenerCertificates,
+    MergedGateway,
+    merge,
+)
+from holdfast.control.features.gateway.controllers.gateway_api.objects import (
+    KIND_NAMES,
+    ROUTES,
+    object_key,
+    parent_key,
+    spec_of,
+)
+from holdfast.control.features.gateway.controllers.gateway_api.parents import (
+    ParentIndex,
+    RouteParent,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from holdfast.control.cache import CacheEntry, CacheUpdate
+    from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey
+
+_MERGED = "merged"
+"""The `resource` of the key of a MergedGateway, which both has sources and is one."""
+
+
+class GatewayApiState:
+    """The indexes. Each handler returns the keys whose results an update outdates."""
+
+    def __init__(self) -> None:
+        self.dependencies = DependencyIndex()
+        self.grants = GrantIndex()
+        self.backend_tls = BackendTlsIndex()
+        self.parents = ParentIndex()
+        self.attached = AttachedRoutes()
+        self._merged: dict[ReconcileKey, MergedGateway] = {}
+        self._certificates: dict[ReconcileKey, ListenerCertificates] = {}
+
+    def merged(self, view: RecordingView, parent: RouteParent) -> MergedGateway | None:
+        """Return the state of the parent's Gateway, or None if that is not ours to serve."""
+        gateway = self.parents.served_gateway(view, parent)
+        if gateway is None:
+            return None
+        key = gateway.key._replace(resource=_MERGED)
+        view.sources.add(key)
+        if key not in self._merged:
+            own_view = RecordingView(view.unrecorded)
+            secrets = self._certificates.setdefault(gateway.key, ListenerCertificates(self.grants))
+            self._merged[key] = merge(own_view, self.parents, secrets, gateway)
+            self.dependencies.record(key, own_view.sources)
+        return self._merged[key]
+
+    def on_custom_object(self, _view: ClusterView, update: CacheUpdate) -> Sequence[ReconcileKey]:
+        """Handle an update of any custom resource."""
+        old, new = update.old, update.new
+        entry = new or old
+        if entry is not None and entry.key.resource == BACKEND_TLS_POLICIES:
+            targets = self.backend_tls.update(update)
+            return [reader for source in targets for reader in self._outdate(source)]
+        if entry is None or entry.key.resource not in KIND_NAMES:
+            return ()
+        key = object_key(entry)
+        if key.resource == REFERENCE_GRANTS:
+            permissions = self.grants.update(update)
+            return [reader for source in permissions for reader in self._outdate(source)]
+        if old is not None and new is not None and _spec_version(old) == _spec_version(new):
+            return (key,)  # Someone else may have changed its status.
+        self.dependencies.forget(key)
+        if key.resource in ROUTES:
+            references = spec_of(new).get("parentRefs", ()) if new else ()
+            parents = (parent_key(reference, key.namespace) for reference in references)
+            self.attached.set_parents(key, filter(None, parents))
+            return (key, *self.attached.outdate(key))
+        if new is None:
+            self._certificates.pop(key, None)
+        if key.resource == GATEWAY_CLASSES:
+            self.parents.update_class(key.name, new)
+            return (key, *self._outdate(entry.key))
+        sources, gateways = self.parents.update(key, new)
+        keys = [reader for source in sources for reader in self._outdate(source)]
+        for gateway in gateways:
+            keys += self._outdate_merged(gateway._replace(resource=_MERGED))
+        return (key, *keys)
+
+    def on_object(self, _view: ClusterView, update: CacheUpdate) -> Sequence[ReconcileKey]:
+        """Handle an update of a resource whose every change matters to its readers."""
+        entry = update.new or update.old
+        return self._outdate(entry.key) + self._outdate((entry.key.resource,)) if entry else ()
+
+    def on_service(self, view: ClusterView, update: CacheUpdate) -> Sequence[ReconcileKey]:
+        """Handle an update of a Service. Of a backend, only the spec matters."""
+        old, new = update.old, update.new
+        if old is not None and new is not None:
+            is_read = self.dependencies.is_read
+            if not is_read(new.key) and not is_read((new.key.resource,)):
+                return ()
+            is_ours = any(SERVICE_LABEL in entry.message.metadata.labels for entry in (old, new))
+            if not is_ours and old.message.spec == new.message.spec:
+                return ()
+        return self.on_object(view, update)
+
+    def on_namespace(self, view: ClusterView, update: CacheUpdate) -> Sequence[ReconcileKey]:
+        """Handle an update of a Namespace, of which only the labels and the settings matter."""
+        old, new = update.old, update.new
+        if (
+            old is not None
+            and new is not None
+            and new.key.name != SETTINGS_NAMESPACE
+            and old.message.metadata.labels == new.message.metadata.labels
+        ):
+            return ()
+        return self.on_object(view, update)
+
+    def on_endpoint_slice(self, _view: ClusterView, update: CacheUpdate) -> Sequence[ReconcileKey]:
+        """Handle an update of an EndpointSlice. Only those of a Gateway's Service are read."""
+        keys: list[ReconcileKey] = []
+        for entry in (update.old, update.new):
+            if entry is not None:
+                keys += self._outdate((entry.key.resource, "owner", entry.owner))
+        return keys
+
+    def _outdate(self, source: Source) -> list[ReconcileKey]:
+        if not self.dependencies.is_read(source):
+            return []
+        keys: list[ReconcileKey] = []
+        parents: dict[ReconcileKey, None] = {}
+        for reader in self.dependencies.outdate(source):
+            if reader.resource == _MERGED:
+                keys += self._outdate_merged(reader)
+            else:
+                keys.append(reader)
+                parents.update(dict.fromkeys(self.attached.outdate(reader)))
+        return [*keys, *parents]
+
+    def _outdate_merged(self, key: ReconcileKey) -> list[ReconcileKey]:
+        self._merged.pop(key, None)
+        self.dependencies.forget(key)
+        return self._outdate(key)
+
+
+def _spec_version(entry: CacheEntry) -> tuple[str, int]:
+    return entry.message.metadata.uid, entry.message.metadata.generation

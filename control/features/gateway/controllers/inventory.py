@@ -1,0 +1,98 @@
+"""Tracks the nodes that may run a gateway, and the Services through which clients reach them.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+from holdfast.api import ip_families
+from holdfast.api.features.gateway import gateway
+from holdfast.api.objects import events, readiness
+from holdfast.api.objects.rules.endpoints import endpoint_ip
+from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey
+
+if TYPE_CHECKING:
+    from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.control.cache import CacheEntry, CacheUpdate
+
+SOURCE = events.EventSource("gateway-controller")
+NO_GATEWAY_NODES = (
+    "No node may run a gateway; an administrator can choose one with:"
+    f" holdfast label node NAME {gateway.NODE_LABEL}=true"
+)
+
+
+class GatewayNode(NamedTuple):
+    """What matters about a node that has the gateway's label."""
+
+    ready: bool
+    internal_ips: tuple[str, ...]
+    external_ips: tuple[str, ...]
+    has_loopback_ip: bool
+    """Whether it reports 127.0.0.1, as it does on a machine without a default route."""
+
+
+class GatewayInventory:
+    """The state that a controller builds from the updates of nodes and Services."""
+
+    def __init__(self) -> None:
+        self.nodes: dict[str, GatewayNode] = {}
+        self.services: dict[ReconcileKey, None] = {}
+        """The Services that have `SERVICE_LABEL`. Check them with `is_gateway_service`."""
+
+    def update_node(self, update: CacheUpdate) -> bool:
+        """Apply the update of a node, and return whether `nodes` has changed."""
+        entry = update.new or update.old
+        assert entry is not None, "an update must have an old or a new object"
+        name, node = entry.key.name, entry.message
+        old = self.nodes.pop(name, None)
+        if is_gateway_node(update.new):
+            self.nodes[name] = GatewayNode(
+                ready=readiness.node_ready(node),
+                internal_ips=_ips(node, "InternalIP"),
+                external_ips=_ips(node, "ExternalIP"),
+                has_loopback_ip=any(item.address == "127.0.0.1" for item in node.status.addresses),
+            )
+        return self.nodes.get(name) != old
+
+    def update_service(self, update: CacheUpdate) -> ReconcileKey | None:
+        """Apply the update of a Service, and return its key if it has or had the label."""
+        entry = update.new or update.old
+        assert entry is not None, "an update must have an old or a new object"
+        key = ReconcileKey(entry.key.namespace, entry.key.name)
+        if update.new is not None and gateway.SERVICE_LABEL in entry.message.metadata.labels:
+            self.services[key] = None
+        elif key in self.services:
+            del self.services[key]
+        else:
+            return None
+        return key
+
+
+def is_gateway_node(entry: CacheEntry | None) -> bool:
+    """Return whether a node exists and may run a gateway."""
+    return entry is not None and entry.message.metadata.labels.get(gateway.NODE_LABEL) == "true"
+
+
+def is_gateway_service(view: ClusterView, service: core.Service) -> bool:
+    """Return whether a Service is the Ingress Service, or is owned by an existing Gateway."""
+    metadata = service.metadata
+    kind = metadata.labels.get(gateway.SERVICE_LABEL)
+    if service.spec.type != "LoadBalancer" or service.spec.selector:
+        return False
+    if kind == "Ingress":
+        ingress_service = gateway.SETTINGS_NAMESPACE, gateway.INGRESS_SERVICE
+        return (metadata.namespace, metadata.name) == ingress_service
+    return kind == "Gateway" and any(
+        (entry := view.get(gateway.GATEWAYS, metadata.namespace, owner.name)) is not None
+        and entry.message.metadata.uid == owner.uid
+        for owner in metadata.ownerReferences
+    )
+
+
+def _ips(node: core.Node, kind: str) -> tuple[str, ...]:
+    """Return a node's addresses of one type, without those that cannot be endpoints."""
+    addresses = (item.address for item in node.status.addresses if item.type == kind)
+    return tuple(ip_families.canonical(text) for text in addresses if not endpoint_ip(text))

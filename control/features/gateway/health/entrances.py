@@ -1,0 +1,165 @@
+"""Checks the way into the gateway: the address, the gateway nodes and the certificate.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, NamedTuple
+
+from cryptography import x509
+
+from holdfast.api.features.gateway import gateway
+from holdfast.api.kinds.cells import duration
+from holdfast.api.objects import load_balancer_pool
+from holdfast.api.objects.conditions import condition
+from holdfast.control.features.gateway.controllers.endpoints import SERVED
+from holdfast.control.features.gateway.controllers.exposure import Exposure, ExposureRequest, expose
+from holdfast.control.features.gateway.controllers.gateway_api.gateways import service_name
+from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext, format_names
+from holdfast.control.store.commands import Key
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from holdfast.api.rpc.v1.gateways_pb2 import ServingCertificate
+
+_UNREADABLE_NAMES = (
+    x509.ExtensionNotFound,
+    x509.DuplicateExtension,
+    x509.UnsupportedGeneralNameType,
+    ValueError,
+)
+_CERTIFICATE_HINT = "put a valid certificate for this host into the Secret"
+EMPTY_SECRET_HINT = "put a certificate and its key into that Secret"  # noqa: S105
+SECRET_HINTS = (_CERTIFICATE_HINT, EMPTY_SECRET_HINT)
+"""The hints that do not apply to an automatic certificate."""
+
+
+class GatewayEntrance(NamedTuple):
+    """The Service of a Gateway, or the one that all Ingresses share."""
+
+    gateway: Key | None = None
+    """None for Ingresses."""
+
+    @property
+    def service(self) -> tuple[str, str]:
+        """The namespace and name of the Service."""
+        if self.gateway is None:
+            return gateway.SETTINGS_NAMESPACE, gateway.INGRESS_SERVICE
+        return self.gateway.namespace, service_name(self.gateway.name)
+
+    def exposure(self, context: DiagnosisContext) -> Exposure:
+        """Return the state of the Service, whether or not the caller may read it."""
+        namespace, name = self.service
+        entry = context.cluster.get("services", namespace, name)
+        ports = [port.port for port in entry.message.spec.ports] if entry else []
+        kind = "Ingress" if self.gateway is None else "Gateway"
+        request = ExposureRequest(namespace=namespace, name=name, kind=kind, ports=ports)
+        return expose(context.cluster, request)
+
+
+def entrance_of(frontend_key: str) -> GatewayEntrance:
+    """Return the entrance that a frontend belongs to."""
+    prefix, namespace, name, *_ = frontend_key.split("/")
+    is_ingress = prefix == "ingress"
+    return GatewayEntrance(None if is_ingress else Key(gateway.GATEWAYS, namespace, name))
+
+
+def check_entrance(
+    context: DiagnosisContext,
+    entrance: GatewayEntrance,
+    ports: Sequence[int],
+    diagnosis: Diagnosis,
+    *,
+    needs_address: bool = True,
+) -> None:
+    """Report it if clients cannot connect to these ports. The caller may read the Gateway.
+
+    The cause can name nodes. A Gateway's status has it too, but an Ingress's does not.
+    """
+    exposure, (namespace, name) = entrance.exposure(context), entrance.service
+    problems, cause = [], exposure.problem
+    if not exposure.serving_ports.issuperset(ports):
+        problems.append("no gateway accepts connections")
+        service = context.cluster.get("services", namespace, name)
+        served = condition(service.message.status.conditions, SERVED) if service else None
+        if not needs_address and not exposure.addresses:  # Leave out the advice on addresses.
+            cause = served.message if served is not None else ""
+        if served is not None and served.reason == "NoGatewayNodes":
+            command = f"holdfast label node NAME {gateway.NODE_LABEL}=true"
+            diagnosis.suggest("have an administrator choose a node for the gateway", command)
+        else:
+            hint = "if this lasts, have an administrator read the gateway's log on its nodes"
+            diagnosis.suggest(hint)
+    if needs_address and not exposure.addresses:
+        problems.append("the gateway has no address")
+        diagnosis.suggest(
+            "have an administrator give the cluster a pool of addresses",
+            load_balancer_pool.SET_POOL_COMMAND,
+        )
+        numbers = ",".join(map(str, sorted({*ports, *exposure.node_ports})))
+        diagnosis.suggest(
+            "or allow the gateway these ports of its nodes, besides those that it has",
+            f"holdfast annotate namespace {gateway.SETTINGS_NAMESPACE} "
+            f"{gateway.HOST_PORTS_ANNOTATION}={numbers}",
+        )
+    diagnosis.problems += problems
+    may_read = entrance.gateway is not None or context.may_read("services", namespace, name)
+    if problems and cause and may_read:
+        diagnosis.add(f"service/{name} ({namespace}) reports: {cause}")
+
+
+def check_certificates(
+    certificates: Sequence[ServingCertificate], host: str, now: float, diagnosis: Diagnosis
+) -> str:
+    """Report it if clients would reject the certificates for a host, or else describe the best.
+
+    With the host "", only the dates are checked. Whether clients trust the issuer is not known.
+    """
+    leaves = [x509.load_pem_x509_certificate(item.chain_pem) for item in certificates]
+    leaf = max(leaves, key=lambda leaf: (_covers(leaf, host), leaf.not_valid_after_utc))
+    subject = f"the certificate for {host}" if host else "the certificate"
+    names = format_names(_host_names(leaf)) or "no host name"
+    start, end = leaf.not_valid_before_utc, leaf.not_valid_after_utc
+    if not _covers(leaf, host):
+        diagnosis.add(f"the certificate is for {names}, not for {host}", _CERTIFICATE_HINT)
+    elif end.timestamp() < now:
+        diagnosis.add(f"{subject} expired on {_date(end)}", _CERTIFICATE_HINT)
+    elif start.timestamp() > now:
+        diagnosis.add(f"{subject} is not valid before {_date(start)}", _CERTIFICATE_HINT)
+    else:
+        remaining = duration(end.timestamp() - now)
+        return f"for {names}, expires on {_date(end)} (in {remaining}), issuer: {_issuer(leaf)}"
+    return ""
+
+
+def _issuer(certificate: x509.Certificate) -> str:
+    try:  # names are parsed only when they are read
+        is_own = certificate.issuer == certificate.subject
+        return "self-signed" if is_own else certificate.issuer.rfc4514_string()
+    except (ValueError, TypeError):
+        return "unreadable"
+
+
+def _host_names(certificate: x509.Certificate) -> list[str]:
+    try:
+        extension = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
+    except _UNREADABLE_NAMES:
+        return []
+    addresses = extension.value.get_values_for_type(x509.IPAddress)
+    return [
+        *map(str.lower, extension.value.get_values_for_type(x509.DNSName)),
+        *map(str, addresses),
+    ]
+
+
+def _covers(certificate: x509.Certificate, host: str) -> bool:
+    """Return whether a certificate is valid for a host. A wildcard stands for one label."""
+    accepted = (host, f"*.{host.partition('.')[2]}")
+    return not host or any(name in accepted for name in _host_names(certificate))
+
+
+def _date(moment: datetime) -> str:
+    return moment.astimezone(UTC).strftime("%Y-%m-%d %H:%M UTC")

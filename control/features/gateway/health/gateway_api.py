@@ -1,0 +1,259 @@
+"""Diagnoses Gateways and their routes, from the statuses that their controllers have written.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from typing import TYPE_CHECKING
+
+from holdfast.api.crd.objects import content_of
+from holdfast.api.features.gateway import gateway
+from holdfast.control.features.gateway.controllers import certificates
+from holdfast.control.features.gateway.controllers.gateway_api.objects import (
+    Tree,
+    parent_key,
+    spec_of,
+)
+from holdfast.control.features.gateway.health import entrances, issuance, policies
+from holdfast.control.features.gateway.health.wording import object_name
+from holdfast.control.planning.diagnosis import generic
+from holdfast.control.planning.diagnosis.context import (
+    Diagnosis,
+    DiagnosisContext,
+    detail_suffix,
+    format_count,
+    format_names,
+)
+from holdfast.control.store.commands import Key
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator, Sequence
+
+    from holdfast.control.cache import CacheEntry
+
+_BAD_STATUS = {
+    "Accepted": "False",
+    "ResolvedRefs": "False",
+    "Programmed": "False",
+    "PartiallyInvalid": "True",
+}
+_HINTS = {
+    "NotAllowedByListeners": "allow the route's kind and namespace in the listener's allowedRoutes",
+    "NoMatchingListenerHostname": "give the route a hostname that the listener's hostname covers",
+    "NoMatchingParent": "correct the sectionName or port in the route's parentRefs",
+    "RefNotPermitted": "create a ReferenceGrant in the namespace that the reference leads to",
+    "BackendNotFound": "create the Service or its port, or correct the backendRef",
+    "InvalidCertificateRef": entrances.EMPTY_SECRET_HINT,
+}
+_SPEC_CONDITIONS = ("Accepted", "ResolvedRefs")
+"""The conditions that say what is wrong in a spec. `Programmed` repeats them, or the Service's."""
+
+
+def diagnose_gateway(
+    context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry]
+) -> Diagnosis:
+    """Check a Gateway's class, listeners, address and certificates."""
+    content, is_ours = content_of(entry.message), _is_ours(context, entry)
+    diagnosis = Diagnosis() if is_ours else generic.diagnose(context, entry, pods)
+    if is_ours or diagnosis.problems:
+        check_parent(context, entry, diagnosis)
+    if not is_ours:
+        return diagnosis
+    status = content.get("status", {})
+    listeners = content["spec"].get("listeners", ())
+    if not diagnosis.problems:
+        ports = [listener["port"] for listener in listeners]
+        entrances.check_entrance(context, entrances.GatewayEntrance(entry.key), ports, diagnosis)
+    if not diagnosis.problems:
+        _add_conditions(status, ("Programmed",), "it", diagnosis)
+    check_certificates(context, entry, diagnosis)
+    issuance.check_issuance(context, entry, diagnosis)
+    addresses = format_names(address["value"] for address in status.get("addresses", ()))
+    routes = sum(listener.get("attachedRoutes", 0) for listener in status.get("listeners", ()))
+    diagnosis.summary = (
+        f"it is served at {addresses}, with {format_count(routes, 'attached route')}"
+    )
+    generic.add_warnings(context, entry, diagnosis)
+    return diagnosis
+
+
+def diagnose_route(
+    context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
+) -> Diagnosis:
+    """Check an HTTPRoute, GRPCRoute or TLSRoute: its parents, its status and its backends."""
+    diagnosis = Diagnosis()
+    check_attachment(context, entry, diagnosis)
+    add_route_conditions(entry, diagnosis, ("ResolvedRefs", "PartiallyInvalid"))
+    is_served, parents = False, [key for key, _ in _parents(entry)]
+    for key in dict.fromkeys(parents):
+        parent = context.cluster.get(*key)
+        is_served |= parent is not None and _is_ours(context, parent)
+        if parent is not None and context.may_read(*key) and not diagnosis.problems:
+            own = Diagnosis()
+            _add_conditions(
+                content_of(parent.message).get("status", {}), ("Programmed",), "it", own
+            )
+            merge_diagnosis(own, object_name(key), diagnosis)
+    backends = [*backends_of(entry)]
+    if is_served:
+        policies.check_backends(context, backends, diagnosis)
+    else:
+        services = (context.get("services", namespace, name) for namespace, name, _ in backends)
+        diagnosis.related += filter(None, services)
+    diagnosis.summary = (
+        f"it is accepted by {format_names(map(object_name, dict.fromkeys(parents)))}"
+    )
+    if not parents:
+        diagnosis.add("its parentRefs name no Gateway, so the gateway does not serve it")
+    generic.add_warnings(context, entry, diagnosis)
+    return diagnosis
+
+
+def check_attachment(
+    context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis, port: int | None = None
+) -> None:
+    """Report what keeps a route from its parents' listeners.
+
+    With a `port`, the question is about the built-in gateway on that port, so a parent that another
+    controller serves is reported too.
+    """
+    statuses = content_of(entry.message).get("status", {}).get("parents", ())
+    for key, reference in _parents(entry):
+        own, parent = Diagnosis(), context.get(*key)
+        has_status = any(status["parentRef"] == reference for status in statuses)
+        if context.is_missing(*key):
+            own.add("it does not exist", "create it, or correct the route's parentRefs")
+        elif parent is not None and (port or not has_status or _is_ours(context, parent)):
+            check_parent(context, parent, own, port, reference.get("sectionName"))
+        if not has_status and not own.problems:
+            own.add("no controller has accepted the route for it")
+        merge_diagnosis(own, object_name(key), diagnosis)
+    add_route_conditions(entry, diagnosis, ("Accepted",))
+
+
+def add_route_conditions(entry: CacheEntry, diagnosis: Diagnosis, types: Collection[str]) -> None:
+    """Report a route's conditions of these types that show a problem, for all its parents."""
+    for status in content_of(entry.message).get("status", {}).get("parents", ()):
+        _add_conditions(status, types, "it", diagnosis)
+
+
+def check_parent(
+    context: DiagnosisContext,
+    entry: CacheEntry,
+    diagnosis: Diagnosis,
+    port: int | None = None,
+    section: str | None = None,
+) -> None:
+    """Report the problems in the spec of a Gateway or ListenerSet, for some listeners or all."""
+    content = content_of(entry.message)
+    spec, status = content["spec"], content.get("status", {})
+    if entry.key.resource == gateway.GATEWAYS and not _is_ours(context, entry):
+        name = spec["gatewayClassName"]
+        cause = "is not one of the gateway's"
+        if context.is_missing(gateway.GATEWAY_CLASSES, "", name):
+            cause = "does not exist"
+        elif gateway_class := context.get(gateway.GATEWAY_CLASSES, "", name):
+            cause = f"belongs to {spec_of(gateway_class)['controllerName']}"
+        diagnosis.add(
+            f'the built-in gateway does not serve it: its class "{name}" {cause}',
+            f"to use the built-in gateway, set gatewayClassName to {gateway.CLASS_NAME}",
+        )
+        return
+    _add_conditions(status, ("Accepted",), "it", diagnosis)
+    hostnames = {
+        listener["name"]: listener.get("hostname", "")
+        for listener in spec.get("listeners", ())
+        if port in (None, listener["port"]) and section in (None, listener["name"])
+    }
+    for listener in status.get("listeners", ()):
+        if listener["name"] in hostnames:
+            subject = f'its listener "{listener["name"]}"'
+            _add_conditions(listener, _SPEC_CONDITIONS, subject, diagnosis)
+            reasons = {condition["reason"] for condition in listener.get("conditions", ())}
+            if entry.key.resource == gateway.GATEWAYS and "InvalidCertificateRef" in reasons:
+                issuance.check_issuance(context, entry, diagnosis, hostnames[listener["name"]])
+
+
+def merge_diagnosis(source: Diagnosis, subject: str, target: Diagnosis) -> None:
+    """Add another object's problems, each after that object's name, and its hints."""
+    problems = (f"{subject}: {problem}" for problem in source.problems)
+    target.problems += [problem for problem in problems if problem not in target.problems]
+    for hint in source.hints:
+        target.suggest(*hint)
+
+
+def _is_ours(context: DiagnosisContext, entry: CacheEntry) -> bool:
+    """Return whether the built-in gateway serves a Gateway, or the Gateway of a ListenerSet."""
+    spec = spec_of(entry)
+    if entry.key.resource == gateway.LISTENER_SETS:
+        key = parent_key(spec["parentRef"], entry.key.namespace)
+        parent = key and context.cluster.get(gateway.GATEWAYS, key.namespace, key.name)
+        spec = spec_of(parent) if parent else {}
+    name = spec.get("gatewayClassName", "")
+    gateway_class = context.cluster.get(gateway.GATEWAY_CLASSES, "", name)
+    controller = spec_of(gateway_class).get("controllerName") if gateway_class else None
+    return controller == gateway.CONTROLLER_NAME
+
+
+def _parents(route: CacheEntry) -> Iterator[tuple[Key, Tree]]:
+    for reference in spec_of(route).get("parentRefs", ()):
+        if key := parent_key(reference, route.key.namespace):
+            yield Key(key.resource, key.namespace, key.name), reference
+
+
+def backends_of(route: CacheEntry) -> Iterator[tuple[str, str, int]]:
+    """Yield the namespace, name and port of each Service that a route leads to."""
+    for rule in spec_of(route).get("rules", ()):
+        for backend in rule.get("backendRefs", ()):
+            if backend.get("kind", "Service") == "Service" and not backend.get("group"):
+                namespace = backend.get("namespace") or route.key.namespace
+                yield namespace, backend["name"], backend.get("port", 0)
+
+
+def _add_conditions(
+    status: Tree, types: Collection[str], subject: str, diagnosis: Diagnosis
+) -> None:
+    for condition in status.get("conditions", ()):
+        name, reason = condition["type"], condition["reason"]
+        if name in types and condition["status"] == _BAD_STATUS[name]:
+            message = detail_suffix(condition["message"][: generic.TEXT_MAX])
+            problem = f"{subject} has {name}={condition['status']} ({reason}){message}"
+            if problem not in diagnosis.problems:
+                diagnosis.add(problem, _HINTS.get(reason, ""))
+
+
+def check_certificates(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """Report the certificates of a served Gateway that are expired or are for other hosts."""
+    for listener in spec_of(entry).get("listeners", ()) if _is_ours(context, entry) else ():
+        _check_certificates(context, entry.key.namespace, listener, diagnosis)
+
+
+def check_certificate_references(entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """Report the listeners of a Gateway whose Secrets are missing, unusable or not permitted."""
+    for listener in content_of(entry.message).get("status", {}).get("listeners", ()):
+        reasons = {condition["reason"] for condition in listener.get("conditions", ())}
+        if reasons & {"InvalidCertificateRef", "RefNotPermitted"}:
+            subject = f'its listener "{listener["name"]}"'
+            _add_conditions(listener, ("ResolvedRefs",), subject, diagnosis)
+
+
+def _check_certificates(
+    context: DiagnosisContext, namespace: str, listener: Tree, diagnosis: Diagnosis
+) -> None:
+    usable = []
+    for reference in listener.get("tls", {}).get("certificateRefs", ()):
+        secret_namespace = reference.get("namespace") or namespace
+        # Every client receives the certificate, unless it needs a ReferenceGrant that is missing.
+        view = context.cluster if secret_namespace == namespace else context
+        secret = view.get("secrets", secret_namespace, reference["name"])
+        if secret is None:
+            return  # it is missing, which the status says, or it might be the right one
+        with contextlib.suppress(certificates.UnusableSecretError):
+            usable.append(certificates.serving_certificate(secret.message))
+    if usable:
+        own, hostname = Diagnosis(), listener.get("hostname", "")
+        host = "" if hostname.startswith("*") else hostname
+        entrances.check_certificates(usable, host, context.now, own)
+        merge_diagnosis(own, f'its listener "{listener["name"]}"', diagnosis)

@@ -1,0 +1,135 @@
+"""Checks whether NetworkPolicies let the gateways reach a backend, and proposes the rule for it.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from functools import cache, partial
+from ipaddress import ip_address
+from typing import TYPE_CHECKING
+
+from holdfast.api import names
+from holdfast.api.objects import connectivity, network_policy
+from holdfast.api.objects.connectivity import PolicyConnection, PolicyEvaluator
+from holdfast.api.rpc.v1.gateways_pb2 import BackendEndpoint
+from holdfast.control.cache.indexes import SERVICE
+from holdfast.control.features.networkpolicy import health as network_policies
+from holdfast.control.features.networkpolicy.connections import proposals
+from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext, format_names
+from holdfast.control.planning.diagnosis.services import SLICES
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Sequence
+
+    from holdfast.api.networking.v1 import networking_pb2 as networking
+    from holdfast.control.cache import CacheEntry
+
+ENDPOINTS_MAX = 20
+"""The most endpoints of one backend that are checked."""
+BACKENDS_MAX = 16
+"""The most backends of one object that are checked."""
+
+
+@dataclass(slots=True)
+class GatewayDenial:
+    """The connections from the gateways to one backend that policies deny."""
+
+    problem: str = ""
+    """Empty if all connections are allowed."""
+    is_total: bool = False
+    caveats: list[str] = field(default_factory=list)
+    """What else the manifests would allow."""
+    manifests: list[str] = field(default_factory=list)
+    """Policies that together were verified to allow the connections."""
+
+
+def find_denial(
+    context: DiagnosisContext, namespace: str, endpoints: Sequence[BackendEndpoint]
+) -> GatewayDenial:
+    """Decide the gateways' connections to the endpoints whose pods and policies are readable."""
+    entries = context.list(network_policy.RESOURCE, namespace)
+    policies = {f"{namespace}/{entry.key.name}": entry.message for entry in entries}
+    if not policies:
+        return GatewayDenial()
+    gateways = network_policies.gateway_peers(context)
+    evaluator = with_proposals = PolicyEvaluator(policies.values(), gateways)
+    connections = [*_connections(context, namespace, endpoints)]
+    denied = [
+        (connection, decision.policies)
+        for connection in connections
+        if not (decision := evaluator.decide(connection).ingress).allowed
+    ]
+    if not denied:
+        return GatewayDenial()
+    added: list[networking.NetworkPolicy] = []
+    for connection, isolating in denied:
+        if not with_proposals.decide(connection).allowed and (
+            policy := proposals.allowing_policy(
+                network_policy.INGRESS, connection, policies[isolating[0]]
+            )
+        ):
+            added.append(policy)
+            with_proposals = PolicyEvaluator([*policies.values(), *added], gateways)
+    pods = dict.fromkeys(connection.destination.pod_name for connection, _ in denied)
+    policy_names = dict.fromkeys(name for _, isolating in denied for name in isolating)
+    is_total = len(denied) == len(connections)
+    denial = GatewayDenial(
+        f"NetworkPolicy denies {'the gateway' if is_total else 'some gateway nodes'} access to "
+        f"{format_names(pods)}: no rule of {format_names(policy_names)} matches",
+        is_total,
+    )
+    if all(with_proposals.decide(connection).allowed for connection, _ in denied):
+        denial.manifests = [*map(proposals.to_yaml, added)]
+        pod = context.get("pods", namespace, next(iter(pods)))
+        if pod and (services := network_policies.masquerading_services(context, pod.message)):
+            denial.caveats.append(
+                f"the proposed policy also admits outside clients of {format_names(services)}, "
+                "unless its externalTrafficPolicy is Local"
+            )
+    return denial
+
+
+def check_backends(
+    context: DiagnosisContext, backends: Iterable[tuple[str, str, int | str]], diagnosis: Diagnosis
+) -> None:
+    """Have an object's backends examined, and report the policies that keep the gateway from them.
+
+    A backend is a Service's namespace and name, and the number or name of one of its ports.
+    """
+    for namespace, name, port in [*dict.fromkeys(backends)][:BACKENDS_MAX]:
+        if (service := context.get("services", namespace, name)) is None:
+            continue
+        diagnosis.related.append(service)
+        denial = find_denial(context, namespace, [*_endpoints(context, service, port)])
+        if denial.problem:
+            diagnosis.problems += [denial.problem, *denial.caveats]
+        for manifest in denial.manifests:
+            diagnosis.suggest("apply this policy, which allows the gateway", manifest)
+
+
+def _endpoints(
+    context: DiagnosisContext, service: CacheEntry, wanted: int | str
+) -> Iterator[BackendEndpoint]:
+    _, namespace, name = service.key
+    ports = [port.name for port in service.message.spec.ports if wanted in (port.name, port.port)]
+    for entry in context.by_index(SLICES, SERVICE, f"{namespace}/{name}")[:ENDPOINTS_MAX]:
+        for port in entry.message.ports:
+            for endpoint in entry.message.endpoints[:ENDPOINTS_MAX] if port.name in ports else ():
+                if not names.ip(address := endpoint.addresses[0]):
+                    pod = endpoint.targetRef.name
+                    yield BackendEndpoint(address=address, port=port.port, pod=pod)
+
+
+def _connections(
+    context: DiagnosisContext, namespace: str, endpoints: Sequence[BackendEndpoint]
+) -> Iterator[PolicyConnection]:
+    labels = network_policies.namespace_labels(context, namespace)
+    sources = cache(partial(network_policies.gateway_ends, context))
+    for endpoint in endpoints[:ENDPOINTS_MAX]:
+        if pod := context.get("pods", namespace, endpoint.pod):
+            version = ip_address(endpoint.address).version
+            destination = connectivity.pod_end(pod.message, labels, version)
+            for source in sources(version):
+                yield PolicyConnection(source, destination, "TCP", endpoint.port)

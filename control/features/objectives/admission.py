@@ -1,0 +1,61 @@
+"""Admits a ServiceLevelObjective only from a caller who may scale what it will scale.
+
+A selector also matches workloads that are created later, so the caller needs the permission for the
+whole namespace. The `edit` role has it.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.objectives import slo
+from holdfast.api.identity import ADMINS
+from holdfast.control.access.authorization import decide
+from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.registry.strategies.generic import Strategy
+from holdfast.control.store import formats
+
+
+class ObjectiveStrategy(Strategy):
+    """Checks the data format and the caller's permissions, and warns about likely mistakes."""
+
+    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+        if old is None and formats.in_view(context.view) < formats.APPLICATIONS:
+            message = f"{slo.KIND} is unavailable {formats.until(formats.APPLICATIONS)}"
+            raise ApiError(Reason.FORBIDDEN, message, slo.RESOURCE)
+        if not slo.is_acting(new) or (old is not None and old.spec == new.spec):
+            return
+        namespace = new.metadata.namespace
+        for resource in slo.SCALABLE:
+            if not _may_scale(context, resource, namespace):
+                message = (
+                    f'user "{context.caller.name}" may not write {resource}/scale in the '
+                    f'namespace "{namespace}", which this objective would do: ask for that '
+                    "permission, or set spec.mode to Report"
+                )
+                raise ApiError(Reason.FORBIDDEN, message, slo.RESOURCE, new.metadata.name)
+
+    def content_warnings(self, new: Any, _context: RequestContext) -> tuple[str, ...]:
+        ratio = slo.service_level(new).ratio
+        if ratio >= 0.01:
+            return ()
+        return (f"spec.percent: this means {ratio * 100:g}%; did you mean {ratio * 10_000:g}%?",)
+
+
+def _may_scale(context: RequestContext, resource: str, namespace: str) -> bool:
+    caller, view = context.caller, context.view
+    return ADMINS in caller.groups or any(
+        decide(caller, verb, resource, subresource="scale", namespace=namespace, view=view).allowed
+        for verb in ("update", "patch")
+    )
+
+
+STRATEGIES = {slo.RESOURCE: ObjectiveStrategy()}
+
+
+def register(strategies: dict[str, Strategy]) -> None:
+    """Add the strategies of this feature's kinds."""
+    strategies.update(STRATEGIES)

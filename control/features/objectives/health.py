@@ -1,0 +1,148 @@
+"""Explains ServiceLevelObjectives, for `holdfast why` and `holdfast plan`.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, Any
+
+from holdfast.api import kinds
+from holdfast.api.features.objectives import slo
+from holdfast.api.objects import cost
+from holdfast.api.objects.conditions import condition
+from holdfast.control.features.objectives.policy import ScalingReason
+from holdfast.control.planning.diagnosis.context import (
+    Diagnosis,
+    DiagnosisContext,
+    format_count,
+    format_names,
+)
+
+if TYPE_CHECKING:
+    from holdfast.control.cache import CacheEntry
+
+_HINTS = {
+    "NoWorkload": "compare spec.selector with the labels of the workload's pod template",
+    "NoRequests": "send requests through an Ingress or a route, or set spec.histogram",
+    "NoPrices": f"give each node a price: holdfast annotate node NAME '{cost.PRICE}=0.12$/h'",
+    "CurrencyMismatch": "write spec.cost in the currency of the nodes' prices",
+    "CostExceeded": "raise spec.cost, or lower spec.minReplicas or the pods' requests",
+    ScalingReason.COST: "raise spec.cost, or lower the pods' requests",
+    ScalingReason.MAXIMUM: "raise spec.maxReplicas, or give each pod more resources",
+    ScalingReason.FUTILE: "look at what the pods wait for, such as a database",
+    ScalingReason.ERRORS: "look at the pods' logs",
+    ScalingReason.OTHER_SCALER: "delete the other one, or set spec.mode to Report",
+    ScalingReason.NOT_NAMED: "list a workload that spec.selector matches in spec.workloads",
+}
+"""What to do about the reason of a condition."""
+_INTENDED = (ScalingReason.REPORT_ONLY, ScalingReason.NOT_SCALABLE, "TooFewRequests")
+_PROBLEMS = (
+    (slo.MET, "False", "it is not met: "),
+    (slo.BURNING, "True", "it spends its error budget too fast: "),
+    (slo.ACTIVE, "False", "it does not scale: "),
+    (slo.LIMITED, "True", ""),
+    (slo.WITHIN_COST, "False", ""),
+    (slo.WITHIN_COST, "Unknown", "its cost is not known: "),
+    (slo.MET, "Unknown", "it has no measurements: "),
+)
+"""Each condition's type, the status with which it is a problem, and the start of the sentence."""
+
+
+def diagnose(
+    context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
+) -> Diagnosis:
+    """Report whether an objective is met, and what keeps it from scaling."""
+    objective, diagnosis = entry.message, Diagnosis()
+    for condition_type, state, text in _PROBLEMS:
+        current = condition(objective.status.conditions, condition_type)
+        if current is not None and current.status == state and current.reason not in _INTENDED:
+            diagnosis.add(text + current.message, _HINTS.get(current.reason, ""))
+    if failure := context.recent_warnings(entry).get("FailedRescale"):
+        diagnosis.add(failure)
+    resources = {kinds.by_resource(resource).kind: resource for resource in slo.WORKLOADS}
+    for listed in objective.status.workloads:
+        if workload := context.get(
+            resources.get(listed.kind, ""), entry.key.namespace, listed.name
+        ):
+            diagnosis.related.append(workload)
+    diagnosis.summary = attainment(objective)
+    if workloads := objective.status.workloads:
+        diagnosis.summary += "; " + format_names(
+            f"{_name(w)} has {format_count(w.replicas, 'replica')} ({w.message})" for w in workloads
+        )
+    return diagnosis
+
+
+def diagnose_configuration(
+    _context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
+) -> Diagnosis:
+    """Return the problems of an objective that do not depend on requests."""
+    return Diagnosis(
+        [
+            current.message
+            for current in entry.message.status.conditions
+            if current.type in (slo.ACTIVE, slo.WITHIN_COST)
+            and current.status != "True"
+            and current.reason not in _INTENDED
+        ]
+    )
+
+
+def add_to_workload(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """Mention a workload's objectives in its diagnosis."""
+    if entry.key.resource not in slo.WORKLOADS:
+        return
+    labels = entry.message.spec.template.metadata.labels
+    for selecting in slo.selecting(context, entry.key.namespace, labels):
+        objective, name = selecting.message, f"slo/{selecting.key.name}"
+        text = f"{name}: {attainment(objective)}"
+        scaler = slo.scaling(context.cluster, entry.message)
+        for listed in objective.status.workloads:
+            is_this = (listed.kind, listed.name) == (entry.message.DESCRIPTOR.name, entry.key.name)
+            is_idle = listed.reason in (ScalingReason.OTHER_SCALER, ScalingReason.NOT_MEASURED)
+            if is_this and scaler is selecting and not is_idle:
+                text += f", and it sets the replicas ({listed.message})"
+        diagnosis.summary += f"; {text}"
+        met = condition(objective.status.conditions, slo.MET)
+        if met is not None and met.status == "False":
+            command = f"holdfast why {name} -n {entry.key.namespace}"
+            diagnosis.add(f"it misses {text}", "ask about the objective", command)
+
+
+def plan_remarks(context: DiagnosisContext, written: Iterable[Sequence[str]]) -> Iterator[str]:
+    """Yield what the objectives among the written keys would do once requests arrive."""
+    for resource, namespace, name, *_ in written:
+        entry = context.get(resource, namespace, name) if resource == slo.RESOURCE else None
+        active = condition(entry.message.status.conditions, slo.ACTIVE) if entry else None
+        if entry is None or active is None or active.status != "True":
+            continue
+        spec = entry.message.spec
+        idle = (
+            ScalingReason.OTHER_SCALER,
+            ScalingReason.NOT_SCALABLE,
+            ScalingReason.ZERO,
+            ScalingReason.NOT_NAMED,
+        )
+        names = (
+            _name(w) + (" (if it serves requests)" if w.reason == slo.NOT_MEASURED else "")
+            for w in entry.message.status.workloads
+            if w.reason not in idle
+        )
+        bounds = f"at least {format_count(spec.minReplicas, 'replica')}"
+        bounds += f", at most {spec.maxReplicas}" if spec.maxReplicas else ""
+        bounds += f", for up to {spec.cost}" if spec.cost else ""
+        target = slo.format_target(entry.message)
+        yield f"slo/{name} would scale {format_names(names)} to answer {target} ({bounds})"
+
+
+def attainment(objective: Any) -> str:
+    """Return a clause that compares the share of good requests with an objective's target."""
+    target, share = slo.format_target(objective), objective.status.attainment
+    measured = f"{share} of requests are good" if share else "no requests are measured"
+    return f"{measured}, for a target of {target}"
+
+
+def _name(listed: Any) -> str:
+    return f"{listed.kind.lower()}/{listed.name}"

@@ -1,0 +1,43 @@
+"""Admits the annotations of automatic rollbacks and canary steps, for `WorkloadStrategy`.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import TYPE_CHECKING, Any
+
+from holdfast.api.errors import ApiError, Reason, invalid
+from holdfast.api.objects import rollouts
+from holdfast.control.store import formats
+
+if TYPE_CHECKING:
+    from holdfast.control.registry.drafts import RequestContext
+
+KINDS = ("DaemonSet", "Deployment", "StatefulSet")
+WARNINGS_MAX = 10
+
+
+def admit(new: Any, old: Any, context: RequestContext) -> None:
+    """Raise ApiError if a write sets an annotation that is invalid or not available yet."""
+    kind = new.DESCRIPTOR.name
+    if kind not in KINDS:
+        return
+    if errors := rollouts.validate(new, old):
+        raise invalid(kind, new.metadata.name, errors)
+    keys = rollouts.changed_keys(new, old)
+    if keys and formats.in_view(context.view) < formats.APPLICATIONS:
+        message = f"the annotation {keys[0]} is unavailable {formats.until(formats.APPLICATIONS)}"
+        raise ApiError(Reason.FORBIDDEN, message, kind, new.metadata.name)
+
+
+def warnings(new: Any) -> tuple[str, ...]:
+    """Return warnings about annotations that are misspelled or have no effect."""
+    if new.DESCRIPTOR.name not in KINDS:
+        return ()
+    return tuple(islice(rollouts.warnings(new), WARNINGS_MAX))
+
+
+def register(_strategies: object) -> None:
+    """Add no strategy, because the feature has no kind of its own."""

@@ -1,0 +1,76 @@
+"""Requires that the creator of a VolumeMove may evict pods and change claims in its namespace.
+
+The status names the directories that nodes copy and delete, so only Holdfast may write it.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from holdfast.api.errors import ApiError, Cause, Reason
+from holdfast.api.features.volumes import moves
+from holdfast.api.identity import ADMINS
+from holdfast.api.objects import conditions
+from holdfast.api.objects.field_errors import FieldErrors
+from holdfast.api.objects.storage import claims
+from holdfast.control.access.authorization import decide
+from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.registry.strategies.generic import Strategy
+from holdfast.control.store import formats
+
+_PERMISSIONS = (("create", "pods", "eviction"), ("update", claims.CLAIMS, ""))
+
+
+class VolumeMoveStrategy(Strategy):
+    """Ties a VolumeMove to its creator's permissions, and adds its finalizer."""
+
+    def before_create(self, new: Any, context: RequestContext) -> None:
+        super().before_create(new, context)
+        new.status.phase = moves.MovePhase.PENDING
+        conditions.set_condition(
+            new.status.conditions, moves.RECONCILING, "True", context.now, "Pending", "not started"
+        )
+        if moves.FINALIZER not in new.metadata.finalizers:
+            new.metadata.finalizers.append(moves.FINALIZER)
+
+    def before_update(self, new: Any, old: Any) -> None:
+        super().before_update(new, old)
+        if old.spec.cancel:  # Applying the original manifest again must not resume it.
+            new.spec.cancel = True
+
+    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+        if old is not None:
+            return
+        if formats.in_view(context.view) < formats.DATA_PROTECTION:
+            message = f"VolumeMoves are unavailable {formats.until(formats.DATA_PROTECTION)}"
+            raise ApiError(Reason.FORBIDDEN, message, moves.RESOURCE)
+        for verb, resource, subresource in _PERMISSIONS:
+            decision = decide(
+                context.caller,
+                verb,
+                resource,
+                namespace=new.metadata.namespace,
+                subresource=subresource,
+                view=context.view,
+            )
+            if not decision.allowed:
+                message = "a VolumeMove needs the permission to evict pods and to update claims: "
+                raise ApiError(
+                    Reason.FORBIDDEN, message + decision.reason, moves.RESOURCE, new.metadata.name
+                )
+
+    def validate_status(self, _new: Any, _old: Any, context: RequestContext) -> list[Cause]:
+        errors = FieldErrors()
+        if ADMINS not in context.caller.groups:
+            errors.forbidden("status", "only Holdfast writes the status of a VolumeMove")
+        return errors
+
+
+STRATEGIES = {moves.RESOURCE: VolumeMoveStrategy()}
+
+
+def register(strategies: dict[str, Strategy]) -> None:
+    """Add the strategies of this feature's kinds."""
+    strategies.update(STRATEGIES)

@@ -1,0 +1,175 @@
+"""Runs the VolumeMove controller for one leader term, and performs the steps that it has recorded.
+
+Each move has at most one task, for the step in its committed status. The task repeats the step
+until it has a result, and reports to the controller. It is cancelled when the status moves on.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING
+
+import structlog
+
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.volumes import moves
+from holdfast.api.features.volumes.moves import MovePhase, MoveStep
+from holdfast.api.rpc.v1.volume_moves_pb2 import VolumeMoveRequest
+from holdfast.control.controllers.persistentvolume.move_rules import UnmovableError
+from holdfast.control.controllers.reconcile import ReconcileKey
+from holdfast.control.controllers.runner import ControllerRunner
+from holdfast.control.features.volumes.moves import targets
+from holdfast.control.features.volumes.moves.controller import StepReport, VolumeMoveController
+from holdfast.control.features.volumes.moves.relay import CopyCounters, MoveRelay
+from holdfast.control.informer import Informer
+
+if TYPE_CHECKING:
+    from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
+    from holdfast.control.cache import CacheUpdate
+    from holdfast.control.features.volumes.moves.component import MoveDependencies
+
+COPIES_MAX = 2
+"""The most copies at once while pods run. A final copy never waits for them."""
+PROGRESS_EVERY_S = 2.0
+RETRY_S_FIRST, RETRY_S_MAX = 0.1, 5.0
+_TRANSIENT = (Reason.UNAVAILABLE, Reason.TIMEOUT, Reason.TOO_MANY_REQUESTS, Reason.CONFLICT)
+
+log = structlog.get_logger()
+
+
+@dataclass(slots=True)
+class _RunningStep:
+    move: VolumeMove
+    """The move as it was when the step began."""
+    counters: CopyCounters
+    tasks: dict[asyncio.Task[None], None]
+    """Its task, until that has ended."""
+
+
+class MoveDispatcher:
+    """Carries out all VolumeMoves."""
+
+    def __init__(self, dependencies: MoveDependencies) -> None:
+        deps = self._deps = dependencies
+        self._relay = MoveRelay(deps.streams)
+        self._controller = VolumeMoveController()
+        self._runner = ControllerRunner(
+            deps.cache, deps.registry, [self._controller], deps.clock, deps.recorder
+        )
+        self._informer = Informer(deps.cache, [moves.RESOURCE], self._moves_changed)
+        self._steps: dict[str, _RunningStep] = {}  # by the move's UID
+        self._copy_slots = asyncio.Semaphore(COPIES_MAX)
+
+    async def run(self, term: int) -> None:
+        """Run until cancelled."""
+
+        async def idle() -> bool:
+            return False
+
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._informer.run(idle))
+            group.create_task(self._runner.run(term))
+
+    def _moves_changed(self, _resource: str, updates: Sequence[CacheUpdate]) -> None:
+        for update in updates:
+            entry = update.new or update.old
+            assert entry is not None
+            move: VolumeMove = entry.message
+            uid, has_step = move.metadata.uid, update.new is not None and bool(move.status.step)
+            if (running := self._steps.get(uid)) is not None:
+                if has_step and running.move.status.stepNumber == move.status.stepNumber:
+                    continue
+                for task in self._steps.pop(uid).tasks:
+                    task.cancel()
+            if has_step:
+                step = _RunningStep(move, CopyCounters({}, move.status.sentBytes), {})
+                self._steps[uid] = step
+                self._informer.spawn(step.tasks, self._perform_until_done(step))
+
+    def _report(self, step: _RunningStep, report: StepReport) -> None:
+        meta, counters = step.move.metadata, step.counters
+        has_all_sizes = len(counters.sizes) == len(step.move.status.volumes)
+        total_bytes = sum(counters.sizes.values()) if has_all_sizes else 0
+        report = report._replace(total_bytes=total_bytes, sent_bytes=counters.sent_bytes)
+        self._controller.add_report(meta.uid, report)
+        self._runner.enqueue(self._controller, [ReconcileKey(meta.namespace, meta.name)])
+
+    async def _perform_until_done(self, step: _RunningStep) -> None:
+        """Repeat a step until it succeeds or fails. A cleanup never fails."""
+        progress, delay_s = StepReport(step.move.status.stepNumber), RETRY_S_FIRST
+        while True:
+            try:
+                self._report(step, await self._perform(step, progress._replace(is_done=True)))
+                return
+            except UnmovableError as error:
+                problem, is_transient = str(error), False
+            except ApiError as error:
+                problem, is_transient = error.message, error.reason in _TRANSIENT
+            except Exception:
+                log.exception("step of a volume move failed", move=step.move.metadata.name)
+                problem, is_transient = "internal error", False
+            is_done = not is_transient and not moves.is_finished(step.move)
+            self._report(step, progress._replace(is_done=is_done, problem=problem))
+            if is_done:
+                return
+            await asyncio.sleep(delay_s)
+            delay_s = min(2 * delay_s, RETRY_S_MAX)
+
+    async def _perform(self, step: _RunningStep, success: StepReport) -> StepReport:
+        """Try a step once, and return its report. Raises ApiError or UnmovableError."""
+        deps, move, status = self._deps, step.move, step.move.status
+        choose = partial(targets.choose, deps.cache, deps.table, deps.rng, move)
+        match status.step:
+            case MoveStep.PLACE:
+                return success._replace(node=await choose())
+            case MoveStep.COPY:
+                if self._copy_slots.locked():
+                    text = "other moves are copying"
+                    self._report(step, StepReport(status.stepNumber, problem=text))
+                async with self._copy_slots:
+                    started_at = deps.clock()
+                    await self._copy(step, is_final=False)
+                duration_s = deps.clock() - started_at
+                await choose()
+                return success._replace(duration_s=duration_s)
+            case MoveStep.FINAL_COPY:
+                await self._copy(step, is_final=True)
+            case MoveStep.INSTALL:
+                await self._call(move, status.targetNode, VolumeMoveRequest.INSTALL)
+            case MoveStep.CLEAN_TARGET:
+                has_moved = status.phase == MovePhase.SUCCEEDED
+                action = VolumeMoveRequest.COMMIT if has_moved else VolumeMoveRequest.ABORT
+                await self._call(move, status.targetNode, action)
+            case MoveStep.CLEAN_SOURCE:
+                await self._call(move, status.sourceNode, VolumeMoveRequest.REMOVE_SOURCE)
+        return success
+
+    async def _call(
+        self, move: VolumeMove, node: str, action: VolumeMoveRequest.Action.ValueType
+    ) -> None:
+        for volume in move.status.volumes:
+            request = VolumeMoveRequest(
+                action=action, move_uid=move.metadata.uid, volume=volume.volumeName
+            )
+            await self._relay.call(node, request)
+
+    async def _copy(self, step: _RunningStep, *, is_final: bool) -> None:
+        status = step.move.status
+
+        async def report_progress() -> None:
+            while True:
+                await asyncio.sleep(PROGRESS_EVERY_S)
+                self._report(step, StepReport(status.stepNumber))
+
+        reporting = asyncio.create_task(report_progress())
+        try:
+            for volume in status.volumes:
+                request = VolumeMoveRequest(
+                    move_uid=step.move.metadata.uid, volume=volume.volumeName, final=is_final
+                )
+                await self._relay.copy(status.sourceNode, status.targetNode, request, step.counters)
+        finally:
+            reporting.cancel()

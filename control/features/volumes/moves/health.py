@@ -1,0 +1,98 @@
+"""Explains a VolumeMove for `holdfast why`, and what it would do for `holdfast plan`.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING
+
+from holdfast.api.features.volumes import moves
+from holdfast.api.objects import readiness
+from holdfast.api.objects.storage import claims, size_limits
+from holdfast.control.controllers.persistentvolume import move_rules
+from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext, format_names
+
+if TYPE_CHECKING:
+    from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
+    from holdfast.control.cache import CacheEntry
+
+WAITING_S = 300.0
+"""How long a move may last before the dashboard lists what it waits for."""
+FAILED_S = 3600.0
+"""How long the dashboard lists a failed move."""
+
+
+def diagnose(
+    _context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
+) -> Diagnosis:
+    """Report what a move waits for, or why it failed."""
+    move: VolumeMove = entry.message
+    diagnosis = Diagnosis(summary=move.status.message or "it has not started")
+    if move.status.phase == moves.MovePhase.FAILED:
+        hint = "the data has stayed where it was; fix the cause, and start another move"
+        diagnosis.add(f"it failed: {move.status.message}", hint)
+    if waiting := moves.waiting_message(move):
+        diagnosis.add(f"it is {waiting}")
+        if not moves.is_finished(move):
+            command = f"holdfast volume cancel {entry.key.name} -n {entry.key.namespace}"
+            diagnosis.suggest("to leave the data where it is, cancel the move", command)
+    return diagnosis
+
+
+def fault(move: VolumeMove, now: float) -> str:
+    """Return the problem of a move that needs attention, or ""."""
+    status = move.status
+    if status.phase == moves.MovePhase.FAILED and now < status.completionTime.seconds + FAILED_S:
+        return status.message
+    is_old = now >= move.metadata.creationTimestamp.seconds + WAITING_S
+    return moves.waiting_message(move) if is_old else ""
+
+
+def add_volume_state(
+    context: DiagnosisContext, claim: core.PersistentVolumeClaim, diagnosis: Diagnosis
+) -> None:
+    """Add to a bound claim's diagnosis whether its size is enforced, and whether it is held."""
+    entry = context.cluster.get(claims.VOLUMES, "", claim.spec.volumeName)
+    if entry is None or not claims.is_builtin(entry.message):
+        return
+    diagnosis.summary += f"; its size is {size_limits.explanation(entry.message)}"
+    if name := moves.holder(entry.message):
+        diagnosis.add(
+            f"its data is being moved to another node, and no pod can use it meanwhile: {name}",
+            "see what the move is doing",
+            f"holdfast why volumemove/{name} -n {claim.metadata.namespace}",
+        )
+
+
+def plan_remarks(
+    context: DiagnosisContext, written_keys: Iterable[tuple[str, str, str]]
+) -> Iterator[str]:
+    """Yield what each written VolumeMove would do. A plan never carries one out."""
+    for key in written_keys:
+        if key[0] == moves.RESOURCE and (entry := context.get(*key)) is not None:
+            yield f"volumemove/{key[2]}: {_effect(context, entry.message)}"
+
+
+def _effect(context: DiagnosisContext, move: VolumeMove) -> str:
+    if moves.is_finished(move):
+        return "it has finished, and does not run again"
+    if move.spec.cancel:
+        return "it is cancelled, so the data would stay where it is"
+    if not context.may("list", "pods", move.metadata.namespace):
+        return "you may not list the pods that it would evict"
+    view, target = context.cluster, move.spec.targetNode
+    try:
+        group = move_rules.find_group(view, move)
+        move_rules.check_pods(view, move, group)
+    except move_rules.UnmovableError as error:
+        return f"it would fail: {error}"
+    problem = move_rules.agent_problem(view, group.node)
+    if problem := problem or (target and move_rules.target_problem(view, group, target)):
+        return f"it would fail: {problem}"
+    pods = [pod.metadata.name for pod in filter(readiness.pod_active, group.pods)]
+    destination = f"node {target}" if target else "another node"
+    text = f"it would move {format_names(group.volumes)} from node {group.node} to {destination}"
+    return f"{text}, and evict {format_names(pods)}" if pods else text

@@ -1,0 +1,73 @@
+"""Creates the default VolumeSnapshotClass of the built-in class, once in a cluster's life.
+
+The leader's bootstrap cannot do that, because the CRD is established only once the controllers run.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+import structlog
+
+from holdfast.api import codec
+from holdfast.api.crd import definitions
+from holdfast.api.errors import ApiError
+from holdfast.api.features.volumes import snapshots
+from holdfast.api.objects.storage import claims
+from holdfast.control.cache import served_kinds
+from holdfast.control.registry.bootstrap import IDENTITY, STORAGE_CLASS
+from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.store import formats
+from holdfast.control.store.engine import StoreError
+
+if TYPE_CHECKING:
+    from holdfast.control.cache import Cache
+    from holdfast.control.registry import Registry
+
+RETRY_S = 30.0
+
+log = structlog.get_logger()
+
+
+async def create_default_class(registry: Registry, cache: Cache) -> None:
+    """Wait until the class can be created, and create it unless that was done before."""
+    changed = asyncio.Event()
+    resources = (definitions.CRD_RESOURCE, formats.KEY.resource)
+    unsubscribes = [cache.subscribe(resource, lambda _: changed.set()) for resource in resources]
+    try:
+        while True:
+            changed.clear()
+            if not _is_possible(cache):
+                await changed.wait()
+                continue
+            try:
+                return await registry.create_once(_creation(cache), IDENTITY)
+            except (ApiError, StoreError) as error:
+                log.warning("the default VolumeSnapshotClass was not created", error=str(error))
+                await asyncio.sleep(RETRY_S)
+    finally:
+        for unsubscribe in unsubscribes:
+            unsubscribe()
+
+
+async def run(registry: Registry, cache: Cache, _term: int) -> None:
+    """Run as a component of the leader, until cancelled."""
+    await create_default_class(registry, cache)
+    await asyncio.Event().wait()
+
+
+def _is_possible(cache: Cache) -> bool:
+    entry = cache.get(definitions.CRD_RESOURCE, "", snapshots.CLASSES)
+    is_served = entry is not None and definitions.read(entry.data).established
+    return is_served and formats.in_view(cache) >= formats.DATA_PROTECTION
+
+
+def _creation(cache: Cache) -> Intent:
+    tree = {
+        "metadata": {"name": STORAGE_CLASS, "annotations": {snapshots.DEFAULT_CLASS: "true"}},
+        "driver": claims.LOCAL,
+        "deletionPolicy": "Delete",
+    }
+    message = codec.from_json(served_kinds.by_resource(cache, snapshots.CLASSES).message, tree)[0]
+    return Intent(IntentVerb.CREATE, snapshots.CLASSES, "", STORAGE_CLASS, message)

@@ -1,1 +1,0 @@
-"""What the API server does about `holdfast.dev/depends-on`: validation and scheduling gates."""

@@ -1,0 +1,1 @@
+"""Saves volumes to a backup repository, and restores them."""

@@ -1,0 +1,1 @@
+"""Provides the credentials of the gateway that runs on this node."""

@@ -1,0 +1,1 @@
+"""Sends and receives the data of a volume that moves to another node."""
