@@ -204,36 +204,36 @@ async def test_an_agent_that_stops_completes_the_start_of_a_never_container(tmp_
     ]
 
 
-async def test_earlier_attempts_are_removed_before_a_container_starts(tmp_path):
+async def stopped_agent_with_a_pod(tmp_path):
+    """Start a pod and stop its agent, which would otherwise react to the test's own containers."""
     async with AgentHarness(tmp_path) as stage:
         stage.pods.upsert(pod())
         await stage.until(running(stage), "running")
-        ((running_id, container),) = stage.hollow.containers.items()
-        instruction = StartContainer(
-            pod().spec.containers[0], 2, container.sandbox_id, 0, init=False
-        )
-        spec = ContainerSpec("main", 1, IMAGE, labels=container.labels)
-        created_id = stage.hollow.create(container.sandbox_id, spec, 0.0)
-        started = await containers.start(stage.tools, pod(), "10.0.0.1", instruction)
-        assert isinstance(started, events.ContainerStarted)
-        assert not stage.hollow.containers.keys() & {running_id, created_id}
+    return stage
+
+
+async def test_earlier_attempts_are_removed_before_a_container_starts(tmp_path):
+    stage = await stopped_agent_with_a_pod(tmp_path)
+    ((running_id, container),) = stage.hollow.containers.items()
+    instruction = StartContainer(pod().spec.containers[0], 2, container.sandbox_id, 0, init=False)
+    spec = ContainerSpec("main", 1, IMAGE, labels=container.labels)
+    created_id = stage.hollow.create(container.sandbox_id, spec, 0.0)
+    started = await containers.start(stage.tools, pod(), "10.0.0.1", instruction)
+    assert isinstance(started, events.ContainerStarted)
+    assert not stage.hollow.containers.keys() & {running_id, created_id}
 
 
 async def test_previous_attempt_that_is_listed_as_running_is_stopped_but_kept(tmp_path):
     """containerd lists a container as running, and cannot remove it, for a while after its exit."""
-    async with AgentHarness(tmp_path) as stage:
-        stage.pods.upsert(pod())
-        await stage.until(running(stage), "running")
-        ((_, container),) = stage.hollow.containers.items()
-        spec = ContainerSpec("main", 1, IMAGE, labels=container.labels)
-        previous_id = stage.hollow.create(container.sandbox_id, spec, 0.0)
-        stage.hollow.start(previous_id, 0.0)
-        instruction = StartContainer(
-            pod().spec.containers[0], 2, container.sandbox_id, 0, init=False
-        )
-        started = await containers.start(stage.tools, pod(), "10.0.0.1", instruction)
-        assert isinstance(started, events.ContainerStarted)
-        assert stage.hollow.containers[previous_id].state is ContainerState.EXITED
+    stage = await stopped_agent_with_a_pod(tmp_path)
+    ((_, container),) = stage.hollow.containers.items()
+    spec = ContainerSpec("main", 1, IMAGE, labels=container.labels)
+    previous_id = stage.hollow.create(container.sandbox_id, spec, 0.0)
+    stage.hollow.start(previous_id, 0.0)
+    instruction = StartContainer(pod().spec.containers[0], 2, container.sandbox_id, 0, init=False)
+    started = await containers.start(stage.tools, pod(), "10.0.0.1", instruction)
+    assert isinstance(started, events.ContainerStarted)
+    assert stage.hollow.containers[previous_id].state is ContainerState.EXITED
 
 
 async def test_orphaned_sandbox_is_removed_once_all_pods_are_known(tmp_path):
