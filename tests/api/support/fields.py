@@ -43,8 +43,6 @@ class Row(NamedTuple):
     """The support status of one field."""
 
     name: str
-    type: str
-    """The name of the message type whose table lists the nested fields, or "" if there is none."""
     values: tuple[object, ...] = ()
     """The only supported values, or () if all values are supported."""
     refused: str = ""
@@ -65,7 +63,7 @@ def tables() -> dict[str, list[Row]]:
             inner = field.message if _has_nested_fields(field) and not refused else None
             if inner is not None:
                 todo.append((inner, (*steps, field)))
-            rows.append(Row(field.json, inner.name if inner else "", _values(field), refused))
+            rows.append(Row(field.json, _values(field), refused))
     return by_message
 
 
