@@ -6,31 +6,32 @@ output.
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
 
 from tests.control.raft.scripts.interaction.logs import KINDS
-from tests.control.raft.scripts.runs import kind, run
+from tests.control.raft.scripts.runs import collect, kind, run
 
 OWN_SCRIPTS = Path(__file__).parent / "data"
 """The folder of this repository's scripts."""
-UPSTREAM_SCRIPTS = Path(__file__).parents[4] / "shared" / "raft-scripts"
-"""The folder of etcd-io/raft's scripts, which is outside the repository."""
+UPSTREAM_SCRIPTS = os.environ.get("HOLDFAST_RAFT_SCRIPTS", "")
+"""The folder of etcd-io/raft's scripts, in subfolders `interaction`, `quorum` and `confchange`."""
 
 
-def _cases(folder: Path) -> list[object]:
+def _cases(folder: Path | str) -> list[object]:
     """Return a test case for each script in `folder`.
 
     An interaction script, which simulates a whole Raft group, gets one case for each storage
     backend in `KINDS`.
     """
-    if not folder.is_dir():
-        skip = pytest.mark.skip(reason=f"{folder} is not on this machine")
-        return [pytest.param(folder, "memory", marks=skip)]
+    if not folder:
+        reason = "set HOLDFAST_RAFT_SCRIPTS to a folder with the test scripts of etcd-io/raft"
+        return [pytest.param(None, "memory", marks=pytest.mark.skip(reason=reason))]
     return [
         pytest.param(path, storage, id=f"{path.relative_to(folder)}-{storage}")
-        for path in sorted(folder.rglob("*.txt"))
+        for path in collect([Path(folder)])
         for storage in (sorted(KINDS) if kind(path) == "interaction" else ["memory"])
     ]
 
