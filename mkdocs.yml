@@ -81,6 +81,7 @@ nav:
       - repository/CHANGELOG.md
   - Contribute:
       - repository/CONTRIBUTING.md
+      - repository/SECURITY.md
       - internals/testing.md
       - ARCHITECTURE.md
       - decisions.md
