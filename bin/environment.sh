@@ -1,6 +1,5 @@
+# shellcheck shell=sh
 # Shared functions that the commands in bin/ source. Sets ROOT and PYTHON.
-# `environment` creates the virtual environment, and reinstalls it when pyproject.toml,
-# hatch_build.py or a .proto file has changed. `environment dev` adds the test and lint tools.
 
 ROOT=$(cd "$(dirname "$0")/.." && pwd)
 PYTHON=$ROOT/.venv/bin/python
@@ -71,28 +70,49 @@ missing_packages() {
     done
 }
 
-environment() {
-    kind=${1:-run}  # "run" for the runtime dependencies only, or the name of an extra such as "dev"
-    stamp=$ROOT/.venv/holdfast-$kind
-    wanted=$(cat "$ROOT/pyproject.toml" "$ROOT/hatch_build.py" "$ROOT"/proto/holdfast/api/*/*/*.proto | cksum)
-    [ "$(cat "$stamp" 2>/dev/null)" != "$wanted" ] || return 0
-    if [ ! -x "$PYTHON" ]; then
+# For each command:package argument, install the package if the command is missing.
+require_packages() {
+    packages=$(missing_packages "$@")
+    # shellcheck disable=SC2086
+    [ -z "$packages" ] || install_packages $packages
+}
+
+create_environment() {
+    base=$(find_python)
+    if [ -z "$base" ]; then
+        install_packages python3 python3-venv
         base=$(find_python)
-        if [ -z "$base" ]; then
-            install_packages python3 python3-venv
-            base=$(find_python)
-        fi
-        [ -n "$base" ] || { say "Python 3.11 or newer is needed, and none was found"; exit 1; }
-        say "creating the virtual environment in .venv"
-        "$base" -m venv "$ROOT/.venv"
     fi
-    say "installing the Python packages of Holdfast (about a minute)"
-    target=$ROOT
-    [ "$kind" = run ] || target="$ROOT[$kind]"
-    "$PYTHON" -m pip install --quiet --disable-pip-version-check --editable "$target" >&2 || {
+    [ -n "$base" ] || { say "Python 3.11 or newer is needed, and none was found"; exit 1; }
+    say "creating the virtual environment in .venv"
+    "$base" -m venv "$ROOT/.venv"
+}
+
+pip_install() {
+    [ -x "$PYTHON" ] || create_environment
+    "$PYTHON" -m pip install --quiet --disable-pip-version-check --no-deps "$@" >&2 || {
         say "pip could not install the packages; see its output above"
         exit 1
     }
-    [ "$kind" = run ] || printf '%s' "$wanted" >"$ROOT/.venv/holdfast-run"
-    printf '%s' "$wanted" >"$stamp"
+}
+
+# Bring the virtual environment up to date. `environment run` installs the locked packages that
+# build and run Holdfast, and `environment dev` adds the test and lint tools. Holdfast itself is
+# reinstalled when pyproject.toml, hatch_build.py or a .proto file has changed.
+environment() {
+    case ${1:-run} in dev) lock=dev ;; *) lock=bundle ;; esac
+    wanted=$(cat "$ROOT"/requirements/*.txt | cksum)
+    if [ "$(cat "$ROOT/.venv/holdfast-lock-$lock" 2>/dev/null)" != "$wanted" ]; then
+        say "installing the Python packages of Holdfast (about a minute)"
+        rm -f "$ROOT"/.venv/holdfast-lock-*
+        pip_install --require-hashes --requirement "$ROOT/requirements/$lock.txt"
+        for name in bundle "$lock"; do printf '%s' "$wanted" >"$ROOT/.venv/holdfast-lock-$name"; done
+    fi
+    wanted=$(cat "$ROOT/pyproject.toml" "$ROOT/hatch_build.py" "$ROOT"/proto/holdfast/api/*/*/*.proto | cksum)
+    if [ "$(cat "$ROOT/.venv/holdfast-run" 2>/dev/null)" != "$wanted" ]; then
+        say "building Holdfast"
+        # An isolated build would download build tools that are not locked.
+        pip_install --no-build-isolation --editable "$ROOT"
+        printf '%s' "$wanted" >"$ROOT/.venv/holdfast-run"
+    fi
 }

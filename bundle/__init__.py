@@ -4,7 +4,7 @@
 
     manifest.json       the release and the required system packages; for an offline bundle also
                         the distribution, architecture and Python version
-    requirements.txt    input for `pip install -r`, which verifies every hash in it
+    requirements.txt    input for `pip install -r`: Holdfast and its locked dependencies, by hash
     wheels/             Holdfast's wheel; for an offline bundle also all of its dependencies
     debs/               for an offline bundle, an apt repository with the system packages and
                         their dependencies, whose hashes apt verifies

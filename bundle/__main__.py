@@ -12,7 +12,7 @@ from pathlib import Path
 
 import click
 
-from bundle import BundleError, archive, debs, wheels
+from bundle import BundleError, archive, debs, lock, wheels
 from bundle.archive import Manifest
 from bundle.target import PROCESSORS, from_packages
 
@@ -94,7 +94,7 @@ def main(
 def _build_product_bundle(folder: Path) -> Manifest:
     product = _build_wheel(folder)
     (folder / "requirements.txt").write_text(archive.requirements([product], complete=False))
-    return Manifest(archive.release(product, []), packages())
+    return Manifest(archive.release(product, lock.read()), packages())
 
 
 def _build_full_bundle(

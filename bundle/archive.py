@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from bundle import lock
 from bundle.target import Target
 from bundle.wheels import Wheel
 
@@ -40,12 +41,11 @@ class Manifest:
         return json.dumps(fields, indent=2) + "\n"
 
 
-def release(product: Wheel, dependencies: Sequence[Wheel]) -> str:
+def release(product: Wheel, dependencies: Sequence[Wheel | lock.LockedPackage]) -> str:
     """Return the version plus a digest of Holdfast's wheel and of its dependencies' versions.
 
-    `product` is Holdfast's wheel, and `dependencies` are the dependencies' wheels. Only the
-    dependencies' names and versions are hashed, so a release has the same name on every
-    architecture.
+    `product` is Holdfast's wheel. Only the dependencies' names and versions are hashed, so a
+    release has the same name on every architecture.
     """
     lines = [
         _digest(product.path),
@@ -58,12 +58,10 @@ def requirements(wheels: Sequence[Wheel], complete: bool) -> str:
     """Return the text of requirements.txt.
 
     `complete` means an offline bundle, which includes all dependencies and disables the package
-    index. pip requires hashes for all requirements or for none, so only such a bundle has them.
+    index. Any other bundle lists the locked dependencies, which pip downloads and verifies.
     """
-    if not complete:
-        return "".join(f"./wheels/{wheel.path.name}\n" for wheel in wheels)
     lines = [f"./wheels/{w.path.name} --hash=sha256:{_digest(w.path)}\n" for w in wheels]
-    return "--no-index\n" + "".join(lines)
+    return ("--no-index\n" if complete else lock.text(lock.read())) + "".join(lines)
 
 
 def write(folder: Path, archive: Path) -> None:

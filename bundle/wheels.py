@@ -1,8 +1,8 @@
 """Build Holdfast's wheel from this checkout, and download the wheels of its dependencies.
 
 pip downloads wheels for the target platform, but evaluates markers such as `python_version <
-"3.13"` for the Python that it runs on. This module finds the dependencies that the target would
-then lack, and requests them by name.
+"3.13"` for the Python that it runs on. This module therefore selects the target's entries from the
+lock file itself.
 """
 
 from __future__ import annotations
@@ -14,19 +14,16 @@ import sys
 import tarfile
 import tempfile
 import zipfile
-from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from bundle import BundleError
+from bundle import BundleError, lock
 from bundle.target import Target
 
 ROOT = Path(__file__).parents[1]
-ROUNDS_MAX = 10
-"""How many times pip may run to fetch dependencies that are still missing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,20 +79,17 @@ def complete(product: Wheel, folder: Path, target: Target) -> list[Wheel]:
     """Download all dependencies of `product`, Holdfast's wheel, into `folder` for the target.
 
     Returns `product`, followed by the dependencies' wheels.
-    Raises BundleError if a dependency has no wheel for the target.
+    Raises BundleError if a dependency is not locked or has no wheel for the target.
     """
-    requested: list[str] = []
-    for _ in range(ROUNDS_MAX):
-        _download(product, requested, folder, target)
-        wheels = {wheel.name: wheel for wheel in map(read, folder.glob("*.whl"))}
-        needed, missing = closure(product, wheels, target.markers)
-        if not missing:
-            for wheel in wheels.values():
-                if wheel.name not in needed:
-                    wheel.path.unlink()
-            return [product, *(wheels[name] for name in sorted(needed - {product.name}))]
-        requested += missing
-    raise BundleError(f"pip cannot resolve {', '.join(requested)}")
+    _download(folder, target)
+    wheels = {wheel.name: wheel for wheel in map(read, folder.glob("*.whl"))}
+    needed, missing = closure(product, wheels, target.markers)
+    if missing:
+        raise BundleError(f"the lock file lacks {', '.join(missing)}: run bin/lock")
+    for wheel in wheels.values():
+        if wheel.name not in needed:
+            wheel.path.unlink()
+    return [product, *(wheels[name] for name in sorted(needed - {product.name}))]
 
 
 def closure(
@@ -136,9 +130,7 @@ def _marker_applies(
     )
 
 
-def _download(
-    product: Wheel, extra_requirements: Sequence[str], folder: Path, target: Target
-) -> None:
+def _download(folder: Path, target: Target) -> None:
     major, minor = target.python
     command = [sys.executable, "-m", "pip", "download", "--quiet", "--dest", str(folder)]
     command += ["--only-binary", ":all:", "--implementation", "cp"]
@@ -147,9 +139,9 @@ def _download(
         command += ["--abi", abi]
     for platform in target.platforms:
         command += ["--platform", platform]
-    result = subprocess.run(
-        [*command, str(product.path), *extra_requirements], capture_output=True, text=True
-    )
+    command += ["--no-deps", "--require-hashes", "--requirement", "/dev/stdin"]
+    requirements = lock.text(lock.select(lock.read(), target.markers))
+    result = subprocess.run(command, input=requirements, capture_output=True, text=True)
     if result.returncode:
         errors = [line[7:] for line in result.stderr.splitlines() if line.startswith("ERROR: ")]
         raise BundleError("pip: " + "; ".join(errors or [result.stderr.strip()]))

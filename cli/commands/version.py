@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
@@ -14,9 +12,6 @@ from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
-
-CLONE = Path(__file__).resolve().parents[2]
-"""The root of the Git checkout, if the command runs from one."""
 
 
 @click.command("version")
@@ -29,7 +24,7 @@ CLONE = Path(__file__).resolve().parents[2]
 )
 def command(target: ClusterTarget, only_client: bool) -> None:
     """Print the client and server versions."""
-    click.echo(f"Client Version: {release.version()}{_commit()}")
+    click.echo(f"Client Version: {release.version()}")
     if only_client:
         return
 
@@ -41,15 +36,3 @@ def command(target: ClusterTarget, only_client: bool) -> None:
             click.echo(text, err=True)
 
     session.run(target, work)
-
-
-def _commit() -> str:
-    """Return a suffix with the checkout's commit, marked if dirty, or "" outside a checkout."""
-    if not (CLONE / ".git").exists():
-        return ""
-    describe = ["git", "-C", str(CLONE), "describe", "--always", "--dirty", "--exclude=*"]
-    try:
-        result = subprocess.run(describe, capture_output=True, text=True, check=False)
-    except FileNotFoundError:
-        return ""
-    return f" (commit {result.stdout.strip()})" if result.stdout else ""

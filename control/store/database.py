@@ -3,7 +3,7 @@
 Each public aiosqlite call costs a round trip to the thread, so this module uses the private
 `_execute` to run a whole transaction in one round trip. It maps SQLite errors to DiskFullError (the
 transaction was rolled back and can be retried) and FatalStoreError (the state on disk is unknown
-and the process must exit).
+and the process must exit). Because of the private call, pyproject.toml pins aiosqlite's version.
 """
 
 from __future__ import annotations

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
+import shutil
+import subprocess
 import sys
-from importlib import metadata
 from pathlib import Path
 
 import pytest
@@ -17,6 +19,7 @@ from holdfast.api.release import UNREPORTED, Release
     [
         ("0.2.0", "0.1.0", False),
         ("0.1.0", "0.2.7-3f2a1b0c9d8e", False),
+        ("0.2.0-3f2a1b0c9d8e", "0.3.0+g1a2b3c4d.dirty", False),
         ("0.1.0", "0.3.0", True),
         ("1.2.0", "0.2.0", True),
         ("unknown", "0.3.0", False),
@@ -44,4 +47,65 @@ def test_a_release_from_a_bundle_has_the_bundles_name(
     (tmp_path / "manifest.json").write_text('{"release": "0.2.0-3f2a1b0c9d8e", "packages": []}')
     assert release.version.__wrapped__() == "0.2.0-3f2a1b0c9d8e"
     (tmp_path / "manifest.json").write_text("{}")
-    assert release.version.__wrapped__() == metadata.version("holdfast")
+    assert release.version.__wrapped__().startswith(f"{release.BASE_VERSION}+")
+
+
+def _git(folder: Path, *arguments: str | Path) -> str:
+    """Run Git without the user's configuration."""
+    identity = ("-c", "user.name=Test", "-c", "user.email=test@example.com")
+    environment = {"PATH": os.environ["PATH"], "GIT_CONFIG_NOSYSTEM": "1"}
+    command = ["git", *identity, *arguments]
+    return subprocess.check_output(command, cwd=folder, env=environment, text=True)
+
+
+@pytest.fixture
+def clone(tmp_path: Path) -> Path:
+    """Return a repository with two commits and no tags."""
+    root = tmp_path / "clone"
+    (root / "ansible").mkdir(parents=True)
+    shutil.copy(release.SOURCE_ROOT / ".gitattributes", root)
+    (root / ".git-commit").write_text("$Format:%H$\n")
+    _git(root, "init")
+    for name in ("program.py", "ansible/inventory.yaml"):
+        (root / name).touch()
+        _git(root, "add", ".")
+        _git(root, "commit", "-m", name)
+    return root
+
+
+def _clean_version(clone: Path) -> str:
+    return f"{release.BASE_VERSION}+g{_git(clone, 'rev-parse', 'HEAD')[:8]}"
+
+
+def test_all_copies_of_a_commit_have_one_version(clone: Path, tmp_path: Path) -> None:
+    _git(tmp_path, "clone", "--depth=1", clone.as_uri(), "shallow")
+    _git(clone, "worktree", "add", tmp_path / "worktree")
+    _git(clone, "archive", "--output", tmp_path / "archive.zip", "HEAD")
+    shutil.unpack_archive(tmp_path / "archive.zip", tmp_path / "archive")
+    for name in ("clone", "shallow", "worktree", "archive"):
+        assert release.source_version(tmp_path / name) == _clean_version(clone), name
+
+
+@pytest.mark.parametrize(
+    ("name", "suffix"), [("program.py", ".dirty"), ("ansible/inventory.yaml", ""), ("new.yaml", "")]
+)
+def test_only_a_change_to_the_product_is_dirty(clone: Path, name: str, suffix: str) -> None:
+    (clone / name).write_text("changed")
+    assert release.source_version(clone) == _clean_version(clone) + suffix
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="changing a file's owner needs root")
+def test_another_users_clone_is_read_and_not_written(clone: Path) -> None:
+    expected = _clean_version(clone)
+    subprocess.run(["chown", "-R", "65534", clone], check=True)
+    assert release.source_version(clone) == expected
+    assert {path.stat().st_uid for path in clone.rglob("*")} == {65534}
+
+
+def test_an_enclosing_repository_is_ignored(clone: Path) -> None:
+    assert release.source_version(clone / "ansible") == f"{release.BASE_VERSION}+unknown"
+
+
+def test_the_commit_is_unknown_without_git(clone: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", str(clone))
+    assert release.source_version(clone) == f"{release.BASE_VERSION}+unknown"

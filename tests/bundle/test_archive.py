@@ -44,10 +44,10 @@ def test_a_complete_bundle_names_its_target() -> None:
 
 def test_only_a_complete_bundle_disables_the_pip_index(tmp_path: Path) -> None:
     holdfast_wheel = wheel(tmp_path, "holdfast", b"")
-    assert (
-        archive.requirements([holdfast_wheel], complete=False)
-        == f"./wheels/{holdfast_wheel.path.name}\n"
-    )
+    online = archive.requirements([holdfast_wheel], complete=False).splitlines()
+    assert online[-1].startswith(f"./wheels/{holdfast_wheel.path.name} ")
+    assert any(line.startswith("grpcio==") for line in online)
+    assert all(" --hash=sha256:" in line for line in online)
     complete = archive.requirements([holdfast_wheel], complete=True)
     assert complete.startswith(
         "--no-index\n./wheels/holdfast-1.0-py3-none-any.whl --hash=sha256:e3b"

@@ -68,7 +68,7 @@ EXAMPLES = r"""
   holdfast.cluster.program:
     name: node
     unit: "{{ lookup('ansible.builtin.template', 'holdfast-node.service.j2') }}"
-    release: 0.2.0-3f2a1b0c9d8e
+    release: 0.3.0+g1a2b3c4d-3f2a1b0c9d8e
     first:
       token: "{{ token }}"
       server: 192.0.2.10

@@ -46,7 +46,7 @@ author: The Holdfast maintainers (@holdfast)
 EXAMPLES = r"""
 - name: Install the release
   holdfast.cluster.release:
-    release: 0.2.0-3f2a1b0c9d8e
+    release: 0.3.0+g1a2b3c4d-3f2a1b0c9d8e
     packages: [python3-venv]
     bundle: /var/cache/holdfast-bundle.tar
 """

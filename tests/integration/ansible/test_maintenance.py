@@ -66,7 +66,8 @@ def _released_bundle(scratch: Path) -> Path:
     git = ["git", "-C", str(ROOT), "worktree"]
     subprocess.run([*git, "add", "--detach", str(tree), RELEASED], check=True, capture_output=True)
     try:
-        shutil.copytree(ROOT / "bundle", tree / "bundle")
+        for name in ("bundle", "requirements"):
+            shutil.copytree(ROOT / name, tree / name)
         result = subprocess.run(
             [sys.executable, "-m", "bundle", "--out", str(scratch)],
             cwd=tree, capture_output=True, text=True,
