@@ -2,6 +2,8 @@
 -- With an empty BODY, it sends GETs. Otherwise it POSTs BODY with a unique name in place of NAME.
 -- The last line of the output is a summary in JSON.
 
+local next_request
+
 function init(args)
   local body, prefix, count = args[1], args[2], 0
   wrk.headers["Accept"] = "application/json"

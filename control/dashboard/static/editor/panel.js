@@ -15,7 +15,7 @@ import { discardDraft, draftOf, keepDraft } from "./drafts.js";
 
 const WARNING = "Warning: ";
 /** The parts of an object's YAML that change without anyone editing it. */
-const VOLATILE = /^status:.*\n( .*\n|\n)*|^  (resourceVersion|generation): .*\n/gm;
+const VOLATILE = /^status:.*\n( .*\n|\n)*|^ {2}(resourceVersion|generation): .*\n/gm;
 
 /** @typedef {{yaml: string, original: string, namespace: string}} Edit */
 /** @typedef {{edit: Edit, results: string[], plan: string[]}} Review */

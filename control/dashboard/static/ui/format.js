@@ -65,4 +65,5 @@ export function sentence(clause) {
 }
 
 /** Remove a terminal's colour and cursor codes from a program's output. @param {string} output */
+// eslint-disable-next-line no-control-regex -- terminal escape sequences start with ESC
 export const plainText = (output) => output.replace(/\x1b\[[0-9;?]*[A-Za-z]|\r/g, "");
