@@ -24,6 +24,9 @@ CONTROLLER_PREFIX = "system:controller:"
 MEMBERS = "system:control-nodes"
 """The group of control nodes, which call each other as members of the Raft group."""
 MEMBER_PREFIX = "system:control-node:"
+FEDERATION_MEMBERS = "holdfast:federation-members"
+"""The group of the other clusters of a federation."""
+FEDERATION_PREFIX = "holdfast:federation:"
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,3 +106,10 @@ def for_service_account(namespace: str, name: str) -> Identity:
 def for_controller(controller: str) -> Identity:
     """Return the identity of a built-in controller: `system:controller:<name>`."""
     return Identity(f"{CONTROLLER_PREFIX}{controller}", (ADMINS,))
+
+
+def federation_member_name(identity: Identity) -> str:
+    """Return the name of the member that the caller is, or "" for any other caller."""
+    if FEDERATION_MEMBERS in identity.groups and identity.name.startswith(FEDERATION_PREFIX):
+        return identity.name.removeprefix(FEDERATION_PREFIX)
+    return ""

@@ -22,7 +22,7 @@ from holdfast.api.client import Client
 from holdfast.api.client.events import Event
 from holdfast.api.client.reflector import Reflector
 from holdfast.api.features.federation import placements
-from holdfast.api.objects import conditions
+from holdfast.api.objects import conditions, template_namespaces
 from tests.cli.federated import FederatedClusters, federated_clusters
 from tests.sim.federation.clusters import TARGET, TEMPLATES, deployment, manifest, placement
 
@@ -47,7 +47,7 @@ async def _create(coordinator: Client, *trees: dict[str, object]) -> None:
 async def _place_all(coordinator: Client) -> None:
     """Create the templates, and wait until they are ready everywhere."""
     namespace = manifest("namespaces", TEMPLATES)
-    namespace["metadata"]["labels"] = {placements.TEMPLATES_FOR: TARGET}
+    namespace["metadata"]["labels"] = {template_namespaces.TEMPLATES_FOR: TARGET}
     await _create(coordinator, namespace, placement(rollout=placements.ALL_AT_ONCE))
     await _create(coordinator, *(deployment(f"web-{index}", 1) for index in range(DEPLOYMENTS)))
     while True:

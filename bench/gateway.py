@@ -51,10 +51,10 @@ from holdfast.api.features.gateway.gateway import (
     GATEWAYS,
     HTTP_ROUTES,
     INGRESS_SERVICE,
-    NODE_LABEL,
     SETTINGS_NAMESPACE,
 )
 from holdfast.api.identity import for_gateway
+from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.tls import credentials, keys
 from holdfast.control.access.ca import open_ca
 from holdfast.gateway.haproxy.plane import stop
@@ -142,7 +142,9 @@ async def running_gateway(folder: Path) -> AsyncIterator[GatewayRig]:
         endpoint = kubeconfig.load((config,))
         admin = await stack.enter_async_context(Client.connect(endpoint))
         rig = GatewayRig(admin, control, agent, directory)
-        await rig.create("nodes", {"metadata": {"name": NODE, "labels": {NODE_LABEL: "true"}}}, "")
+        await rig.create(
+            "nodes", {"metadata": {"name": NODE, "labels": {GATEWAY_NODE_LABEL: "true"}}}, ""
+        )
         ca, key = open_ca(folder / "control", time.time, random.SystemRandom()), keys.new()
         certificate = ca.issue_client(for_gateway(NODE), key.public_key(), 24 * 3600)
         endpoint = replace(endpoint, certificate_pem=certificate, key_pem=keys.to_pem(key))

@@ -11,8 +11,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api.features.gateway.gateway import HOST_PORTS_ANNOTATION, SETTINGS_NAMESPACE
 from holdfast.api.objects.conditions import is_true
+from holdfast.api.objects.load_balancer_pool import NAMESPACE
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable
@@ -23,6 +23,8 @@ FROM_HOST_PORTS = "holdfast.dev/AddressFromHostPorts"
 """The type of the Service condition that says whether its addresses are those of the nodes."""
 INDEX = "host-port"
 """The cache index of Services by the host ports that they have."""
+HOST_PORTS_ANNOTATION = "holdfast.dev/gateway-host-ports"
+"""The ports of the nodes that the gateway may take, such as "80,443"."""
 
 
 def parse(text: str) -> frozenset[int]:
@@ -76,5 +78,5 @@ def obstacle(
     return (
         f"all of the Service's ports must be allowed on the nodes, including {missing};"
         " an administrator can allow them with: holdfast annotate --overwrite namespace"
-        f" {SETTINGS_NAMESPACE} {HOST_PORTS_ANNOTATION}={needed}"
+        f" {NAMESPACE} {HOST_PORTS_ANNOTATION}={needed}"
     )

@@ -21,6 +21,11 @@ LEAVING = "holdfast.dev/leaving"
 The pod is deleted once its replacement is ready.
 """
 
+GATEWAY_NODE_LABEL = "holdfast.dev/gateway"
+"""The label, with the value "true", of the nodes that may run a gateway. A node cannot set it."""
+GATEWAY_SWITCH_ANNOTATION = "holdfast.dev/gateway"
+"""With "off" on kube-system, the built-in gateway's classes are deleted and not created again."""
+
 _OPERATORS = ("In", "NotIn", "Exists", "DoesNotExist")
 
 

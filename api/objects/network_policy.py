@@ -16,7 +16,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import names, selectors
-from holdfast.api.features.gateway import gateway
+from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.selectors.labels import Operator
 
 if TYPE_CHECKING:
@@ -159,7 +159,7 @@ def gateway_bridge_addresses(node: core.Node) -> list[str]:
     The node's bridge has them. The kernel never chooses one as the source of a connection to
     another node, nor masquerades to it, so there it identifies the gateway, which binds to it.
     """
-    if node.metadata.labels.get(gateway.NODE_LABEL) != "true":
+    if node.metadata.labels.get(GATEWAY_NODE_LABEL) != "true":
         return []
     addresses = []
     for cidr in node.spec.podCIDRs or [node.spec.podCIDR]:
@@ -174,7 +174,7 @@ def gateway_addresses(node: core.Node) -> list[str]:
     They are the InternalIPs, and then the first address of each pod range, which the node uses
     through the tunnel and which no pod gets.
     """
-    if node.metadata.labels.get(gateway.NODE_LABEL) != "true":
+    if node.metadata.labels.get(GATEWAY_NODE_LABEL) != "true":
         return []
     texts = [item.address for item in node.status.addresses if item.type == "InternalIP"]
     texts += [cidr.partition("/")[0] for cidr in node.spec.podCIDRs or [node.spec.podCIDR]]

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api.features.operations import operations
 from holdfast.api.objects import readiness
 
 if TYPE_CHECKING:
@@ -21,7 +20,9 @@ STATUS_UNKNOWN = "ContainerStatusUnknown"
 """The reason for an exit that the agent did not observe, as after `down --grace-period 0`."""
 _LOST_BY_RUNTIME = "Unknown"
 """containerd's reason for a container whose process is gone after a reboot."""
-_STOPS = (operations.RESTARTED, readiness.NODE_STOPPED, STATUS_UNKNOWN, _LOST_BY_RUNTIME)
+RESTARTED_BY_OPERATION = "RestartedByOperation"
+"""The reason in the terminated state of a container that an Operation restarted."""
+_STOPS = (RESTARTED_BY_OPERATION, readiness.NODE_STOPPED, STATUS_UNKNOWN, _LOST_BY_RUNTIME)
 
 
 def was_stopped(termination: core.ContainerStateTerminated) -> bool:

@@ -19,7 +19,7 @@ from holdfast.api.client import Client
 from holdfast.api.client.failover import FailoverProxy
 from holdfast.api.client.readyz import ReadinessCheck
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.gateway.gateway import NODE_LABEL
+from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.cli import access
 from holdfast.cli.cluster import plan, startup_timeout
 from holdfast.cli.cluster.console import print_line
@@ -66,13 +66,13 @@ async def label_gateway_nodes(client: Client, nodes: Iterable[str]) -> None:
             try:
                 await _with_retries(partial(_label_gateway_node, client, name))
             except ApiError as error:
-                print_line(f"{name} was not labelled {NODE_LABEL}=true: {error.message}")
+                print_line(f"{name} was not labelled {GATEWAY_NODE_LABEL}=true: {error.message}")
 
 
 async def _label_gateway_node(client: Client, name: str) -> None:
     metadata = (await client.get("nodes", name)).metadata
     if GATEWAY_DEFAULTED not in metadata.annotations:
-        labels = {NODE_LABEL: metadata.labels.get(NODE_LABEL, "true")}
+        labels = {GATEWAY_NODE_LABEL: metadata.labels.get(GATEWAY_NODE_LABEL, "true")}
         patch = {"metadata": {"labels": labels, "annotations": {GATEWAY_DEFAULTED: "true"}}}
         await client.patch("nodes", name, "", "merge", orjson.dumps(patch))
 

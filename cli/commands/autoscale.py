@@ -8,7 +8,7 @@ import click
 
 from holdfast.api import quantity
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.gateway.gateway import REQUEST_RATE_METRIC
+from holdfast.api.objects.rules.hpa import REQUEST_RATE_METRIC
 from holdfast.cli import completers, creation, session
 from holdfast.cli.input import targets
 from holdfast.cli.output import write_results

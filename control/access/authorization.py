@@ -19,8 +19,8 @@ from dataclasses import dataclass
 from typing import Any, TypedDict, Unpack
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.federation import federation, placements
-from holdfast.api.identity import ADMINS, Identity
+from holdfast.api.features.federation import placements
+from holdfast.api.identity import ADMINS, Identity, federation_member_name
 from holdfast.control.access.attributes import AccessAttributes, AuthorizerCache
 from holdfast.control.access.node_authorizer import denial_reason
 from holdfast.control.access.rbac.authorizer import allowed_by, allows_any_name
@@ -102,7 +102,7 @@ def authorize(
 
 def _selects_own_records(identity: Identity, request: AccessAttributes) -> bool:
     """Return whether a member of the federation reads only the PlacedObjects that are for it."""
-    member = federation.member_name(identity)
+    member = federation_member_name(identity)
     is_read = bool(member) and request.verb in ("list", "watch")
     return is_read and placements.READER_PREFIX + member in request.labels_required
 

@@ -17,8 +17,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import kinds
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.features.federation import placements
-from holdfast.api.objects import events, load_balancer_pool
+from holdfast.api.objects import events, load_balancer_pool, template_namespaces
 from holdfast.api.objects.conditions import condition, set_condition
 from holdfast.control.controllers.reconcile import (
     WRITES_MAX,
@@ -77,7 +76,8 @@ class LoadBalancerController:
         services = [
             e
             for e in view.list(SERVICES)
-            if e.message.spec.type == LOAD_BALANCER and not placements.is_template(view, *e.key)
+            if e.message.spec.type == LOAD_BALANCER
+            and not template_namespaces.is_template(view, *e.key)
         ]
         waiting = [entry for entry in services if _needs_address(entry.message)]
         served_by_others = [entry for entry in services if _has_outdated_condition(entry.message)]

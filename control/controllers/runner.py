@@ -24,7 +24,7 @@ import structlog
 from holdfast.api import identity, kinds
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.features.federation import placements
+from holdfast.api.objects import template_namespaces
 from holdfast.api.objects.events import EventInfo
 from holdfast.control.controllers.reconcile import (
     NOTHING,
@@ -203,10 +203,12 @@ class ControllerRunner:
 
     def _dispatch(self, resource: str, updates: Sequence[CacheUpdate]) -> None:
         now, view, routes = self._clock(), self._cache, self._routes[resource]
-        may_be_templates = resource in placements.KINDS or resource == kinds.CUSTOM
+        may_be_templates = resource in template_namespaces.KINDS or resource == kinds.CUSTOM
         for update in updates:
             entry = update.new or update.old
-            is_template = may_be_templates and entry and placements.is_template(view, *entry.key)
+            is_template = (
+                may_be_templates and entry and template_namespaces.is_template(view, *entry.key)
+            )
             for worker, handler in routes:
                 if is_template and not worker.handles_templates:
                     continue
@@ -303,7 +305,7 @@ class ControllerRunner:
         worker.counters.reconciles += 1
         decision = None
         try:
-            if not worker.handles_templates and placements.target_namespace(
+            if not worker.handles_templates and template_namespaces.target_namespace(
                 self._cache, key.namespace
             ):
                 return NOTHING

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api import names
 from holdfast.api.errors import ApiError, Cause, Reason, invalid
 from holdfast.api.features.federation import federation, placements
+from holdfast.api.objects import template_namespaces
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.access.authorization import decide
 from holdfast.control.store import formats
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
     from holdfast.control.registry.strategies import Strategy
     from holdfast.control.store.commands import StoreWrite
 
-_LABEL_PATH = f"metadata.labels[{placements.TEMPLATES_FOR}]"
+_LABEL_PATH = f"metadata.labels[{template_namespaces.TEMPLATES_FOR}]"
 _LOCAL_RESOURCES = (
     placements.RESOURCE,
     "events",
@@ -36,12 +37,13 @@ _LOCAL_RESOURCES = (
 
 def check_resource(resource: str, namespace: Any) -> None:
     """Raise ApiError Forbidden if a template namespace cannot hold objects of a resource."""
-    if placements.TEMPLATES_FOR not in namespace.metadata.labels:
+    if template_namespaces.TEMPLATES_FOR not in namespace.metadata.labels:
         return
-    if resource not in placements.KINDS and resource not in _LOCAL_RESOURCES:
+    if resource not in template_namespaces.KINDS and resource not in _LOCAL_RESOURCES:
+        kinds = ", ".join(sorted(template_namespaces.KINDS.values()))
         message = (
             f'{resource} cannot be placed, and "{namespace.metadata.name}" is a template '
-            f"namespace; the kinds of templates are {', '.join(sorted(placements.KINDS.values()))}"
+            f"namespace; the kinds of templates are {kinds}"
         )
         raise ApiError(Reason.FORBIDDEN, message, resource)
 
@@ -50,7 +52,7 @@ def allocate(
     strategy: Strategy, resource: str, new: Any, old: Any, context: RequestContext
 ) -> list[StoreWrite]:
     """Call `strategy.allocate`, or admit the object if it is a template. Raises ApiError."""
-    if not placements.is_template(
+    if not template_namespaces.is_template(
         context.view, resource, new.metadata.namespace, new.metadata.name
     ):
         return strategy.allocate(new, old, context)
@@ -66,7 +68,9 @@ def release(
     strategy: Strategy, resource: str, old: Any, context: RequestContext
 ) -> list[StoreWrite]:
     """Call `strategy.release`, unless the object is a template, which holds no node ports."""
-    if placements.is_template(context.view, resource, old.metadata.namespace, old.metadata.name):
+    if template_namespaces.is_template(
+        context.view, resource, old.metadata.namespace, old.metadata.name
+    ):
         return []
     return strategy.release(old, context)
 
@@ -88,7 +92,7 @@ def require_coordinator(resource: str, new: Any, context: RequestContext) -> Non
 
 def admit_namespace(new: Any, old: Any, context: RequestContext) -> None:
     """Raise ApiError unless a namespace's label as a template namespace is valid and allowed."""
-    target, name = new.metadata.labels.get(placements.TEMPLATES_FOR), new.metadata.name
+    target, name = new.metadata.labels.get(template_namespaces.TEMPLATES_FOR), new.metadata.name
     errors, path = FieldErrors(), _LABEL_PATH
     if old is not None:
         errors += label_changes(new, old)
@@ -105,7 +109,7 @@ def admit_namespace(new: Any, old: Any, context: RequestContext) -> None:
 
 def label_changes(new: Any, old: Any) -> list[Cause]:
     """Return the error for a namespace whose label as a template namespace has changed."""
-    errors, label = FieldErrors(), placements.TEMPLATES_FOR
+    errors, label = FieldErrors(), template_namespaces.TEMPLATES_FOR
     if new.metadata.labels.get(label) != old.metadata.labels.get(label):
         detail = "can be set only when the namespace is created, and not changed"
         errors.forbidden(_LABEL_PATH, detail)

@@ -18,8 +18,8 @@ import grpc
 import structlog
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.gateway.gateway import NODE_LABEL
 from holdfast.api.identity import ADMINS, Identity, for_gateway, for_node
+from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.rpc.v1 import cluster_pb2 as wire
 from holdfast.control.access import authorize
 from holdfast.control.access.authentication import is_session
@@ -195,8 +195,8 @@ class AccessService:
     ) -> wire.JoinReply:
         """Issue a certificate for the gateway on the calling node."""
         node = identity.node
-        if not node or self._deps.node_labels(node).get(NODE_LABEL) != "true":
-            message = f'"{identity.name}" is not a node with the label {NODE_LABEL}=true'
+        if not node or self._deps.node_labels(node).get(GATEWAY_NODE_LABEL) != "true":
+            message = f'"{identity.name}" is not a node with the label {GATEWAY_NODE_LABEL}=true'
             raise ApiError(Reason.FORBIDDEN, message)
         return self._reply(self._deps.ca.certify(for_gateway(node), request.csr_pem))
 

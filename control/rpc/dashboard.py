@@ -9,8 +9,7 @@ import grpc
 from google.protobuf.message import Message
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.federation import federation
-from holdfast.api.identity import MEMBERS, Identity
+from holdfast.api.identity import MEMBERS, Identity, federation_member_name
 from holdfast.api.rpc.v1 import dashboard_pb2 as wire
 from holdfast.control.access import RequestCredentials
 from holdfast.control.access.authentication import bearer_token
@@ -85,7 +84,7 @@ class DashboardService:
         if credentials.impersonation:
             message = "a login link cannot impersonate: run the command with that user's kubeconfig"
             raise ApiError(Reason.FORBIDDEN, message)
-        is_cluster = MEMBERS in identity.groups or federation.member_name(identity)
+        is_cluster = MEMBERS in identity.groups or federation_member_name(identity)
         if identity.node or identity.gateway or is_cluster:
             raise ApiError(Reason.FORBIDDEN, f'"{identity.name}" cannot sign in to the dashboard')
         credential = bearer_token(credentials) or self._access.certified_user(credentials)

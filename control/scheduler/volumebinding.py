@@ -20,10 +20,10 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from holdfast.api import quantity
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.features.volumes import moves
 from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects.pods import features
 from holdfast.api.objects.storage import claims, colocation, csi, csi_migration, matching
+from holdfast.api.objects.storage.claims import holding_move
 from holdfast.control.cache.indexes import CLAIM, FREE
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.scheduler.filters import OLD_AGENT
@@ -247,7 +247,7 @@ def _obstacle(view: StorageView, key: ClaimKey, entry: CacheEntry | None, in_use
     volume = claim.spec.volumeName
     if claims.is_bound(claim):
         volume_entry = view.get(claims.VOLUMES, "", volume)
-        if volume_entry is not None and moves.holder(volume_entry.message):
+        if volume_entry is not None and holding_move(volume_entry.message):
             return f'persistentvolumeclaim "{name}" is being moved to another node'
         lost = claim.status.phase == "Lost" or volume_entry is None
         text = f'persistentvolumeclaim "{name}" bound to non-existent persistentvolume "{volume}"'

@@ -13,8 +13,8 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.features.operations.operations import RESTARTED
 from holdfast.api.objects import readiness, terminations
+from holdfast.api.objects.terminations import RESTARTED_BY_OPERATION
 from holdfast.node.machine.backoff import (
     CRASH_FIRST_S,
     CRASH_MAX_S,
@@ -340,7 +340,7 @@ class ContainerRecord:
         if self.out_of_memory:
             ended = ended._replace(reason=OUT_OF_MEMORY)
         elif self.restart_announced and self.replace:
-            ended = ended._replace(reason=RESTARTED)
+            ended = ended._replace(reason=RESTARTED_BY_OPERATION)
         self.out_of_memory = self.interrupted = self.restart_announced = self.disrupted = False
         self.ended_before, self.ended = self.ended, ended
         self.probes = ()

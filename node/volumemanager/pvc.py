@@ -19,7 +19,6 @@ from pathlib import Path
 
 from holdfast.api.client import Client
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.features.volumes import moves
 from holdfast.api.objects.storage import claims, csi_migration, directories, matching
 from holdfast.api.objects.storage.directories import DirectoryState
 from holdfast.api.objects.storage.size_limits import SizeLimitState
@@ -125,7 +124,7 @@ async def ensure_directory(
 
 def check_not_held(volume: core.PersistentVolume, link: Path) -> None:
     """Raise VolumeError if a move holds the volume, unless the pod already has its `link`."""
-    if moves.holder(volume) and not link.is_symlink():
+    if claims.holding_move(volume) and not link.is_symlink():
         raise VolumeError(f'claim "{volume.spec.claimRef.name}" is being moved to another node')
 
 

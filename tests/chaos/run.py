@@ -15,8 +15,8 @@ from typing import Any
 
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client
-from holdfast.api.features.gateway.gateway import NODE_LABEL
 from holdfast.api.objects import readiness
+from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.cli import members
 from tests.chaos import remote
 from tests.chaos.checkers.convergence import SETTLE_S, unsettled
@@ -125,7 +125,10 @@ class Run:
                 machine.name in nodes and readiness.node_ready(nodes[machine.name])
             ):
                 raise UnfitError(f"{machine.name} is not a Ready node of the cluster")
-            if machine.gateway and nodes[machine.name].metadata.labels.get(NODE_LABEL) != "true":
+            if (
+                machine.gateway
+                and nodes[machine.name].metadata.labels.get(GATEWAY_NODE_LABEL) != "true"
+            ):
                 raise UnfitError(
                     f"{machine.name} is not a gateway node: run the playbook again, or set "
                     "holdfast_gateway: false"

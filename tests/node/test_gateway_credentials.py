@@ -13,7 +13,8 @@ import pytest
 from holdfast.api import gateway_files, kubeconfig
 from holdfast.api.client import Client, Reflector
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.features.gateway.gateway import NODE_LABEL, SERVICE_LABEL
+from holdfast.api.features.gateway.gateway import SERVICE_LABEL
+from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.rpc.v1 import cluster_pb2, cluster_pb2_grpc
 from holdfast.api.tls import bootstrap, certificates, credentials, tokens
 from holdfast.cli.cluster import control_plane
@@ -55,7 +56,7 @@ async def keeper(admin: Client, tmp_path: Path) -> AsyncIterator[GatewayCredenti
 
 
 async def _set_label(admin: Client, value: str | None) -> None:
-    patch = orjson.dumps({"metadata": {"labels": {NODE_LABEL: value}}})
+    patch = orjson.dumps({"metadata": {"labels": {GATEWAY_NODE_LABEL: value}}})
     await admin.patch("nodes", "edge", "", "merge", patch)
 
 
@@ -91,7 +92,7 @@ async def test_up_labels_a_node_only_once(admin: Client, tmp_path: Path) -> None
     async def label_after_up() -> str | None:
         client = Client.connect(kubeconfig.load((tmp_path / "config",)))
         await control_plane.label_gateway_nodes(client, ["edge"])
-        return (await admin.get("nodes", "edge")).metadata.labels.get(NODE_LABEL)
+        return (await admin.get("nodes", "edge")).metadata.labels.get(GATEWAY_NODE_LABEL)
 
     assert await label_after_up() == "true"
     await _set_label(admin, None)

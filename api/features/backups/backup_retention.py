@@ -88,9 +88,9 @@ def in_use(view: Any) -> dict[str, str]:
     does not count, because it would keep the backup forever.
     """
     return {
-        restores.backup_of(entry.message): f"{entry.key.namespace}/{entry.key.name}"
+        claims.backup_of(entry.message): f"{entry.key.namespace}/{entry.key.name}"
         for entry in view.list(claims.CLAIMS)
         if restores.is_incomplete(entry.message)
-        and (backup := view.get(backups.BACKUPS, "", restores.backup_of(entry.message)))
+        and (backup := view.get(backups.BACKUPS, "", claims.backup_of(entry.message)))
         and backups.saved_volume(backup.message, *restores.source_claim(entry.message))
     }

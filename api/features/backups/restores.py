@@ -22,8 +22,6 @@ SOURCE_CLAIM = "holdfast.dev/source-claim"
 """A claim annotation: the claim in the backup, as NAMESPACE/NAME. By default, the claim itself."""
 WAIT_FOR_POD = "holdfast.dev/restore-waits-for-pod"
 """A claim annotation. With "true", only the scheduler chooses the volume's node, for a pod."""
-RESTORED_FOR = "holdfast.dev/restored-for"
-"""The annotation of a completely filled PersistentVolume: the UID of the claim that it is for."""
 HELPER_NAMESPACE, HELPER_PREFIX = "kube-system", "holdfast-restore-"
 """The namespace and name prefix of the claims and pods through which the leader fills volumes."""
 CONDITION = "holdfast.dev/Restored"
@@ -50,11 +48,6 @@ def is_helper(namespace: str, name: str) -> bool:
     return namespace == HELPER_NAMESPACE and name.startswith(HELPER_PREFIX)
 
 
-def backup_of(claim: core.PersistentVolumeClaim) -> str:
-    """Return the name of the Backup that is the claim's data source, or ""."""
-    return claims.source_name(claim, claims.FROM_BACKUP)
-
-
 def source_claim(claim: core.PersistentVolumeClaim) -> tuple[str, str]:
     """Return the namespace and name of the claim in the backup whose data this claim gets."""
     meta = claim.metadata
@@ -67,7 +60,7 @@ def source_claim(claim: core.PersistentVolumeClaim) -> tuple[str, str]:
 
 def is_incomplete(claim: core.PersistentVolumeClaim) -> bool:
     """Return whether the claim still needs data from its backup."""
-    if not backup_of(claim) or claim.metadata.HasField("deletionTimestamp"):
+    if not claims.backup_of(claim) or claim.metadata.HasField("deletionTimestamp"):
         return False
     return state(claim) not in FINAL
 
@@ -76,15 +69,3 @@ def state(claim: core.PersistentVolumeClaim) -> str:
     """Return the `RestoreReason` of a claim that is filled from a backup."""
     condition = conditions.condition(claim.status.conditions, CONDITION)
     return RestoreReason.WAITING if condition is None else str(condition.reason)
-
-
-def may_bind(claim: core.PersistentVolumeClaim, volume: core.PersistentVolume) -> bool:
-    """Return whether binding the two is safe, because no pod could see incomplete data."""
-    if not backup_of(claim) or is_filled(volume, claim):
-        return True
-    return claims.is_builtin(volume) and volume.metadata.name == claims.volume_name_for(claim)
-
-
-def is_filled(volume: core.PersistentVolume, claim: core.PersistentVolumeClaim) -> bool:
-    """Return whether the volume holds all the data that the claim asks for."""
-    return volume.metadata.annotations.get(RESTORED_FOR) == claim.metadata.uid

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api.identity import Identity
+from holdfast.api.identity import FEDERATION_MEMBERS, FEDERATION_PREFIX, Identity
 from holdfast.api.objects import conditions
 
 if TYPE_CHECKING:
@@ -25,8 +25,6 @@ FINALIZER = "holdfast.dev/federation"
 """Keeps this cluster's own FederationMember until the leader has cleaned up after leaving."""
 LOCAL_INDEX = "local"
 """The cache index that has this cluster's own FederationMember under the value "true"."""
-GROUP = "holdfast:federation-members"
-USER_PREFIX = "holdfast:federation:"
 
 
 def identity_of(name: str) -> Identity:
@@ -35,14 +33,7 @@ def identity_of(name: str) -> Identity:
     It is not in `system:authenticated`, so that it gains nothing from what a cluster grants to all
     of its own users.
     """
-    return Identity(USER_PREFIX + name, (GROUP,))
-
-
-def member_name(identity: Identity) -> str:
-    """Return the name of the member that the caller is, or "" for any other caller."""
-    if GROUP in identity.groups and identity.name.startswith(USER_PREFIX):
-        return identity.name.removeprefix(USER_PREFIX)
-    return ""
+    return Identity(FEDERATION_PREFIX + name, (FEDERATION_MEMBERS,))
 
 
 def is_local(member: FederationMember) -> bool:

@@ -11,7 +11,7 @@ from holdfast.api import codec, names
 from holdfast.api.errors import ApiError
 from holdfast.api.features.federation import placements
 from holdfast.api.features.federation.federation import MEMBERS_MAX
-from holdfast.api.objects import labels
+from holdfast.api.objects import labels, template_namespaces
 
 if TYPE_CHECKING:
     from holdfast.api.objects.field_errors import FieldErrors
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 WEIGHT_MAX = 1000
 OVERRIDES_MAX = 64
 PATCH_BYTES_MAX = 16 << 10
-_PATCHED_KINDS = tuple(sorted(set(placements.KINDS.values()) - {"Secret"}))
+_PATCHED_KINDS = tuple(sorted(set(template_namespaces.KINDS.values()) - {"Secret"}))
 
 
 def default(placement: Placement) -> None:

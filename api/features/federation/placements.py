@@ -13,9 +13,10 @@ import hashlib
 import math
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 from holdfast.api import selectors
+from holdfast.api.objects import template_namespaces
 
 if TYPE_CHECKING:
     from holdfast.api.placements.v1.placements_pb2 import Placement, UnreadyTemplate
@@ -24,8 +25,6 @@ RESOURCE = "placements.holdfast.dev"
 PLACED = "placedobjects.holdfast.dev"
 REPORTS = "placementreports.holdfast.dev"
 
-TEMPLATES_FOR = "holdfast.dev/templates-for"
-"""The label of a template namespace. Its value is the namespace that the members use."""
 PLACED_FROM = "holdfast.dev/placed-from"
 """The label with which a member's namespace or object accepts a template namespace, by name."""
 REVISION = "holdfast.dev/placed-revision"
@@ -44,31 +43,8 @@ READY, STALLED, DEGRADED = "Ready", "Stalled", "Degraded"
 DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS = "deployments.apps", "statefulsets.apps", "daemonsets.apps"
 JOBS, CRON_JOBS = "jobs.batch", "cronjobs.batch"
 CLAIMS, AUTOSCALERS = "persistentvolumeclaims", "horizontalpodautoscalers.autoscaling"
-KINDS: Mapping[str, str] = {
-    DEPLOYMENTS: "Deployment",
-    STATEFUL_SETS: "StatefulSet",
-    DAEMON_SETS: "DaemonSet",
-    JOBS: "Job",
-    CRON_JOBS: "CronJob",
-    "configmaps": "ConfigMap",
-    "secrets": "Secret",
-    "serviceaccounts": "ServiceAccount",
-    CLAIMS: "PersistentVolumeClaim",
-    "services": "Service",
-    "serviceexports.multicluster.x-k8s.io": "ServiceExport",
-    "ingresses.networking.k8s.io": "Ingress",
-    "httproutes.gateway.networking.k8s.io": "HTTPRoute",
-    "grpcroutes.gateway.networking.k8s.io": "GRPCRoute",
-    "networkpolicies.networking.k8s.io": "NetworkPolicy",
-    AUTOSCALERS: "HorizontalPodAutoscaler",
-    "poddisruptionbudgets.policy": "PodDisruptionBudget",
-    "servicelevelobjectives.holdfast.dev": "ServiceLevelObjective",
-}
-"""The kinds that can be templates, by resource. None of them grants a permission."""
 SINGLE_CLUSTER = (JOBS, CRON_JOBS)
 """The resources whose objects belong to one cluster for life."""
-_AUTOMATIC = (("configmaps", "kube-root-ca.crt"), ("serviceaccounts", "default"))
-"""The objects that every namespace gets from its own cluster."""
 _NAME_CHARACTERS_MAX = 230
 
 
@@ -81,31 +57,6 @@ class PlacedPhase(StrEnum):
     REMOVED = "Removed"
     ORPHANED = "Orphaned"
     """The object exists, but the coordinator does not publish it. It stays as it is."""
-
-
-class ObjectGetter(Protocol):
-    """The part of the cache that finds one object."""
-
-    def get(self, resource: str, namespace: str, name: str, /) -> Any:
-        """Return the object's cache entry, or None."""
-
-
-def target_namespace(view: ObjectGetter, namespace: str) -> str:
-    """Return the namespace for which `namespace` holds templates, or "" if it holds none."""
-    entry = view.get("namespaces", "", namespace)
-    # This runs for every write, and searching the stored bytes is cheaper than reading the labels.
-    if entry is None or TEMPLATES_FOR.encode() not in entry.data:
-        return ""
-    return str(entry.message.metadata.labels.get(TEMPLATES_FOR, ""))
-
-
-def is_template(view: ObjectGetter, resource: str, namespace: str, name: str) -> bool:
-    """Return whether an object with this key is a template."""
-    return (
-        resource in KINDS
-        and bool(target_namespace(view, namespace))
-        and (resource, name) not in _AUTOMATIC
-    )
 
 
 def is_system_namespace(name: str) -> bool:
@@ -128,7 +79,7 @@ def placed_name(resource: str, template_namespace: str, name: str) -> str:
 
 def object_text(resource: str, name: str) -> str:
     """Return how messages name a template, as in "deployment/web"."""
-    return f"{KINDS.get(resource, resource).lower()}/{name}"
+    return f"{template_namespaces.KINDS.get(resource, resource).lower()}/{name}"
 
 
 def unready_text(unready: UnreadyTemplate) -> str:

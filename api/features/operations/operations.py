@@ -25,8 +25,6 @@ if TYPE_CHECKING:
 RESOURCE = "operations.holdfast.dev"
 DISRUPTING = "disrupting"
 """The cache index of the unfinished Operations that respect disruption budgets, by namespace."""
-RESTARTED = "RestartedByOperation"
-"""The reason in the terminated state of a container that an Operation restarted."""
 DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 
 PODS_MAX = 500

@@ -9,18 +9,11 @@ from enum import StrEnum
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
 
 RESOURCE = "volumemoves.holdfast.dev"
 FEATURE = "VolumeMoves"
 """The `status.declaredFeatures` entry of nodes that can send and receive volumes."""
-HELD_BY = "holdfast.dev/held-by-move"
-"""The PersistentVolume annotation that names a VolumeMove in the namespace of the volume's claim.
-
-While it is set, no further pod is scheduled with the volume or mounts it, and the volume's node
-affinity may change.
-"""
 FINALIZER = "holdfast.dev/volume-move"
 """Keeps a VolumeMove until it holds no volume and its nodes have cleaned up."""
 VOLUMES_MAX = 16
@@ -60,11 +53,6 @@ class MoveStep(StrEnum):
     INSTALL = "Install"
     CLEAN_TARGET = "CleanTarget"
     CLEAN_SOURCE = "CleanSource"
-
-
-def holder(volume: core.PersistentVolume) -> str:
-    """Return the name of the VolumeMove that holds a volume, or ""."""
-    return volume.metadata.annotations.get(HELD_BY, "")
 
 
 def is_finished(move: VolumeMove) -> bool:

@@ -13,9 +13,9 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from holdfast.api import names
-from holdfast.api.features.gateway import gateway
 from holdfast.api.objects import external_ips, host_ports, load_balancer_pool, taints
 from holdfast.api.objects.field_errors import IMMUTABLE
+from holdfast.api.objects.labels import GATEWAY_SWITCH_ANNOTATION
 from holdfast.api.objects.pods.resources import parse_quantity
 
 if TYPE_CHECKING:
@@ -99,8 +99,8 @@ def validate_namespace(namespace: core.Namespace, errors: FieldErrors) -> None:
     for annotation, parse in (
         (load_balancer_pool.ANNOTATION, load_balancer_pool.parse),
         (external_ips.ANNOTATION, external_ips.parse),
-        (gateway.HOST_PORTS_ANNOTATION, host_ports.parse),
-        (gateway.SWITCH_ANNOTATION, gateway.validate_switch),
+        (host_ports.HOST_PORTS_ANNOTATION, host_ports.parse),
+        (GATEWAY_SWITCH_ANNOTATION, validate_switch),
     ):
         text = namespace.metadata.annotations.get(annotation)
         if text is None:
@@ -138,3 +138,9 @@ def validate_event_update(old: core.Event, new: core.Event, errors: FieldErrors)
     """Reject changes to the UID of the object that an Event is about."""
     if old.involvedObject.uid != new.involvedObject.uid:
         errors.invalid("involvedObject.uid", new.involvedObject.uid, IMMUTABLE)
+
+
+def validate_switch(text: str) -> None:
+    """Raise ValueError unless the text is a value of `GATEWAY_SWITCH_ANNOTATION`."""
+    if text not in ("on", "off"):
+        raise ValueError('must be "on" or "off"')

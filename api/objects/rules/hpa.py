@@ -34,6 +34,15 @@ POLICIES = ("Percent", "Pods")
 TARGETS = ("Utilization", "Value", "AverageValue")
 """The values of a metric target's `type`."""
 ONLY_ONE = "must populate the given metric source only"
+ROUTE_RESOURCES = {
+    "Ingress": "ingresses.networking.k8s.io",
+    "HTTPRoute": "httproutes.gateway.networking.k8s.io",
+    "GRPCRoute": "grpcroutes.gateway.networking.k8s.io",
+    "TLSRoute": "tlsroutes.gateway.networking.k8s.io",
+}
+"""The resources whose requests the gateway measures, by kind."""
+REQUEST_RATE_METRIC = "requests-per-second"
+"""The name under which autoscalers get the gateway's request rates."""
 
 
 def default(autoscaler: autoscaling.HorizontalPodAutoscaler) -> None:

@@ -16,7 +16,6 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import names, quantity
-from holdfast.api.features.volumes import moves
 from holdfast.api.objects import changes, requests
 from holdfast.api.objects.field_errors import IMMUTABLE
 from holdfast.api.objects.pods import placement, volumes
@@ -168,7 +167,7 @@ def validate_volume_update(
         errors.forbidden(path, "the source of a volume is immutable after creation")
     if before.volumeMode != after.volumeMode:
         errors.invalid("spec.volumeMode", after.volumeMode, IMMUTABLE)
-    is_fixed = before.HasField("nodeAffinity") and not moves.holder(old)
+    is_fixed = before.HasField("nodeAffinity") and not claims.holding_move(old)
     if is_fixed and before.nodeAffinity != after.nodeAffinity:
         errors.forbidden("spec.nodeAffinity", IMMUTABLE)
 

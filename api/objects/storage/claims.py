@@ -56,6 +56,14 @@ BETA_PROVISIONER = "volume.beta.kubernetes.io/storage-provisioner"
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
 FILE_SYSTEM_PENDING = "FileSystemResizePending"
 """The claim condition for a volume that has been expanded while its file system has not."""
+HELD_BY_MOVE = "holdfast.dev/held-by-move"
+"""The PersistentVolume annotation that names a VolumeMove in the namespace of the volume's claim.
+
+While it is set, no further pod is scheduled with the volume or mounts it, and the volume's node
+affinity may change.
+"""
+RESTORED_FOR = "holdfast.dev/restored-for"
+"""The annotation of a completely filled PersistentVolume: the UID of the claim that it is for."""
 
 
 class DataSourceKind(NamedTuple):
@@ -219,3 +227,25 @@ def used_by(pod: core.Pod) -> Iterator[str]:
     for volume in pod.spec.volumes[:]:
         if is_claim(volume):
             yield name_of(pod, volume)
+
+
+def holding_move(volume: core.PersistentVolume) -> str:
+    """Return the name of the VolumeMove that holds a volume, or ""."""
+    return volume.metadata.annotations.get(HELD_BY_MOVE, "")
+
+
+def backup_of(claim: core.PersistentVolumeClaim) -> str:
+    """Return the name of the Backup that is the claim's data source, or ""."""
+    return source_name(claim, FROM_BACKUP)
+
+
+def may_bind(claim: core.PersistentVolumeClaim, volume: core.PersistentVolume) -> bool:
+    """Return whether binding the two is safe, because no pod could see incomplete data."""
+    if not backup_of(claim) or is_filled(volume, claim):
+        return True
+    return is_builtin(volume) and volume.metadata.name == volume_name_for(claim)
+
+
+def is_filled(volume: core.PersistentVolume, claim: core.PersistentVolumeClaim) -> bool:
+    """Return whether the volume holds all the data that the claim asks for."""
+    return volume.metadata.annotations.get(RESTORED_FOR) == claim.metadata.uid

@@ -14,6 +14,7 @@ from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
 from holdfast.api.kinds.columns.ingresses import is_default
 from holdfast.api.objects import load_balancer_pool
+from holdfast.api.objects.host_ports import HOST_PORTS_ANNOTATION
 from holdfast.cli import creation
 from holdfast.cli.input.pending_references import PendingObject, correct_warnings
 from holdfast.cli.output import write_results
@@ -175,7 +176,7 @@ async def _directions(client: Client, namespace: str, name: str, opts: dict[str,
     watch = f"holdfast get ingress {name} -n {namespace}"
     if ingress.spec.ingressClassName != gateway.CLASS_NAME:
         return f"{url} has no address yet. An ingress controller must provide one. See: {watch}"
-    host_ports = f"{gateway.SETTINGS_NAMESPACE} {gateway.HOST_PORTS_ANNOTATION}=80,443"
+    host_ports = f"{gateway.SETTINGS_NAMESPACE} {HOST_PORTS_ANNOTATION}=80,443"
     return (
         f"{url} has no address yet. An administrator can provide one in either way:\n"
         f"  {load_balancer_pool.SET_POOL_COMMAND}\n"

@@ -12,7 +12,7 @@ import grpc
 
 from holdfast.api import grpc_status
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.gateway.gateway import ROUTE_RESOURCES
+from holdfast.api.objects.rules.hpa import ROUTE_RESOURCES
 from holdfast.api.rpc.v1 import traffic_pb2_grpc
 from holdfast.api.rpc.v1.gateways_pb2 import RouteOwner
 from holdfast.api.rpc.v1.traffic_pb2 import AccessLogLine, AccessLogRequest

@@ -9,8 +9,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.federation import federation
-from holdfast.api.identity import Identity
+from holdfast.api.identity import FEDERATION_MEMBERS, FEDERATION_PREFIX, Identity
 from holdfast.control.access.oidc.settings import OidcIssuer
 
 NOT_BEFORE_S = 300.0
@@ -39,7 +38,7 @@ def to_identity(claims: Claims, issuer: OidcIssuer, now: float) -> Identity:
     groups = _groups(claims.get(issuer.groups.name) if issuer.groups.name else None, issuer)
     identity = Identity(issuer.username.prefix + name, groups)
     for user_or_group in (identity.name, *groups):
-        if user_or_group.startswith((RESERVED, federation.GROUP, federation.USER_PREFIX)):
+        if user_or_group.startswith((RESERVED, FEDERATION_MEMBERS, FEDERATION_PREFIX)):
             raise token_error(
                 f'the name "{user_or_group}" is reserved for the cluster: use a prefix'
             )

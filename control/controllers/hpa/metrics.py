@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api import quantity, selectors
 from holdfast.api.autoscaling.v2 import autoscaling_pb2 as autoscaling
 from holdfast.api.errors import ApiError
-from holdfast.api.features.gateway import gateway
 from holdfast.api.objects import requests, scrape_annotations
 from holdfast.api.objects.requests import CPU, MEMORY
+from holdfast.api.objects.rules.hpa import REQUEST_RATE_METRIC
 from holdfast.control.controllers.hpa import replica_calculator, request_rate, targets
 from holdfast.control.controllers.hpa.replica_calculator import (
     HpaTolerance,
@@ -245,7 +245,7 @@ def _propose_for_request_rate(
     try:
         return _propose_from_gateway(spec, context, tolerance)
     except MetricUnavailableError as error:
-        message = f"metric {gateway.REQUEST_RATE_METRIC} is unknown: {error}"
+        message = f"metric {REQUEST_RATE_METRIC} is unknown: {error}"
         raise MetricUnavailableError(message) from None
 
 

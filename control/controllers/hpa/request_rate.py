@@ -11,9 +11,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api import selectors
-from holdfast.api.features.gateway import gateway
 from holdfast.api.objects import owners
 from holdfast.api.objects.conditions import is_true
+from holdfast.api.objects.rules.hpa import REQUEST_RATE_METRIC, ROUTE_RESOURCES
 from holdfast.control.controllers.hpa import normalization, targets
 from holdfast.control.controllers.hpa.replica_calculator import MetricUnavailableError
 
@@ -34,7 +34,7 @@ SCALED_TO_ZERO = "ScaledToZero"
 def is_request_rate(spec: autoscaling.MetricSpec) -> bool:
     """Return whether a metric has the name of the gateway's metric."""
     sources = (spec.pods, spec.object, spec.external)
-    return any(source.metric.name == gateway.REQUEST_RATE_METRIC for source in sources)
+    return any(source.metric.name == REQUEST_RATE_METRIC for source in sources)
 
 
 def can_wake(hpa: autoscaling.HorizontalPodAutoscaler, replicas: int) -> bool:
@@ -99,8 +99,8 @@ def _scope(
             lambda labels: (labels.service_namespace, labels.service) == (namespace, name),
             lambda: name in routed,
         )
-    if kind in gateway.ROUTE_RESOURCES:
-        if context.view.get(gateway.ROUTE_RESOURCES[kind], namespace, name) is None:
+    if kind in ROUTE_RESOURCES:
+        if context.view.get(ROUTE_RESOURCES[kind], namespace, name) is None:
             raise MetricUnavailableError(f'{kind} "{name}" not found')
         route = (namespace, kind, name)
         return (

@@ -21,7 +21,6 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import kinds
-from holdfast.api.features.backups import restores
 from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects import conditions
 from holdfast.api.objects.storage import claims, csi_migration, directories, matching
@@ -211,7 +210,7 @@ def _bind_named_volume(view: ClusterView, entry: CacheEntry) -> Decision:
     """Bind a claim that names its volume, or keep it waiting if that is missing or unsuitable."""
     claim = entry.message
     volume = view.get(VOLUMES, "", claim.spec.volumeName)
-    if volume is None or not restores.may_bind(claim, volume.message):
+    if volume is None or not claims.may_bind(claim, volume.message):
         return NOTHING
     name = volume.key.name
     if volume.message.spec.HasField("claimRef"):
@@ -237,7 +236,7 @@ def _bind_any_volume(view: ClusterView, entry: CacheEntry, now: float) -> Decisi
     free = view.by_index(VOLUMES, CLAIM, FREE)
     reserved = view.by_index(VOLUMES, CLAIM, f"{entry.key.namespace}/{entry.key.name}")
     volumes = [candidate.message for candidate in (*reserved, *free)]
-    volumes = [candidate for candidate in volumes if restores.may_bind(claim, candidate)]
+    volumes = [candidate for candidate in volumes if claims.may_bind(claim, candidate)]
     if waits_for_consumer:
         volumes = [
             candidate
@@ -319,7 +318,7 @@ def _provision(entry: CacheEntry, storage_class: CacheEntry, node: CacheEntry | 
     """Provision a volume if the class can. Otherwise clear the selected node."""
     claim = entry.message
     is_local = storage_class.message.provisioner == claims.LOCAL
-    if restores.backup_of(claim) and not is_local:
+    if claims.backup_of(claim) and not is_local:
         return NOTHING  # `control.features.backups.populate` brings the volume.
     if is_local and claims.needs_external_populator(claim):
         return await_populator(entry)

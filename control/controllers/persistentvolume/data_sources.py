@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.features.volumes import moves, snapshots
+from holdfast.api.features.volumes import snapshots
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.kinds.indexes import DATA_SOURCE
 from holdfast.api.objects.storage import claims, directories, matching
@@ -81,7 +81,7 @@ def find_local(view: ClusterView, claim: core.PersistentVolumeClaim) -> LocalDat
         raise DataSourceError(f"{subject} has no built-in volume: name its storage class")
     if is_populating(volume):
         raise DataSourceError(f"{subject} is still being filled itself")
-    if moves.holder(volume):
+    if claims.holding_move(volume):
         raise DataSourceError(f"{subject} is being moved to another node")
     # Once the copy has its volume, an expansion of the source must not strand it.
     is_new = view.get(claims.VOLUMES, "", claims.volume_name_for(claim)) is None

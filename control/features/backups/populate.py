@@ -146,7 +146,7 @@ class BackupPopulator:
         assert entry is not None
         if target := populate_helpers.target_of(entry.message.metadata):
             return (target,)
-        if not (backup := restores.backup_of(entry.message)):
+        if not (backup := claims.backup_of(entry.message)):
             return ()
         key = _key_of(entry.message)
         if update.new is not None and restores.is_incomplete(entry.message):

@@ -134,7 +134,7 @@ class _ClaimPopulation:
         self._claim: core.PersistentVolumeClaim = entry.message
         self._report = report
         self._now = now
-        self._backup = restores.backup_of(self._claim)
+        self._backup = claims.backup_of(self._claim)
         name = helpers.name_for(self._claim.metadata.uid)
         self._helper_claim = view.get(claims.CLAIMS, helpers.NAMESPACE, name)
         self._helper_pod = view.get("pods", helpers.NAMESPACE, name)
@@ -143,9 +143,9 @@ class _ClaimPopulation:
 
     def step(self) -> PopulateStep:
         claim, volume = self._claim, self._volume()
-        if volume is not None and restores.is_filled(volume.message, claim):
+        if volume is not None and claims.is_filled(volume.message, claim):
             return self._hand_over(volume)
-        is_own_volume = volume is not None and restores.may_bind(claim, volume.message)
+        is_own_volume = volume is not None and claims.may_bind(claim, volume.message)
         if (
             volume is not None
             and is_own_volume
@@ -170,7 +170,7 @@ class _ClaimPopulation:
     def _volume(self) -> CacheEntry | None:
         """Return the volume that belongs to the claim or to its helper."""
         for volume in self._reserved_for(self._entry):
-            if restores.may_bind(self._claim, volume.message):
+            if claims.may_bind(self._claim, volume.message):
                 return volume
         helper = self._helper_claim
         return next(iter(self._reserved_for(helper)), None) if helper else None
@@ -306,7 +306,7 @@ class _ClaimPopulation:
             return self._status(report.reason, report.message)._replace(order=order)
 
         def record(copy: Any) -> None:
-            copy.metadata.annotations[restores.RESTORED_FOR] = self._claim.metadata.uid
+            copy.metadata.annotations[claims.RESTORED_FOR] = self._claim.metadata.uid
             if location.directory:
                 copy.metadata.annotations[directories.ANNOTATION] = DirectoryState.CREATED
 

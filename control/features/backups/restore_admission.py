@@ -24,7 +24,7 @@ _PATH = f"metadata.annotations[{restores.SOURCE_CLAIM}]"
 
 def admit(new: Any, old: Any, context: RequestContext) -> None:
     """Raise ApiError unless the caller may write this claim's source."""
-    if not restores.backup_of(new):
+    if not claims.backup_of(new):
         return
     namespace, name = restores.source_claim(new)
     errors = FieldErrors()
@@ -47,7 +47,7 @@ def admit(new: Any, old: Any, context: RequestContext) -> None:
 def source_changes(new: Any, old: Any) -> list[Cause]:
     """Return the error for a changed source. A status update can change annotations too."""
     errors = FieldErrors()
-    if restores.backup_of(old) and restores.source_claim(old) != restores.source_claim(new):
+    if claims.backup_of(old) and restores.source_claim(old) != restores.source_claim(new):
         errors.forbidden(_PATH, "the source of a claim is immutable")
     return errors
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.features.backups import restores
 from holdfast.api.objects import conditions
+from holdfast.api.objects.storage import claims
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
 def add_progress(claim: core.PersistentVolumeClaim, diagnosis: Diagnosis) -> None:
     """Add how far the data of an incomplete claim is."""
     condition = conditions.condition(claim.status.conditions, restores.CONDITION)
-    backup = restores.backup_of(claim)
+    backup = claims.backup_of(claim)
     if restores.state(claim) == restores.RestoreReason.FAILED:
         diagnosis.add(
             f"its data cannot be restored from the backup {backup}: {condition.message}",

@@ -18,7 +18,7 @@ import structlog
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.federation import federation
 from holdfast.api.features.federation.rules import is_endpoint
-from holdfast.api.identity import Identity
+from holdfast.api.identity import Identity, federation_member_name
 from holdfast.api.rpc.v1 import federation_pb2 as wire
 from holdfast.control.access import authorize
 from holdfast.control.access.authentication import bearer_token
@@ -128,7 +128,7 @@ class FederationService:
     async def _depart(
         self, request: wire.FederationDepartRequest, identity: Identity
     ) -> wire.FederationReply:
-        name = federation.member_name(identity)
+        name = federation_member_name(identity)
         if not name or identity.impersonator:
             raise ApiError(Reason.FORBIDDEN, "only a member of the federation can depart from it")
         await self._membership.depart(name, request)

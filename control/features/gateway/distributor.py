@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.routing.keys import STANDBY_KEY
+from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.rpc.v1.gateways_pb2 import GatewayReport, RoutingItem
 from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.features.gateway import backends, tailoring
@@ -349,5 +350,5 @@ class RoutingDistributor:
 
 
 def _not_a_gateway_node(node: str) -> ApiError:
-    message = f'the node "{node}" does not exist or lacks the label {gateway.NODE_LABEL}=true'
+    message = f'the node "{node}" does not exist or lacks the label {GATEWAY_NODE_LABEL}=true'
     return ApiError(Reason.FORBIDDEN, message)

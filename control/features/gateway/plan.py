@@ -11,14 +11,13 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.crd.definitions import CRD_RESOURCE
-from holdfast.api.features.federation import placements
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress import claims
 from holdfast.api.features.gateway.ingress.annotations import parse_options
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
 from holdfast.api.features.gateway.ingress.problems import IngressProblem, IngressReason
 from holdfast.api.features.gateway.routing.keys import backend_references
-from holdfast.api.objects import network_policy
+from holdfast.api.objects import network_policy, template_namespaces
 from holdfast.api.rpc.v1.gateways_pb2 import RouteRule, RoutingItem
 from holdfast.control.cache import CacheEventType, CacheUpdate
 from holdfast.control.features.gateway.admission.ingress_claims import stored_classes
@@ -148,7 +147,7 @@ def _add_ingresses(view: ClusterView, routes: ServedRoutes) -> Iterator[None]:
     entries = [
         entry
         for entry in view.list(INGRESSES)
-        if classes.serves(entry.message) and not placements.is_template(view, *entry.key)
+        if classes.serves(entry.message) and not template_namespaces.is_template(view, *entry.key)
     ]
     for entry in entries:
         options = parse_options(entry.message)
@@ -182,7 +181,7 @@ def _add_gateway_api(view: ClusterView, routes: ServedRoutes) -> Iterator[None]:
             listeners |= _add_gateway(entry.key, merged, routes)
     for resource in ROUTES:
         for entry in view.list(resource):
-            if placements.is_template(view, *entry.key):
+            if template_namespaces.is_template(view, *entry.key):
                 continue
             route = translate_route(RecordingView(view), state, entry, spec_of(entry))
             _add_items(route.items, listeners, routes)

@@ -13,7 +13,7 @@ from holdfast.api.features.federation.multicluster import EXPORTS, IMPORTS
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.objectives import slo
 from holdfast.api.features.volumes.snapshots import SNAPSHOTS
-from holdfast.api.objects import eviction, network_policy
+from holdfast.api.objects import eviction, network_policy, template_namespaces
 from holdfast.api.objects.storage import claims
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.features.backups import health as backups
@@ -117,7 +117,7 @@ _BY_RESOURCE: Mapping[str, Examination] = {
 
 def examination_of(context: DiagnosisContext, entry: CacheEntry) -> Examination:
     """Return the functions that examine an object other than a pod, which may be a template."""
-    if placements.is_template(context.cluster, *entry.key):
+    if template_namespaces.is_template(context.cluster, *entry.key):
         return Examination(placement_diagnosis.diagnose_template)
     return examination_for(entry.key.resource)
 

@@ -6,8 +6,7 @@ from collections.abc import AsyncIterator, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING, TypeVar
 
-from holdfast.api.features.federation import placements
-from holdfast.api.objects import owners
+from holdfast.api.objects import owners, template_namespaces
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.features.gateway.health.failing_requests import FailingRequests
@@ -75,7 +74,9 @@ class OverviewScope:
         """Yield the included objects of a namespaced resource, pausing between time slices."""
         for entry in self.cache.list(resource, self.namespace):
             await self.slices.pause()
-            is_template = placements.is_template(self.cache, *entry.key)  # It runs elsewhere.
+            is_template = template_namespaces.is_template(
+                self.cache, *entry.key
+            )  # It runs elsewhere.
             if self.includes(resource, entry.key.namespace) and not is_template:
                 yield entry
 

@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api.features.federation import placements
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.features.volumes import snapshots
+from holdfast.api.objects import template_namespaces
 from holdfast.api.objects.storage import claims
 from holdfast.control.features.federation.placement import templates
 from holdfast.control.planning import workloads
@@ -55,6 +55,6 @@ def evaluate(context: ReadinessContext, target: WaitTarget) -> ObjectReadiness:
         return in_progress(deletion) if target.deleted else failed(deletion)
     if target.deleted:
         return in_progress("it has not been deleted")
-    if placements.is_template(context.caller.cluster, *entry.key):
+    if template_namespaces.is_template(context.caller.cluster, *entry.key):
         return templates.evaluate(context, entry)
     return _BY_RESOURCE.get(target.resource, generic.evaluate)(context, entry)

@@ -50,8 +50,8 @@ class SimulatedProvisioner:
             return NOTHING
         volume = core.PersistentVolume()
         volume.metadata.name = claims.volume_name_for(claim)
-        if restores.backup_of(claim):
-            volume.metadata.annotations[restores.RESTORED_FOR] = claim.metadata.uid
+        if claims.backup_of(claim):
+            volume.metadata.annotations[claims.RESTORED_FOR] = claim.metadata.uid
         spec = volume.spec
         spec.capacity.MergeFrom(claim.spec.resources.requests)
         spec.accessModes.extend(claim.spec.accessModes)
@@ -64,7 +64,7 @@ class SimulatedProvisioner:
 
 def _provisioner_of(view: ClusterView, claim: core.PersistentVolumeClaim) -> str:
     """Return the claim's provisioner. One from a backup is not annotated, but its helper is."""
-    if not restores.backup_of(claim):
+    if not claims.backup_of(claim):
         return claim.metadata.annotations.get(claims.PROVISIONER, "")
     storage_class = view.get(claims.CLASSES, "", class_of(claim))
     name: str = storage_class.message.provisioner if storage_class else ""

@@ -11,8 +11,7 @@ from typing import Any
 from holdfast.api import ip_families
 from holdfast.api.core.v1.core_pb2 import Service
 from holdfast.api.errors import Cause, invalid
-from holdfast.api.features.federation import placements
-from holdfast.api.objects import external_ips, host_ports, load_balancer_pool
+from holdfast.api.objects import external_ips, host_ports, load_balancer_pool, template_namespaces
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.rules import services as rules
 from holdfast.api.objects.rules.addresses import CIDRS
@@ -103,12 +102,14 @@ def _check_external_ips(new: Any, old: Any, context: RequestContext) -> None:
 def _check_external_ports(new: Service, old: Service | None, context: RequestContext) -> None:
     """Raise ApiError Invalid if the write takes a port of an external IP from another namespace."""
     view, namespace = context.view, new.metadata.namespace
-    if not new.spec.externalIPs or placements.target_namespace(view, namespace):
+    if not new.spec.externalIPs or template_namespaces.target_namespace(view, namespace):
         return
     for index, text in enumerate(new.spec.externalIPs):
         added = _ports(new) - (_ports(old) if old and text in old.spec.externalIPs else set())
         for other in view.by_index("services", external_ips.INDEX, ip_families.canonical(text)):
-            if other.key.namespace == namespace or placements.is_template(view, *other.key):
+            if other.key.namespace == namespace or template_namespaces.is_template(
+                view, *other.key
+            ):
                 continue
             if taken := added & _ports(other.message):
                 errors = FieldErrors()

@@ -20,7 +20,8 @@ from holdfast.api import gateway_files
 from holdfast.api.client import Client, Event, EventType, Reflector
 from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.errors import ApiError
-from holdfast.api.features.gateway.gateway import NODE_LABEL, SERVICE_LABEL
+from holdfast.api.features.gateway.gateway import SERVICE_LABEL
+from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.tls import bootstrap, credentials
 
 CHECK_S = 1.0
@@ -47,7 +48,7 @@ class GatewayCredentialsKeeper:
     def on_node(self, batch: list[Event]) -> None:
         """Handle the events of this node's Node."""
         event = batch[-1]
-        has_label = event.object.metadata.labels.get(NODE_LABEL) == "true"
+        has_label = event.object.metadata.labels.get(GATEWAY_NODE_LABEL) == "true"
         is_labelled = has_label and event.type is not EventType.DELETED
         if is_labelled != self._is_labelled:
             self._is_labelled = is_labelled

@@ -14,6 +14,7 @@ from holdfast.api.features.backups.restore.objects import (
 )
 from holdfast.api.features.backups.restore.plan import RestoreAction
 from holdfast.api.features.federation import placements
+from holdfast.api.objects import template_namespaces
 from holdfast.api.objects.storage import claims
 
 WHOLE = RestoreScope()
@@ -71,14 +72,14 @@ def test_an_object_is_left_out_with_a_reason(objects, reason):
 
 
 def _shop(target):
-    return saved("namespaces", "shop", "", {"labels": {placements.TEMPLATES_FOR: target}})
+    return saved("namespaces", "shop", "", {"labels": {template_namespaces.TEMPLATES_FOR: target}})
 
 
 def test_a_placement_comes_back_without_its_status_and_records():
     objects = _shop("live") | saved(placements.RESOURCE, "web", spec={}, status={"objects": 1})
     objects |= saved(placements.PLACED, "web", "") | saved(placements.REPORTS, "web", "")
     namespace, placement = prepare(objects).items
-    assert namespace.tree["metadata"]["labels"] == {placements.TEMPLATES_FOR: "live"}
+    assert namespace.tree["metadata"]["labels"] == {template_namespaces.TEMPLATES_FOR: "live"}
     assert placement.tree.keys() == {"metadata", "spec"}
 
 

@@ -9,8 +9,8 @@ import pytest
 
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.gateway.gateway import NODE_LABEL
 from holdfast.api.identity import GATEWAYS, Identity, for_gateway, for_node
+from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.tls import bootstrap, certificates, keys
 from holdfast.control.access.authorization import decide
 from holdfast.control.access.node_authorizer import may_label
@@ -20,7 +20,9 @@ from tests.control.access.server import AccessServer, Clock, access_server, whoa
 @pytest.fixture
 async def auth(tmp_path: Path) -> AsyncIterator[AccessServer]:
     async with access_server(tmp_path, Clock()) as server:
-        server.node_labels.update(edge={NODE_LABEL: "true"}, worker={NODE_LABEL: "false"})
+        server.node_labels.update(
+            edge={GATEWAY_NODE_LABEL: "true"}, worker={GATEWAY_NODE_LABEL: "false"}
+        )
         yield server
 
 
@@ -46,7 +48,7 @@ async def test_a_labelled_node_gets_a_certificate_with_a_nodes_lifetime(auth: Ac
 
 @pytest.mark.parametrize("caller", [for_node("worker"), for_node("deleted"), for_gateway("edge")])
 async def test_no_other_caller_gets_one(auth: AccessServer, caller: Identity) -> None:
-    with pytest.raises(ApiError, match=f"is not a node with the label {NODE_LABEL}=true"):
+    with pytest.raises(ApiError, match=f"is not a node with the label {GATEWAY_NODE_LABEL}=true"):
         await _certify(auth, caller)
 
 
@@ -76,4 +78,4 @@ def test_the_identity_needs_both_the_name_and_the_group() -> None:
 
 
 def test_a_node_cannot_label_itself() -> None:
-    assert not may_label(NODE_LABEL)
+    assert not may_label(GATEWAY_NODE_LABEL)

@@ -68,7 +68,7 @@ class Population:
             volume = self.world.get(claims.VOLUMES, claim.spec.volumeName)
             state = volume.metadata.annotations.get(directories.ANNOTATION)
             is_given_up = state == "Pending" and "DataLossAccepted" in dict(self.world.events)
-            assert restores.is_filled(volume, claim) or state == "Populating" or is_given_up
+            assert claims.is_filled(volume, claim) or state == "Populating" or is_given_up
 
     @property
     def condition(self):

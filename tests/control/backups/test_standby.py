@@ -15,6 +15,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import restores, standbys
 from holdfast.api.features.backups.restore.plan import RestoreAction, RestoreItem
 from holdfast.api.features.federation import placements
+from holdfast.api.objects import template_namespaces
 from holdfast.api.objects.storage import claims
 from holdfast.api.standbys.v1.standbys_pb2 import Standby
 from holdfast.control.features.backups.standby import decisions, placement
@@ -70,7 +71,7 @@ def shop_target(labels: dict[str, str]) -> decisions.StandbyTarget:
 
 @pytest.mark.parametrize(
     ("labels", "names"),
-    [({}, ["shop", "settings"]), ({placements.TEMPLATES_FOR: "store"}, ["shop"])],
+    [({}, ["shop", "settings"]), ({template_namespaces.TEMPLATES_FOR: "store"}, ["shop"])],
 )
 def test_templates_wait_for_the_promotion(labels, names) -> None:
     assert [item.key.name for item in decisions.passive_items(shop_target(labels))] == names

@@ -11,7 +11,6 @@ import pytest
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import backups
-from holdfast.api.features.volumes import moves
 from holdfast.api.objects.storage import claims
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeTaskUpdate
 from holdfast.control.features.backups.standby import decisions
@@ -50,7 +49,7 @@ async def create_claim(world: World, volume_annotations: dict[str, str]) -> None
 
 @pytest.mark.parametrize(
     ("annotations", "recorded"),
-    [({}, ("new 2", None)), ({moves.HELD_BY: "move"}, ("old 1", "new 2"))],
+    [({}, ("new 2", None)), ({claims.HELD_BY_MOVE: "move"}, ("old 1", "new 2"))],
 )
 async def test_the_files_of_a_moving_volume_stay_uncertain(
     annotations: dict[str, str], recorded: tuple[str, str | None], tmp_path: Path

@@ -15,7 +15,7 @@ from holdfast.api.features.federation.placements import (
     JOBS,
     STATEFUL_SETS,
 )
-from holdfast.api.objects import conditions
+from holdfast.api.objects import conditions, template_namespaces
 from holdfast.api.placements.v1.placements_pb2 import PlacedObjectSpec, PlacedState
 from holdfast.api.rollout.status import deployment_status
 from holdfast.control.features.federation.members import FederationView, MemberCluster, PeerState
@@ -262,7 +262,7 @@ async def test_a_status_update_cannot_make_a_template_namespace(
     clusters: SimulatedFederation,
 ) -> None:
     def redirect(namespace: Any) -> None:
-        namespace.metadata.labels[placements.TEMPLATES_FOR] = "bank"
+        namespace.metadata.labels[template_namespaces.TEMPLATES_FOR] = "bank"
 
     await clusters["eu"].apply(manifest("namespaces", "plain"))
     for name in ("plain", TEMPLATES):

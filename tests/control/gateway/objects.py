@@ -9,6 +9,7 @@ from typing import Any
 from holdfast.api.crd import objects
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.features.gateway import gateway
+from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
 from holdfast.control.cache import served_kinds
 from holdfast.control.registry import Intent, IntentVerb
@@ -36,7 +37,7 @@ async def annotate(world: World, name: str, value: str) -> None:
 
 async def label_node(world: World, name: str, value: str) -> None:
     await world.change(
-        "nodes", name, lambda node: node.metadata.labels.update({gateway.NODE_LABEL: value})
+        "nodes", name, lambda node: node.metadata.labels.update({GATEWAY_NODE_LABEL: value})
     )
 
 

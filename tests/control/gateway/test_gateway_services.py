@@ -11,7 +11,8 @@ from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.kinds.columns.ingresses import is_default
 from holdfast.api.meta.v1.meta_pb2 import OwnerReference
-from holdfast.api.objects import load_balancer_pool
+from holdfast.api.objects import host_ports, load_balancer_pool
+from holdfast.api.objects.labels import GATEWAY_NODE_LABEL, GATEWAY_SWITCH_ANNOTATION
 from holdfast.api.objects.rules.ingresses import CLASS_ANNOTATION
 from holdfast.control.controllers.crd import CrdController
 from holdfast.control.controllers.loadbalancer import LoadBalancerController
@@ -122,8 +123,8 @@ async def test_the_problem_says_what_to_do() -> None:
     _lead(world)
     problem = (await _expose(world, _ingress(80, 443))).problem
     assert load_balancer_pool.SET_POOL_COMMAND in problem
-    assert f"{gateway.HOST_PORTS_ANNOTATION}=80,443" in problem
-    assert f"holdfast label node NAME {gateway.NODE_LABEL}=true" in problem
+    assert f"{host_ports.HOST_PORTS_ANNOTATION}=80,443" in problem
+    assert f"holdfast label node NAME {GATEWAY_NODE_LABEL}=true" in problem
     await add_gateway_node(world, "n1", "192.0.2.1")
     assert "`holdfast gateway` runs" in (await _expose(world, _ingress(80, 443))).problem
     _lead(world, n1=GatewayState(True, frozenset(), "haproxy is missing"))
@@ -162,23 +163,23 @@ async def test_a_service_that_is_not_the_gateways_is_left_alone() -> None:
     metadata = {"name": gateway.INGRESS_SERVICE, "namespace": "kube-system"}
     await world.create("services", {"metadata": metadata, "spec": {"ports": [{"port": 1}]}})
     assert "Another Service" in (await _expose(world, _ingress(80))).problem
-    await annotate(world, gateway.HOST_PORTS_ANNOTATION, "80")
+    await annotate(world, host_ports.HOST_PORTS_ANNOTATION, "80")
     assert not (await _expose(world, _of_gateway("missing", "1", 80))).addresses
 
 
 async def test_host_ports_are_taken_only_while_all_are_allowed() -> None:
     world, request = await _cluster(), _ingress(80, 443)
     assert not (await _expose(world, request)).addresses
-    await annotate(world, gateway.HOST_PORTS_ANNOTATION, "443")
+    await annotate(world, host_ports.HOST_PORTS_ANNOTATION, "443")
     assert "including 80;" in (await _expose(world, request)).problem
-    await annotate(world, gateway.HOST_PORTS_ANNOTATION, "80, 443")
+    await annotate(world, host_ports.HOST_PORTS_ANNOTATION, "80, 443")
     assert (await _expose(world, request)).addresses == ["203.0.113.1", "192.0.2.1", "192.0.2.2"]
     (service,) = world.all("services", "kube-system")
     assert not load_balancer_pool.assigned_address(service), "so no node answers ARP"
     await annotate(world, load_balancer_pool.ANNOTATION, "192.0.2.200-192.0.2.201")
     await world.ready("n1", "False")
     assert (await _expose(world, request)).addresses == ["192.0.2.2"]
-    await annotate(world, gateway.HOST_PORTS_ANNOTATION, "")
+    await annotate(world, host_ports.HOST_PORTS_ANNOTATION, "")
     assert (await _expose(world, request)).addresses == ["192.0.2.200"]
 
 
@@ -188,7 +189,7 @@ async def test_a_host_port_belongs_to_one_service() -> None:
     uid = (await add_gateway(world, "shop")).metadata.uid
     await _expose(world, _ingress(80))
     await _expose(world, _of_gateway("shop", uid, 80))
-    await annotate(world, gateway.HOST_PORTS_ANNOTATION, "80,443")
+    await annotate(world, host_ports.HOST_PORTS_ANNOTATION, "80,443")
     assert "uses port 80" in (await _expose(world, _of_gateway("shop", uid, 80))).problem
     assert (await _expose(world, _of_gateway("shop", uid, 443))).addresses
 
@@ -209,8 +210,11 @@ async def test_a_host_port_belongs_to_one_service() -> None:
 @pytest.mark.parametrize(
     ("annotation", "value"),
     [
-        *((gateway.HOST_PORTS_ANNOTATION, text) for text in ("http", "0", "65536", "80-90", "²")),
-        (gateway.SWITCH_ANNOTATION, "false"),
+        *(
+            (host_ports.HOST_PORTS_ANNOTATION, text)
+            for text in ("http", "0", "65536", "80-90", "²")
+        ),
+        (GATEWAY_SWITCH_ANNOTATION, "false"),
     ],
 )
 async def test_invalid_settings_are_rejected(annotation: str, value: str) -> None:
@@ -234,7 +238,7 @@ async def test_the_classes_exist_unless_the_gateway_is_off() -> None:
     await world.do(Intent(IntentVerb.DELETE, gateway.GATEWAY_CLASSES, "", "holdfast"))
     await world.settle()
     assert len(_classes(world)) == 2
-    await annotate(world, gateway.SWITCH_ANNOTATION, "off")
+    await annotate(world, GATEWAY_SWITCH_ANNOTATION, "off")
     await world.settle()
     assert not _classes(world)
     assert not world.rejections
@@ -248,7 +252,7 @@ async def test_another_controllers_class_is_respected(name: str) -> None:
     world.start(BuiltInClassesController())
     await world.settle()
     assert not any(map(is_default, _classes(world)))
-    await annotate(world, gateway.SWITCH_ANNOTATION, "off")
+    await annotate(world, GATEWAY_SWITCH_ANNOTATION, "off")
     await world.settle()
     assert _classes(world) == [other]
 

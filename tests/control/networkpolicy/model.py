@@ -8,8 +8,8 @@ from typing import Any
 from google.protobuf.json_format import ParseDict
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.features.gateway.gateway import NODE_LABEL
 from holdfast.api.networking.v1 import networking_pb2 as networking
+from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.objects.network_policy import GATEWAY_LABELS, RESOURCE
 from holdfast.api.rpc.v1 import policies_pb2 as wire
 from holdfast.control.cache import CacheEntry
@@ -43,7 +43,7 @@ def policy(name: str, namespace: str = "default", **spec: Any) -> networking.Net
 
 
 def gateway_node(name: str, address: str, pod_range: str) -> core.Node:
-    node = core.Node(metadata={"name": name, "labels": {NODE_LABEL: "true"}})
+    node = core.Node(metadata={"name": name, "labels": {GATEWAY_NODE_LABEL: "true"}})
     node.spec.podCIDR = pod_range
     node.status.addresses.add(type="InternalIP", address=address)
     return node

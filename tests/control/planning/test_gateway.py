@@ -16,6 +16,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
 from holdfast.api.objects import load_balancer_pool, network_policy
+from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.cli.output.diagnosis import format_connection, format_diagnosis
 from holdfast.control.controllers import create_controllers
@@ -253,7 +254,7 @@ async def test_a_wait_gets_no_advice_on_the_address_that_it_does_not_need(
     context, diagnosis = DiagnosisContext(shop.cache, shop.now), Diagnosis()
     check_entrance(context, GatewayEntrance(), [80], diagnosis, needs_address=False)
     text = "; ".join(diagnosis.problems)
-    assert gateway.NODE_LABEL in text and "pool" not in text
+    assert GATEWAY_NODE_LABEL in text and "pool" not in text
 
 
 async def test_backends_are_checked(shop: ExplainedWorld) -> None:

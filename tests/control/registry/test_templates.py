@@ -8,8 +8,8 @@ import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
-from holdfast.api.features.federation import placements
 from holdfast.api.identity import Identity
+from holdfast.api.objects import template_namespaces
 from holdfast.control.registry import Intent, IntentVerb
 from tests.sim.federation.clusters import (
     TEMPLATES,
@@ -28,7 +28,7 @@ async def cluster() -> SimulatedMember:
 def _namespace(name: str, target: str) -> dict[str, Any]:
     return {
         **manifest("namespaces", name),
-        "metadata": {"name": name, "labels": {placements.TEMPLATES_FOR: target}},
+        "metadata": {"name": name, "labels": {template_namespaces.TEMPLATES_FOR: target}},
     }
 
 

@@ -79,7 +79,7 @@ class MoveScenario:
 
     def places(self) -> set[tuple[str, str]]:
         """Return the node and the holder of the volumes."""
-        return {(node_of(volume), moves.holder(volume)) for volume in self.volumes}
+        return {(node_of(volume), claims.holding_move(volume)) for volume in self.volumes}
 
     async def settle(self) -> None:
         await self.world.settle(agents=False)

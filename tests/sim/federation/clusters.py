@@ -15,7 +15,7 @@ from holdfast.api import codec, kinds
 from holdfast.api.errors import ApiError
 from holdfast.api.features.federation import placements
 from holdfast.api.identity import for_controller
-from holdfast.api.objects import conditions
+from holdfast.api.objects import conditions, template_namespaces
 from holdfast.control.cache import CacheEntry
 from holdfast.control.controllers.reconcile import Controller, ReconcileKey
 from holdfast.control.features.federation.members import FederationView, MemberCluster, PeerState
@@ -122,7 +122,7 @@ class SimulatedMember(World):
 
     async def create_template_namespace(self) -> None:
         namespace = manifest("namespaces", TEMPLATES)
-        namespace["metadata"]["labels"] = {placements.TEMPLATES_FOR: TARGET}
+        namespace["metadata"]["labels"] = {template_namespaces.TEMPLATES_FOR: TARGET}
         await self.apply(namespace)
 
     async def remove(self, resource: str, name: str, namespace: str = TEMPLATES) -> None:

@@ -34,9 +34,9 @@ from holdfast.api.features.backups.restore.objects import (
     value_at,
 )
 from holdfast.api.features.backups.restore.storage import ClaimData, StoragePlanner
-from holdfast.api.features.federation import placements
 from holdfast.api.objects import labels
 from holdfast.api.objects.storage import claims
+from holdfast.api.objects.template_namespaces import TEMPLATES_FOR
 
 _RBAC = "rbac.authorization.k8s.io"
 _ADMISSION = "admissionregistration.k8s.io"
@@ -250,9 +250,9 @@ def _without_held_pods(
 
 def _check_template_namespace(item: RestoreItem, current: JsonObject) -> None:
     """Raise ApiError if templates would run here, or objects would be placed elsewhere."""
-    if label(item.tree, placements.TEMPLATES_FOR) != label(current, placements.TEMPLATES_FOR):
+    if label(item.tree, TEMPLATES_FOR) != label(current, TEMPLATES_FOR):
         message = (
-            f'the label {placements.TEMPLATES_FOR} of the namespace "{item.key.name}" differs from'
+            f'the label {TEMPLATES_FOR} of the namespace "{item.key.name}" differs from'
             " the backup's, and cannot be changed: restore under another name"
         )
         raise ApiError(Reason.CONFLICT, message)

@@ -32,7 +32,7 @@ _BINDING_ANNOTATIONS = (
     claims.SELECTED_NODE,
     claims.NODE_EXPANSION_PENDING,
     directories.ACCEPT_LOSS,
-    restores.RESTORED_FOR,
+    claims.RESTORED_FOR,
     "volume.kubernetes.io/storage-resizer",
 )
 

@@ -30,6 +30,7 @@ from holdfast.api.features.backups.restore.plan import RestoreAction, RestoreIte
 from holdfast.api.features.federation import placements
 from holdfast.api.kinds.columns.storage import LEGACY_CLASS_ANNOTATION
 from holdfast.api.objects.storage import claims
+from holdfast.api.objects.template_namespaces import KINDS, TEMPLATES_FOR
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup
@@ -163,15 +164,13 @@ def passive_items(target: StandbyTarget) -> list[RestoreItem]:
     template_namespaces = {
         item.key.name
         for item in target.items
-        if item.key.resource == NAMESPACES and label(item.tree, placements.TEMPLATES_FOR)
+        if item.key.resource == NAMESPACES and label(item.tree, TEMPLATES_FOR)
     }
     return [
         item
         for item in target.items
         if is_passive(item)
-        and not (
-            item.key.namespace in template_namespaces and item.key.resource in placements.KINDS
-        )
+        and not (item.key.namespace in template_namespaces and item.key.resource in KINDS)
     ]
 
 

@@ -20,7 +20,6 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import restores
 from holdfast.api.features.backups.restores import RestoreReason
-from holdfast.api.features.volumes import moves
 from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects import conditions, readiness
 from holdfast.api.objects.storage import claims, matching
@@ -299,7 +298,7 @@ class StandbyVolumes:
                 raise _failure(key, error.message) from None
         # A move may have made its final copy before the node swapped the files.
         latest = self._cache.get(*volume.key)
-        if latest is None or moves.holder(latest.message) or node_of(latest.message) != node:
+        if latest is None or claims.holding_move(latest.message) or node_of(latest.message) != node:
             raise _failure(key, "its volume was being moved while its files were replaced")
         await self._annotate(key, {DATA: source.text, INCOMING: ""})
 

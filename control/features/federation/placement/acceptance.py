@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api.features.federation import placements
 from holdfast.api.identity import ACCOUNT_PREFIX, ACCOUNTS
 from holdfast.api.kinds.table import declaration_of
-from holdfast.api.objects import rbac_subjects
+from holdfast.api.objects import rbac_subjects, template_namespaces
 from holdfast.control.admission.podsecurity.checks import evaluate, format_violations
 from holdfast.control.admission.podsecurity.levels import BASELINE, PREFIX, PodSecurityLevel
 from holdfast.control.admission.podsecurity.violations import PodUnderCheck
@@ -38,14 +38,14 @@ def location_problem(
     spec: PlacedObjectSpec, namespace: CacheEntry | None, existing: CacheEntry | None
 ) -> str:
     """Return why the record may not write the object that it names, or ""."""
-    if spec.resource not in placements.KINDS:
+    if spec.resource not in template_namespaces.KINDS:
         return f"this cluster does not accept {spec.resource} from a Placement"
     if placements.is_system_namespace(spec.namespace):
         return f'"{spec.namespace}" is a system namespace'
     if namespace is None:
         return ""
     label = f"{placements.PLACED_FROM}={spec.templateNamespace}"
-    if placements.TEMPLATES_FOR in namespace.message.metadata.labels:
+    if template_namespaces.TEMPLATES_FOR in namespace.message.metadata.labels:
         return f'"{spec.namespace}" is a template namespace'
     if not is_accepted_by(namespace, spec):
         return f'the namespace "{spec.namespace}" exists; label it {label} to accept placed objects'

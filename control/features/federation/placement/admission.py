@@ -13,6 +13,7 @@ from typing import Any
 import holdfast.control.registry.templates as templates
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.federation import placements
+from holdfast.api.objects import template_namespaces
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.strategies.generic import Strategy
 
@@ -22,10 +23,10 @@ class PlacementStrategy(Strategy):
 
     def admit(self, new: Any, _old: Any, context: RequestContext) -> None:
         namespace = new.metadata.namespace
-        if not placements.target_namespace(context.view, namespace):
+        if not template_namespaces.target_namespace(context.view, namespace):
             message = (
                 f'a Placement belongs in a template namespace, and "{namespace}" was not created '
-                f"with the label {placements.TEMPLATES_FOR}"
+                f"with the label {template_namespaces.TEMPLATES_FOR}"
             )
             raise ApiError(Reason.FORBIDDEN, message, placements.RESOURCE, new.metadata.name)
         templates.require_coordinator(placements.RESOURCE, new, context)

@@ -24,7 +24,7 @@ from holdfast.api.features.federation.placements import PlacedPhase
 from holdfast.api.features.objectives import slo
 from holdfast.api.kinds import held_data
 from holdfast.api.kinds.table import declaration_of
-from holdfast.api.objects import conditions
+from holdfast.api.objects import conditions, template_namespaces
 from holdfast.api.placements.v1.placements_pb2 import PlacedState, PlacementReport
 from holdfast.control.controllers.reconcile import (
     NOTHING,
@@ -306,7 +306,7 @@ def _subject(
     namespace = view.get("namespaces", "", spec.namespace)
     existing = (
         view.get(spec.resource, spec.namespace, spec.name)
-        if spec.resource in placements.KINDS
+        if spec.resource in template_namespaces.KINDS
         else None
     )
     subject = _Subject(

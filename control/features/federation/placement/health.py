@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.federation import federation, placements
-from holdfast.api.objects import conditions
+from holdfast.api.objects import conditions, template_namespaces
 from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext, format_count
 
 if TYPE_CHECKING:
@@ -93,7 +93,7 @@ def _suggest_member(
     context: DiagnosisContext, entry: CacheEntry, unready: UnreadyTemplate, diagnosis: Diagnosis
 ) -> None:
     if unready.cluster:
-        namespace = placements.target_namespace(context.cluster, entry.key.namespace)
+        namespace = template_namespaces.target_namespace(context.cluster, entry.key.namespace)
         command = f"holdfast why {unready.object} -n {namespace}"
         diagnosis.suggest(f"for the details, ask the cluster {unready.cluster}", command)
 
@@ -103,7 +103,9 @@ def plan_remarks(
 ) -> Iterator[str]:
     """Yield where each written template would go. A plan does not simulate other clusters."""
     for key in written_keys:
-        entry = context.get(*key) if placements.is_template(context.cluster, *key) else None
+        entry = (
+            context.get(*key) if template_namespaces.is_template(context.cluster, *key) else None
+        )
         if entry is not None:
             yield f"{placements.object_text(key[0], key[2])}: {_destination(context, entry)}"
 

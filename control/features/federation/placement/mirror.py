@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.federation import placements
+from holdfast.api.objects import template_namespaces
 from holdfast.api.placements.v1.placements_pb2 import PlacedObject
 from holdfast.control.controllers.reconcile import (
     NOTHING,
@@ -100,4 +101,6 @@ class PlacementMirror:
         template = view.get(spec.resource, spec.templateNamespace, spec.name)
         if template is None or template.message.metadata.HasField("deletionTimestamp"):
             return None
-        return template if placements.target_namespace(view, spec.templateNamespace) else None
+        return (
+            template if template_namespaces.target_namespace(view, spec.templateNamespace) else None
+        )

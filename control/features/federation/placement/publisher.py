@@ -17,7 +17,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.federation import placements
-from holdfast.api.objects import events
+from holdfast.api.objects import events, template_namespaces
 from holdfast.api.placements.v1.placements_pb2 import PlacedObject, PlacedObjectSpec
 from holdfast.control.controllers.reconcile import (
     NOTHING,
@@ -82,7 +82,7 @@ class PlacementPublisher:
         record, template = state.record_of(view, key), view.get(key.resource, *key[:2])
         if record is not None and not self._peers.is_current(record.message.spec):
             return self._inherit(view, record, template, now)
-        namespace = placements.target_namespace(view, key.namespace)
+        namespace = template_namespaces.target_namespace(view, key.namespace)
         if not namespace or (template and template.message.metadata.HasField("deletionTimestamp")):
             template = None
         if record is None and template is None:
@@ -150,11 +150,11 @@ class PlacementPublisher:
         """Make an earlier coordinator's record this one's, and restore its template with it."""
         spec = PlacedObjectSpec()
         spec.CopyFrom(record.message.spec)
-        if spec.removal or spec.resource not in (*placements.KINDS, placements.RESOURCE):
+        if spec.removal or spec.resource not in (*template_namespaces.KINDS, placements.RESOURCE):
             return _deletion(record)  # The removal may be outdated, so the objects stay.
         if view.get("namespaces", "", spec.templateNamespace) is None:
             namespace = core.Namespace()
-            namespace.metadata.labels[placements.TEMPLATES_FOR] = spec.namespace
+            namespace.metadata.labels[template_namespaces.TEMPLATES_FOR] = spec.namespace
             create = Intent(IntentVerb.CREATE, "namespaces", "", spec.templateNamespace, namespace)
             return Decision([WriteAction(create)], now)
         is_leaving = template is not None and template.message.metadata.HasField(
@@ -162,7 +162,7 @@ class PlacementPublisher:
         )
         if (
             is_leaving
-            or placements.target_namespace(view, spec.templateNamespace) != spec.namespace
+            or template_namespaces.target_namespace(view, spec.templateNamespace) != spec.namespace
         ):
             return _postponed(record, "its name or its namespace is in use for something else", now)
         records.inherit(spec)
@@ -267,7 +267,7 @@ def _template_changed(view: ClusterView, update: CacheUpdate) -> Iterable[Reconc
     key = ReconcileKey(namespace, name, resource=resource)
     if update.new is None:  # Its namespace may be gone as well.
         return (key,) if state.record_of(view, key) else ()
-    if not placements.is_template(view, resource, namespace, name):
+    if not template_namespaces.is_template(view, resource, namespace, name):
         return ()
     return () if update.old and _has_same_content(update.old, update.new) else (key,)
 

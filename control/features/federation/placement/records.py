@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.features.federation import placements
 from holdfast.api.features.federation.placement_rules import parse_patch
 from holdfast.api.features.federation.placements import PlacedPhase
+from holdfast.api.objects import template_namespaces
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.api.placements.v1.placements_pb2 import PlacedCluster, PlacedObjectSpec
 from holdfast.control.features.federation.placement import manifests
@@ -159,7 +160,10 @@ def _resolve_overrides(spec: PlacedObjectSpec, placement: Placement, peers: Peer
     del spec.overrides[:]
     listed = {cluster.name for cluster in spec.clusters if not cluster.leaving}
     for override in placement.spec.overrides:
-        if override.kind != placements.KINDS[spec.resource] or override.name not in ("", spec.name):
+        if override.kind != template_namespaces.KINDS[spec.resource] or override.name not in (
+            "",
+            spec.name,
+        ):
             continue
         members = placements.matching_members(
             override.cluster, override.clusterSelector, peers.member_labels

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import kinds
 from holdfast.api.features.federation import placements
+from holdfast.api.objects import template_namespaces
 from holdfast.control.controllers.reconcile import ClusterView, EventHandler, ReconcileKey
 from holdfast.control.features.federation.members import FederationView, PeerState
 
@@ -83,7 +84,7 @@ def handlers_for_templates(handler: EventHandler) -> dict[str, EventHandler]:
     """Return `event_handlers` that give `handler` the updates of all kinds of templates."""
     return {
         kinds.CUSTOM if kinds.is_custom(resource) else resource: handler
-        for resource in placements.KINDS
+        for resource in template_namespaces.KINDS
     }
 
 
@@ -95,8 +96,8 @@ def selected_templates(view: ClusterView, update: CacheUpdate) -> Iterable[Recon
     namespace = changed_entry(update).key.namespace
     return [
         ReconcileKey(namespace, entry.key.name, resource=resource)
-        for resource in placements.KINDS
+        for resource in template_namespaces.KINDS
         for entry in view.list(resource, namespace)
-        if placements.is_template(view, *entry.key)
+        if template_namespaces.is_template(view, *entry.key)
         and any(placements.selects(item, entry.message.metadata.labels) for item in versions)
     ]

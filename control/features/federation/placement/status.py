@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api import codec, kinds
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.federation import placements
-from holdfast.api.objects import conditions, events
+from holdfast.api.objects import conditions, events, template_namespaces
 from holdfast.api.placements.v1.placements_pb2 import Placement, PlacementStatus, UnreadyTemplate
 from holdfast.control.controllers.reconcile import (
     NOTHING,
@@ -76,7 +76,7 @@ class _TemplateFollower(ABC):
     def _template_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         resource, namespace, name = state.changed_entry(update).key
         key = ReconcileKey(namespace, name, resource=resource)
-        is_relevant = placements.is_template(view, resource, namespace, name) or (
+        is_relevant = template_namespaces.is_template(view, resource, namespace, name) or (
             update.new is None and state.record_of(view, key)
         )
         return self._keys([key]) if is_relevant else ()
@@ -99,7 +99,7 @@ class TemplateStatusController(_TemplateFollower):
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
         """Write the template's status if it has changed."""
         template = view.get(key.resource, key.namespace, key.name)
-        if template is None or not placements.is_template(view, *template.key):
+        if template is None or not template_namespaces.is_template(view, *template.key):
             return NOTHING
         summary = summaries.summarize(view, self._peers, template)
         workload = summaries.with_status(template, summary, now)

@@ -11,10 +11,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Protocol
 
-from holdfast.api.features.federation import placements
 from holdfast.api.features.gateway.ingress import claims, classes
 from holdfast.api.features.gateway.ingress.annotations import parse_options
 from holdfast.api.kinds.indexes import INGRESS_HOST
+from holdfast.api.objects import template_namespaces
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
@@ -42,7 +42,9 @@ def stored_claimants(view: IngressView) -> claims.ClaimantLookup:
     def lookup(claim: claims.IngressClaim) -> Iterator[claims.Claimant]:
         entries = view.by_index(classes.INGRESSES, INGRESS_HOST, claim.host or "*")
         for entry in sorted(entries, key=lambda entry: entry.created):
-            if served.serves(entry.message) and not placements.is_template(view, *entry.key):
+            if served.serves(entry.message) and not template_namespaces.is_template(
+                view, *entry.key
+            ):
                 options = parse_options(entry.message)
                 if claim in claims.claims_of(entry.message, options):
                     yield claims.Claimant(entry.created, *entry.key[1:], options.shared_with)

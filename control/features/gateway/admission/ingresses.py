@@ -11,11 +11,11 @@ from __future__ import annotations
 from typing import Any
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.federation import placements
 from holdfast.api.features.gateway.ingress import claims
 from holdfast.api.features.gateway.ingress.annotations import parse_options
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
 from holdfast.api.kinds.columns.ingresses import is_default
+from holdfast.api.objects import template_namespaces
 from holdfast.api.objects.rules.ingresses import CLASS_ANNOTATION
 from holdfast.control.features.gateway.admission.ingress_claims import (
     covered_hosts,
@@ -54,7 +54,7 @@ class IngressStrategy(Strategy):
         The oldest Ingress owns a host, so an old one must not add a host that a newer one has.
         """
         view, namespace = context.view, new.metadata.namespace
-        if placements.target_namespace(view, namespace):  # A template claims no host.
+        if template_namespaces.target_namespace(view, namespace):  # A template claims no host.
             return
         stored = None if old is None else view.get(INGRESSES, namespace, new.metadata.name)
         if stored is None or not (served := stored_classes(view)).serves(new):
@@ -83,7 +83,7 @@ class IngressStrategy(Strategy):
             return _unknown_class_warnings(new, context)
         options = parse_options(new)
         lookup = stored_claimants(context.view)
-        is_template = placements.target_namespace(context.view, new.metadata.namespace)
+        is_template = template_namespaces.target_namespace(context.view, new.metadata.namespace)
         hosts = [] if is_template else claims.claimed_hosts(new, options)
         problems = (
             claims.ownership_problems(lookup, new.metadata.namespace, hosts) + options.problems

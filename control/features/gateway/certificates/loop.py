@@ -13,9 +13,9 @@ import structlog
 
 from holdfast.api import kinds
 from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.features.federation import placements
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
+from holdfast.api.objects import template_namespaces
 from holdfast.api.objects.events import EventInfo, EventSeverity, EventSource, object_reference
 from holdfast.control.controllers.reconcile import ReconcileKey
 from holdfast.control.controllers.workqueue import ReconcileResult, WorkQueue
@@ -115,7 +115,7 @@ class CertificateLoop:
         entry = update.new or update.old
         assert entry is not None, "an update must have an old or a new object"
         resource, namespace, name = entry.key
-        if placements.is_template(self._cache, resource, namespace, name):
+        if template_namespaces.is_template(self._cache, resource, namespace, name):
             return ()
         if resource in requesters.RESOURCES:
             return self._index.update(update)

@@ -18,6 +18,7 @@ from holdfast.api.features.gateway import gateway
 from holdfast.api.objects import host_ports, load_balancer_pool
 from holdfast.api.objects.conditions import condition, set_condition
 from holdfast.api.objects.host_ports import FROM_HOST_PORTS, uses_host_ports
+from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.control.controllers.endpointslice.controller import ip_families_of
 from holdfast.control.controllers.reconcile import (
     WRITES_MAX,
@@ -75,7 +76,7 @@ class HostPortsController:
             if _wants_host_ports(view, service):
                 obstacle = host_ports.obstacle(service.spec.ports, allowed, taken)
                 if not obstacle and not (addresses := self._addresses(service)):
-                    obstacle = f"no node with the label {gateway.NODE_LABEL}=true has an address"
+                    obstacle = f"no node with the label {GATEWAY_NODE_LABEL}=true has an address"
             # Withdrawn ports become free only once that has been written.
             if addresses or uses_host_ports(service):
                 taken.update(port.port for port in service.spec.ports)

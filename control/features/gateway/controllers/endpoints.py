@@ -23,6 +23,7 @@ from holdfast.api.features.gateway import gateway
 from holdfast.api.kinds.indexes import SERVICE
 from holdfast.api.objects import events, owners
 from holdfast.api.objects.conditions import set_condition
+from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.objects.rules.endpoints import ENDPOINTS_MAX
 from holdfast.control.controllers.endpointslice.controller import (
     MANAGED_BY,
@@ -202,7 +203,7 @@ class GatewayEndpointsController:
             )
         if not ready:
             return "GatewayNodesNotReady", (
-                f"No node with the label {gateway.NODE_LABEL}=true is Ready and has an InternalIP;"
+                f"No node with the label {GATEWAY_NODE_LABEL}=true is Ready and has an InternalIP;"
                 f" see: holdfast why node/{min(nodes)}"
             )
         states = {name: self._states.get(name, _UNKNOWN) for name in ready}

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api import ip_families
 from holdfast.api.features.gateway import gateway
 from holdfast.api.objects import events, readiness
+from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.objects.rules.endpoints import endpoint_ip
 from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey
 
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
 SOURCE = events.EventSource("gateway-controller")
 NO_GATEWAY_NODES = (
     "No node may run a gateway; an administrator can choose one with:"
-    f" holdfast label node NAME {gateway.NODE_LABEL}=true"
+    f" holdfast label node NAME {GATEWAY_NODE_LABEL}=true"
 )
 
 
@@ -73,7 +74,7 @@ class GatewayInventory:
 
 def is_gateway_node(entry: CacheEntry | None) -> bool:
     """Return whether a node exists and may run a gateway."""
-    return entry is not None and entry.message.metadata.labels.get(gateway.NODE_LABEL) == "true"
+    return entry is not None and entry.message.metadata.labels.get(GATEWAY_NODE_LABEL) == "true"
 
 
 def is_gateway_service(view: ClusterView, service: core.Service) -> bool:

@@ -12,8 +12,9 @@ from cryptography import x509
 
 from holdfast.api.features.gateway import gateway
 from holdfast.api.kinds.cells import duration
-from holdfast.api.objects import load_balancer_pool
+from holdfast.api.objects import host_ports, load_balancer_pool
 from holdfast.api.objects.conditions import condition
+from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.control.features.gateway.controllers.endpoints import SERVED
 from holdfast.control.features.gateway.controllers.exposure import Exposure, ExposureRequest, expose
 from holdfast.control.features.gateway.controllers.gateway_api.gateways import service_name
@@ -88,7 +89,7 @@ def check_entrance(
         if not needs_address and not exposure.addresses:  # Leave out the advice on addresses.
             cause = served.message if served is not None else ""
         if served is not None and served.reason == "NoGatewayNodes":
-            command = f"holdfast label node NAME {gateway.NODE_LABEL}=true"
+            command = f"holdfast label node NAME {GATEWAY_NODE_LABEL}=true"
             diagnosis.suggest("have an administrator choose a node for the gateway", command)
         else:
             hint = "if this lasts, have an administrator read the gateway's log on its nodes"
@@ -103,7 +104,7 @@ def check_entrance(
         diagnosis.suggest(
             "or allow the gateway these ports of its nodes, besides those that it has",
             f"holdfast annotate namespace {gateway.SETTINGS_NAMESPACE} "
-            f"{gateway.HOST_PORTS_ANNOTATION}={numbers}",
+            f"{host_ports.HOST_PORTS_ANNOTATION}={numbers}",
         )
     diagnosis.problems += problems
     may_read = entrance.gateway is not None or context.may_read("services", namespace, name)

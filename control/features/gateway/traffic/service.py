@@ -12,8 +12,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 import grpc
 
 from holdfast.api.errors import ApiError, Reason, not_found
-from holdfast.api.features.gateway.gateway import ROUTE_RESOURCES
 from holdfast.api.identity import Identity
+from holdfast.api.objects.rules.hpa import ROUTE_RESOURCES
 from holdfast.api.rpc.v1 import traffic_pb2 as wire
 from holdfast.control.access import authorize
 from holdfast.control.access.attributes import AccessAttributes

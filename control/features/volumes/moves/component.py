@@ -53,6 +53,6 @@ async def _has_held_volume(cache: Cache) -> bool:
     slices = Slices()
     for entry in cache.list(claims.VOLUMES):
         await slices.pause()
-        if moves.holder(entry.message):
+        if claims.holding_move(entry.message):
             return True
     return False

@@ -6,7 +6,7 @@
 Any phase can end in Failed or Cancelled. Cleanup follows every end, first on the target node and
 then, after a success, on the source node. These rules keep the data safe:
 
-- The volumes are held (`moves.HELD_BY`) exactly in the phases Stopping and Switching, because one
+- The volumes are held (`HELD_BY_MOVE`) exactly in the phases Stopping and Switching, because one
   commit writes both. No new pod can use a held volume, so the final copy is exact.
 - The hold waits for snapshots, clones and backups of the volumes, and ends if a copy raced with it.
 - Switching begins only when no pod of the volumes has a node, so none runs twice (I5).
@@ -125,7 +125,7 @@ class VolumeMoveController:
     def _volume_changed(self, _: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         entry = update.new or update.old
         assert entry is not None
-        if moves.holder(entry.message):
+        if claims.holding_move(entry.message):
             yield _volume_key(entry.key.name)
         yield from self._active.get(entry.message.spec.claimRef.namespace, ())
 
@@ -163,7 +163,7 @@ def _volume_key(name: str) -> ReconcileKey:
 
 
 def _release(volume: core.PersistentVolume) -> None:
-    volume.metadata.annotations.pop(moves.HELD_BY, None)
+    volume.metadata.annotations.pop(claims.HELD_BY_MOVE, None)
 
 
 def _release_orphan(view: ClusterView, name: str) -> Decision:
@@ -172,7 +172,7 @@ def _release_orphan(view: ClusterView, name: str) -> Decision:
     if volume is None:
         return NOTHING
     namespace = volume.message.spec.claimRef.namespace
-    move = view.get(moves.RESOURCE, namespace, moves.holder(volume.message))
+    move = view.get(moves.RESOURCE, namespace, claims.holding_move(volume.message))
     if move is not None and move.message.status.phase in moves.HOLDING:
         return NOTHING
     return updates.update_object(volume, _release)
@@ -242,8 +242,8 @@ class _MoveReconcile:
 
         def change(volume: core.PersistentVolume) -> None:
             if holds:
-                volume.metadata.annotations[moves.HELD_BY] = name
-            elif moves.holder(volume) == name:
+                volume.metadata.annotations[claims.HELD_BY_MOVE] = name
+            elif claims.holding_move(volume) == name:
                 _release(volume)
             if status.phase == MovePhase.SUCCEEDED:
                 volume.metadata.annotations.pop(size_limits.ANNOTATION, None)
@@ -333,7 +333,7 @@ class _MoveReconcile:
             if claim not in recorded:
                 raise UnmovableError(f'a new pod also uses claim "{claim}": start the move again')
             is_same = volume.key.name == recorded[claim] and group.node == status.sourceNode
-            if not is_same or moves.holder(volume.message) != holder:
+            if not is_same or claims.holding_move(volume.message) != holder:
                 raise UnmovableError(f'the volume of claim "{claim}" was changed during the move')
         for name in filter(None, (status.sourceNode, status.targetNode)):
             node = self._view.get("nodes", "", name)

@@ -59,7 +59,7 @@ def add_volume_state(
     if entry is None or not claims.is_builtin(entry.message):
         return
     diagnosis.summary += f"; its size is {size_limits.explanation(entry.message)}"
-    if name := moves.holder(entry.message):
+    if name := claims.holding_move(entry.message):
         diagnosis.add(
             f"its data is being moved to another node, and no pod can use it meanwhile: {name}",
             "see what the move is doing",

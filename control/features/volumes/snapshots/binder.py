@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import codec, kinds
 from holdfast.api.crd.objects import content_of
-from holdfast.api.features.volumes import moves, snapshots
+from holdfast.api.features.volumes import snapshots
 from holdfast.api.features.volumes.snapshots import CONTENTS, SNAPSHOTS, VolumeSnapshotInfo
 from holdfast.api.objects.storage import claims, csi_migration
 from holdfast.control.controllers import updates
@@ -126,7 +126,7 @@ class SnapshotBinder:
         if update.old is None:
             return ()
         volume, reference = update.old.message, update.old.message.spec.claimRef
-        if moves.holder(volume):
+        if claims.holding_move(volume):
             key = ReconcileKey(reference.namespace, reference.name, resource=CLAIMS)
             return list(self._unready.get(key, ()))
         claim = view.get(CLAIMS, reference.namespace, reference.name)
@@ -208,7 +208,7 @@ def _copy_status(
 def _create_content(view: ClusterView, entry: CacheEntry, snapshot: VolumeSnapshotInfo) -> Decision:
     """Choose the class, protect the claim, and then create the content. Raises _BindingError."""
     claim, volume = _find_source(view, snapshot)
-    if moves.holder(volume):  # The copy could be left behind on the old node.
+    if claims.holding_move(volume):  # The copy could be left behind on the old node.
         text = f'waiting until the claim "{snapshot.claim}" has been moved to another node'
         return Decision(events=[writes.event(entry, "WaitingForMove", text)])
     driver, handle = _driver_and_handle(volume)

@@ -7,8 +7,7 @@ from typing import Any
 import pytest
 
 from holdfast.api.features.objectives import slo
-from holdfast.api.features.operations import operations
-from holdfast.api.objects import configuration, dependencies, readiness, rollouts
+from holdfast.api.objects import configuration, dependencies, readiness, rollouts, terminations
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.api.objects.templates import HASH_LABEL
 from holdfast.control.controllers.deployment import revisions
@@ -340,7 +339,10 @@ async def test_restarts_by_operations_fail_neither_a_rollout_nor_a_wait(
     def restart(pod: Any) -> None:
         pod.status.ClearField("conditions")
         ended = pod.status.containerStatuses.add(name="main", restartCount=9).state.terminated
-        ended.reason, ended.finishedAt.seconds = operations.RESTARTED, int(app.world.now)
+        ended.reason, ended.finishedAt.seconds = (
+            terminations.RESTARTED_BY_OPERATION,
+            int(app.world.now),
+        )
 
     name = next(pod.metadata.name for pod in app.pods if image_of(pod) == "web:2")
     await app.world.change("pods", name, restart, "status")

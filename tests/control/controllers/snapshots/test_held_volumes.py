@@ -1,6 +1,6 @@
 """Test snapshots of a volume that a VolumeMove holds."""
 
-from holdfast.api.features.volumes import moves, snapshots
+from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.storage import claims
 from holdfast.control.features.volumes.snapshots.binder import SnapshotBinder
 from tests.control.controllers.persistentvolume import storage
@@ -18,14 +18,16 @@ async def test_a_snapshot_begins_after_the_switch() -> None:
     name = world.get(claims.CLAIMS, "data").spec.volumeName
     world.start(SnapshotBinder())
     await world.change(
-        claims.VOLUMES, name, lambda item: item.metadata.annotations.update({moves.HELD_BY: "m"})
+        claims.VOLUMES,
+        name,
+        lambda item: item.metadata.annotations.update({claims.HELD_BY_MOVE: "m"}),
     )
     await world.take()
     await world.settle()
     assert snapshots.CLAIM_FINALIZER not in world.get(claims.CLAIMS, "data").metadata.finalizers
     assert (world.contents(), world.status()) == ([], {})
     await world.change(
-        claims.VOLUMES, name, lambda item: item.metadata.annotations.pop(moves.HELD_BY)
+        claims.VOLUMES, name, lambda item: item.metadata.annotations.pop(claims.HELD_BY_MOVE)
     )
     await world.wait(10)
     assert len(world.contents()) == 1

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import identity, kinds
 from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.features.federation import placements
 from holdfast.api.features.gateway.ingress import claims
 from holdfast.api.features.gateway.ingress.annotations import parse_options
 from holdfast.api.features.gateway.ingress.classes import (
@@ -25,7 +24,7 @@ from holdfast.api.features.gateway.ingress.classes import (
     class_name,
 )
 from holdfast.api.networking.v1 import networking_pb2 as networking
-from holdfast.api.objects import events
+from holdfast.api.objects import events, template_namespaces
 from holdfast.control.controllers.reconcile import (
     ClusterView,
     Decision,
@@ -98,7 +97,7 @@ class IngressController:
             self._classes = stored_classes(view)
         was_needed = bool(self._index)
         entry = view.get(INGRESSES, key.namespace, key.name)
-        is_template = placements.is_template(view, INGRESSES, key.namespace, key.name)
+        is_template = template_namespaces.is_template(view, INGRESSES, key.namespace, key.name)
         if entry is not None and not is_template and self._classes.serves(entry.message):
             options = parse_options(entry.message)
             claimant = claims.Claimant(entry.created, key.namespace, key.name, options.shared_with)
