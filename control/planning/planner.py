@@ -87,7 +87,7 @@ class Planner:
         query = WhyQuery(
             self._cache, self.node_table(), rng, readable, permits, now, self._tolerations
         )
-        return await query.answer(resource, namespace, name, self.request_series())
+        return await query.answer(resource, namespace, name, self.live_data())
 
     async def why_connection(
         self, request: wire.ConnectionRequest, permits: Permits = permit_all
@@ -135,6 +135,10 @@ class Planner:
         return await drains.find_stranded(
             self._cache, self.node_table(), self._dependencies.rng(), nodes, pods
         )
+
+    def live_data(self) -> Sequence[object]:
+        """Return what health rules can get from `DiagnosisContext.find`, to read only."""
+        return [self.request_series()]
 
     def request_series(self) -> SeriesTable | None:
         """Return the gateways' measurements, to read only, or None if there are none."""

@@ -26,6 +26,7 @@ from holdfast.control.cache.indexes import NODE_AT
 from holdfast.control.controllers.tainteviction import DEFAULTS, DefaultTolerations
 from holdfast.control.features.dependencies import health as dependency_diagnosis
 from holdfast.control.features.gateway.health.failing_requests import SHOWN_MAX, FailingRequests
+from holdfast.control.features.gateway.traffic.series import SeriesTable
 from holdfast.control.planning import candidates, causal_chain, snippets, workloads
 from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis import pods as pod_diagnosis
@@ -47,7 +48,6 @@ if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.control.cache import Cache, CacheEntry
     from holdfast.control.features.gateway.health.failures import RequestFailure
-    from holdfast.control.features.gateway.traffic.series import SeriesTable
     from holdfast.control.planning.candidates import CandidateFix
     from holdfast.control.scheduler.columns import Slots
     from holdfast.control.scheduler.placement import RejectedNodes
@@ -120,11 +120,11 @@ class WhyQuery:
         self._slices = Slices()
 
     async def answer(
-        self, resource: str, namespace: str, name: str, series: SeriesTable | None = None
+        self, resource: str, namespace: str, name: str, live: Sequence[object] = ()
     ) -> wire.WhyReply:
         """Return the problems of an object, of the objects it depends on, and of their pods.
 
-        The caller must be allowed to read the object. `series` has the gateways' measurements.
+        The caller must be allowed to read the object. `live` is the features' live data.
         Raises ApiError (NotFound).
         """
         reply = wire.WhyReply()
@@ -140,7 +140,8 @@ class WhyQuery:
             reply.troubles.add(sentences=[explanation])
             return reply
         is_plain_pod = resource == "pods" and not dependencies.is_gated(entry.message)
-        failing = FailingRequests(self._context, series)
+        self._context.live = live
+        failing = FailingRequests(self._context, self._context.find(SeriesTable))
         pods = [entry] if is_plain_pod else await self._examine(entry, failing, reply)
         groups = await self._groups(pods)
         this_command = f"holdfast why node/{name}" if resource == "nodes" else None

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from holdfast.api import kinds
 from holdfast.api.crd.definitions import CRD_RESOURCE
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 Permits = Callable[[str, str, str, str], bool]
 """Returns whether the caller may use a verb on a resource, namespace and name ("" for any)."""
 
+_Data = TypeVar("_Data")
 NAMED_MAX = 3
 """The most objects that one sentence names. The rest are only counted."""
 
@@ -95,8 +96,14 @@ class DiagnosisContext:
         """Unix seconds."""
         self.tolerations = tolerations
         """How long the control node leaves pods on a failed node."""
+        self.live: Sequence[object] = ()
+        """What features know beyond the stored objects, such as request counts. See `find`."""
         self._permits = permits
         self._permission_cache: dict[tuple[str, str, str, str], bool] = {}
+
+    def find(self, data_type: type[_Data]) -> _Data | None:
+        """Return the live data of this class, or None if this control node has none."""
+        return next((data for data in self.live if isinstance(data, data_type)), None)
 
     def may(self, verb: str, resource: str, namespace: str = "", name: str = "") -> bool:
         """Return whether the caller is authorized for this request."""
