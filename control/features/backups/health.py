@@ -5,11 +5,10 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api import cron, times
-from holdfast.api.features.backups import backup_retention, backups
+from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.backups import BackupPhase
 from holdfast.api.objects import conditions
 from holdfast.control.planning.diagnosis.context import (
@@ -22,6 +21,7 @@ from holdfast.control.planning.diagnosis.context import (
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup, BackupSchedule, BackupSpec
     from holdfast.control.cache import CacheEntry
+
 
 WARNINGS_MAX = 5
 _REPOSITORY_HINTS = {
@@ -129,31 +129,3 @@ def diagnose_configuration(
     if missing := [name for name in spec.namespaces if context.is_missing("namespaces", "", name)]:
         diagnosis.add(f"it names namespaces that do not exist: {format_names(missing)}")
     return diagnosis
-
-
-def plan_remarks(
-    context: DiagnosisContext, written_keys: Iterable[tuple[str, str, str]]
-) -> Iterator[str]:
-    """Yield when each written schedule would run, and which backups the change would delete."""
-    for key in written_keys:
-        entry = context.get(*key) if key[0] in (backups.SCHEDULES, backups.BACKUPS) else None
-        if entry is not None and key[0] == backups.SCHEDULES:
-            for text in _schedule_effects(context, entry.message):
-                yield f"backupschedule/{key[2]}: {text}"
-        elif entry is not None and backups.is_deleted(entry.message):
-            yield f"backup/{key[2]}: its data would be deleted from the repository"
-
-
-def _schedule_effects(context: DiagnosisContext, schedule: BackupSchedule) -> Iterator[str]:
-    spec = schedule.spec
-    if spec.suspend:
-        yield "it is suspended, so it would neither take nor delete backups"
-        return
-    since = schedule.status.lastScheduleTime.seconds or schedule.metadata.creationTimestamp.seconds
-    next_at = cron.parse(spec.schedule).after(since, cron.zone(spec.timeZone)) or 0
-    when = f"at {times.time_text(int(next_at))}" if next_at > context.now else "at once"
-    yield f"its next backup would start {when}"
-    history = backups.schedule_history(context, schedule, backups.cluster_uid(context.cluster))
-    if expired := backup_retention.apply(spec.retention, history, context.now).expired:
-        names = format_names(backup.metadata.name for backup in expired)
-        yield f"it would delete {format_count(len(expired), 'backup')}: {names}"

@@ -5,15 +5,13 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from holdfast.api import kinds
 from holdfast.api.objects import configuration, last_good
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
-    from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext
+    from holdfast.control.planning.diagnosis.context import Diagnosis
 
 
 def explain(entry: CacheEntry, diagnosis: Diagnosis, *, is_ready: bool) -> None:
@@ -37,29 +35,3 @@ def explain(entry: CacheEntry, diagnosis: Diagnosis, *, is_ready: bool) -> None:
     for condition in entry.message.status.conditions:
         if condition.reason == last_good.PINNED_REASON:
             diagnosis.summary += f"; {condition.message}"
-
-
-def caused_rollouts(
-    context: DiagnosisContext, written: Iterable[tuple[str, str, str]], start_revision: int
-) -> Iterator[str]:
-    """Yield a sentence for each rollout that a simulated change of a source has started.
-
-    `start_revision` is the simulation's revision before the objects in `written` were written.
-    """
-    changed: dict[str, set[str]] = {}
-    for resource, namespace, name in written:
-        source = context.cluster.get(resource, namespace, name)
-        if resource in configuration.KINDS and source and source.revision > start_revision:
-            changed.setdefault(namespace, set()).add(configuration.label(resource, name))
-    for namespace, labels in changed.items():
-        for resource in configuration.WORKLOADS:
-            for entry in context.list(resource, namespace):
-                if entry.revision <= start_revision:
-                    continue
-                record = configuration.record_of(entry.message)
-                workload = f"{kinds.by_resource(resource).singular}/{entry.key.name}"
-                if record.error:
-                    yield f"{workload}: {record.error}"
-                    continue
-                causes = (label for label in record.changed if label in labels)
-                yield from (f"changing {label} rolls {workload}" for label in causes)

@@ -7,6 +7,8 @@ does not depend on Services, addresses or statuses that the controllers would wr
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -37,6 +39,7 @@ from holdfast.control.features.gateway.controllers.ingress.translation import tr
 from holdfast.control.features.gateway.health import entrances, ingresses, wording
 from holdfast.control.features.gateway.health.requests import item_owner
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count
+from holdfast.control.planning.simulation.hooks import PlanHooks, SimulatedChange
 from holdfast.control.store.commands import Key
 from holdfast.control.timeslice import Slices, collect
 
@@ -239,3 +242,18 @@ def _places(
                 for match in () if rule.status == wording.NOT_FOUND else rule.matches:
                     requests = (hostname or "*") + wording.describe_match(match)
                     yield _Place(requests, listeners[attachment.listener]), match.precedence, rule
+
+
+def register(hooks: PlanHooks) -> None:
+    """Compare the routes before and after the change."""
+    hooks.comparisons.append(_compare)
+
+
+@asynccontextmanager
+async def _compare(change: SimulatedChange) -> AsyncIterator[None]:
+    before = await served_routes(change.context.cluster, change.resources)
+    yield
+    after = await served_routes(change.context.cluster, change.resources)
+    change.routed_ports = after.backends
+    sentences = describe_changes(change.context, before, after, change.written)
+    change.reply.route_changes.extend(sentences)

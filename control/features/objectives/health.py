@@ -5,7 +5,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import kinds
@@ -22,6 +22,7 @@ from holdfast.control.planning.diagnosis.context import (
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
+
 
 _HINTS = {
     "NoWorkload": "compare spec.selector with the labels of the workload's pod template",
@@ -109,32 +110,6 @@ def add_to_workload(context: DiagnosisContext, entry: CacheEntry, diagnosis: Dia
         if met is not None and met.status == "False":
             command = f"holdfast why {name} -n {entry.key.namespace}"
             diagnosis.add(f"it misses {text}", "ask about the objective", command)
-
-
-def plan_remarks(context: DiagnosisContext, written: Iterable[Sequence[str]]) -> Iterator[str]:
-    """Yield what the objectives among the written keys would do once requests arrive."""
-    for resource, namespace, name, *_ in written:
-        entry = context.get(resource, namespace, name) if resource == slo.RESOURCE else None
-        active = condition(entry.message.status.conditions, slo.ACTIVE) if entry else None
-        if entry is None or active is None or active.status != "True":
-            continue
-        spec = entry.message.spec
-        idle = (
-            ScalingReason.OTHER_SCALER,
-            ScalingReason.NOT_SCALABLE,
-            ScalingReason.ZERO,
-            ScalingReason.NOT_NAMED,
-        )
-        names = (
-            _name(w) + (" (if it serves requests)" if w.reason == slo.NOT_MEASURED else "")
-            for w in entry.message.status.workloads
-            if w.reason not in idle
-        )
-        bounds = f"at least {format_count(spec.minReplicas, 'replica')}"
-        bounds += f", at most {spec.maxReplicas}" if spec.maxReplicas else ""
-        bounds += f", for up to {spec.cost}" if spec.cost else ""
-        target = slo.format_target(entry.message)
-        yield f"slo/{name} would scale {format_names(names)} to answer {target} ({bounds})"
 
 
 def attainment(objective: Any) -> str:

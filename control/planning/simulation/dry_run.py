@@ -22,28 +22,19 @@ from holdfast.api import kinds
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.grpc_status import status_bytes
-from holdfast.api.objects import network_policy, references
+from holdfast.api.objects import references
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.api.rpc.v1 import resources_pb2
 from holdfast.control.cache import Cache
 from holdfast.control.controllers import create_plan_controllers
 from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.event_budget import EventBudget
-from holdfast.control.features.backups import health as backups
-from holdfast.control.features.configuration.health import caused_rollouts
-from holdfast.control.features.dependencies import start_order
-from holdfast.control.features.dependencies.plan import SimulatedDependencyController
-from holdfast.control.features.federation.placement import health as placements
-from holdfast.control.features.gateway import plan as changes
-from holdfast.control.features.networkpolicy.connections import losses
-from holdfast.control.features.objectives import health as objectives
-from holdfast.control.features.operations import health as operations
-from holdfast.control.features.volumes.moves import health as volume_moves
 from holdfast.control.planning.advice import SmallestChangeAdvisor
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, Permits, permit_all
 from holdfast.control.planning.simulation import cost_change, mistakes, outcome
 from holdfast.control.planning.simulation.agents import SimulatedAgents
 from holdfast.control.planning.simulation.engine import OBJECTS_MAX, SimulationEngine, entries_of
+from holdfast.control.planning.simulation.hooks import SimulatedChange, plan_hooks
 from holdfast.control.planning.simulation.outcome import PodSnapshot, WorkloadKey
 from holdfast.control.planning.simulation.provisioners import SimulatedProvisioner
 from holdfast.control.planning.simulation.rejections import RejectionRecorder
@@ -104,7 +95,10 @@ class PlanSimulation:
             event_budget, self._registry, clock, dependencies.ids
         )
         self._warnings: dict[str, None] = {}
-        controllers = [*create_plan_controllers(), SimulatedDependencyController()]
+        controllers = [
+            *create_plan_controllers(),
+            *(create() for create in plan_hooks().controllers),
+        ]
         self._runner = ControllerRunner(
             cache, self._registry, [*controllers, SimulatedProvisioner()], clock, recorder
         )
@@ -148,42 +142,46 @@ class PlanSimulation:
         self._registry.quotas.recount()
         unfinished = await self._settle()
         before, spent_budgets = await self._snapshot(), outcome.spent_budgets(self._cache)
-        policies = self._cache.list(network_policy.RESOURCE)
-        resources = {target_of(write).resource for write in request.writes}
-        old_routes = await changes.served_routes(self._cache, resources)
-        start_revision = self._cache.revision
-        (write_task,) = self._start(self._write(request.writes, who))
-        unfinished = await self._settle() or unfinished
-        outcomes: list[wire.WriteOutcome] = write_task.result() if write_task.done() else []
-        comparison = outcome.PlanComparison(before, await self._snapshot(), spent_budgets)
-        # A rejected write gives no right to learn about the object that it names.
-        pairs = zip(request.writes, outcomes, strict=False)
-        written = [target_of(write) for write, result in pairs if not result.refusal]
-        reply = outcome.compare(
+        change = SimulatedChange(
+            DiagnosisContext(self._cache, self._clock(), permits),
+            {target_of(write).resource for write in request.writes},
+            self._cache.revision,
+            self._registry.ranges.dns_ip,
+        )
+        async with contextlib.AsyncExitStack() as comparisons:
+            for compare in plan_hooks().comparisons:
+                await comparisons.enter_async_context(compare(change))
+            (write_task,) = self._start(self._write(request.writes, who))
+            unfinished = await self._settle() or unfinished
+            outcomes: list[wire.WriteOutcome] = write_task.result() if write_task.done() else []
+            comparison = outcome.PlanComparison(before, await self._snapshot(), spent_budgets)
+            # A rejected write gives no right to learn about the object that it names.
+            pairs = zip(request.writes, outcomes, strict=False)
+            change.written = [target_of(write) for write, result in pairs if not result.refusal]
+            change.context = DiagnosisContext(self._cache, self._clock(), permits)
+            await self._report(change, comparison, readable)
+        change.reply.outcomes.extend(outcomes)
+        change.reply.unfinished = unfinished
+        return change.reply
+
+    async def _report(
+        self,
+        change: SimulatedChange,
+        comparison: outcome.PlanComparison,
+        readable: Callable[[str], bool],
+    ) -> None:
+        """Set the reply of a change that has settled."""
+        context, written = change.context, change.written
+        change.reply = reply = outcome.compare(
             self._cache, comparison, written, readable, self._recorder.failed_creates
         )
         # References are checked below, when all objects of the change exist.
         reply.warnings.extend(filterfalse(references.is_reference_warning, self._warnings))
-        context = DiagnosisContext(self._cache, self._clock(), permits)
         reply.warnings.extend(await mistakes.find_mistakes(context, written))
         if context.may("list", "nodes"):
             reply.cost_change = cost_change.describe(self._cache, comparison, readable)
-        reply.remarks.extend(objectives.plan_remarks(context, written))
-        reply.remarks.extend(caused_rollouts(context, written, start_revision))
-        start_order.report(context, written, reply)
-        reply.remarks.extend(operations.plan_remarks(context, written))
-        reply.remarks.extend(volume_moves.plan_remarks(context, written))
-        reply.remarks.extend(backups.plan_remarks(context, written))
-        reply.remarks.extend(placements.plan_remarks(context, written))
-        routes = await changes.served_routes(self._cache, resources)
-        reply.route_changes.extend(changes.describe_changes(context, old_routes, routes, written))
-        dns_address = self._registry.ranges.dns_ip
-        reply.lost_connections.extend(
-            await losses.find_lost_connections(context, policies, dns_address, routes.backends)
-        )
-        reply.outcomes.extend(outcomes)
-        reply.unfinished = unfinished
-        return reply
+        for report in plan_hooks().reports:
+            report(change)
 
     async def close(self) -> None:
         """Stop the simulation and release its memory.

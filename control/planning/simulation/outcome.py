@@ -14,8 +14,8 @@ from holdfast.api import kinds
 from holdfast.api.objects import dependencies, readiness
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.control.cache.indexes import NODE_AT
-from holdfast.control.features.rollouts import health as rollouts
 from holdfast.control.planning import snippets, workloads
+from holdfast.control.planning.simulation.hooks import plan_hooks
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
@@ -108,7 +108,8 @@ def compare(
             failed_create = failed_creates.get(entry.message.metadata.uid, "")
             subject = f"{kinds.by_resource(workload.resource).singular}/{workload.name}"
             texts = workloads.describe(view, entry, failed_create)
-            texts += rollouts.plan_remarks(entry, replaces_pods=workload in replacing)
+            for remarks in plan_hooks().workload_remarks:
+                texts += remarks(entry, replaces_pods=workload in replacing)
             reply.remarks.extend(f"{subject}: {text}" for text in texts)
             reply.blocked += bool(workloads.rejection_reason(view, entry, failed_create))
     for namespace, name in sorted(spent_budgets(view) - spent):

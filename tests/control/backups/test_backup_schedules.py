@@ -13,11 +13,11 @@ from holdfast.api.features.backups.backups import BACKUPS, REPOSITORIES, SCHEDUL
 from holdfast.api.identity import for_controller
 from holdfast.api.objects import conditions
 from holdfast.api.objects.storage import claims
-from holdfast.control.features.backups.health import plan_remarks
 from holdfast.control.features.backups.lifecycle import (
     BackupObjectController,
     BackupScheduleController,
 )
+from holdfast.control.features.backups.plan import plan_remarks
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from tests.control.backups.backup_objects import JANE, REPOSITORY, backup, finish, grant, write
 from tests.control.controllers.world import ADMIN, World

@@ -18,6 +18,7 @@ from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
 from holdfast.control.controllers.persistentvolume.binder import ClaimBinder
 from holdfast.control.controllers.persistentvolume.move_rules import UnmovableError
 from holdfast.control.controllers.reconcile import ReconcileKey
+from holdfast.control.features.volumes import plan
 from holdfast.control.features.volumes.moves import health as diagnosis
 from holdfast.control.features.volumes.moves import targets
 from holdfast.control.features.volumes.moves.controller import StepReport, VolumeMoveController
@@ -324,7 +325,7 @@ async def test_the_target_must_suit_the_pods(scenario: MoveScenario) -> None:
 async def test_a_plan_names_the_claims_and_pods(scenario: MoveScenario) -> None:
     await scenario.create()
     context = DiagnosisContext(scenario.world.cache, scenario.world.now, permit_all)
-    (remark,) = diagnosis.plan_remarks(context, [(moves.RESOURCE, "default", "move")])
+    (remark,) = plan.plan_remarks(context, [(moves.RESOURCE, "default", "move")])
     assert remark.endswith("from node n1 to another node, and evict db")
 
 

@@ -7,7 +7,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.federation import federation, placements
@@ -17,6 +17,7 @@ from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisCont
 if TYPE_CHECKING:
     from holdfast.api.placements.v1.placements_pb2 import Placement, UnreadyTemplate
     from holdfast.control.cache import CacheEntry
+
 
 TEMPLATES_MAX = 5
 """The most unready templates that are reported."""
@@ -96,40 +97,3 @@ def _suggest_member(
         namespace = template_namespaces.target_namespace(context.cluster, entry.key.namespace)
         command = f"holdfast why {unready.object} -n {namespace}"
         diagnosis.suggest(f"for the details, ask the cluster {unready.cluster}", command)
-
-
-def plan_remarks(
-    context: DiagnosisContext, written_keys: Iterable[tuple[str, str, str]]
-) -> Iterator[str]:
-    """Yield where each written template would go. A plan does not simulate other clusters."""
-    for key in written_keys:
-        entry = (
-            context.get(*key) if template_namespaces.is_template(context.cluster, *key) else None
-        )
-        if entry is not None:
-            yield f"{placements.object_text(key[0], key[2])}: {_destination(context, entry)}"
-
-
-def _destination(context: DiagnosisContext, template: CacheEntry) -> str:
-    placement, (resource, namespace, _) = placement_of(context, template), template.key
-    if placement is None:
-        return NOT_SELECTED
-    if not context.may_read(placements.RESOURCE, namespace, placement.metadata.name):
-        return "it is a template of a Placement that you may not read"
-    members = context.cluster.list(federation.RESOURCE)
-    labels = {entry.key.name: entry.message.metadata.labels for entry in members}
-    weights, seed = (
-        placements.selected_clusters(placement, labels),
-        placements.placed_name(*template.key),
-    )
-    if not weights:
-        return "it is a template, and its Placement selects no cluster"
-    if resource in placements.SINGLE_CLUSTER:
-        record = context.cluster.get(placements.PLACED, "", seed)
-        owners = record.message.spec.clusters if record else ()
-        owner = owners[0].name if owners else placements.choose_owner(weights, seed)
-        return f"it would run in {owner}"
-    if resource == placements.DEPLOYMENTS and placement.spec.replicaMode == placements.DIVIDED:
-        shares = placements.divide(template.message.spec.replicas, weights, seed)
-        return "it would run " + ", ".join(f"{count} in {name}" for name, count in shares.items())
-    return f"it would be placed in {', '.join(weights)}"

@@ -5,19 +5,18 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.volumes import moves
-from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims, size_limits
-from holdfast.control.controllers.persistentvolume import move_rules
-from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext, format_names
+from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
     from holdfast.control.cache import CacheEntry
+
 
 WAITING_S = 300.0
 """How long a move may last before the dashboard lists what it waits for."""
@@ -65,34 +64,3 @@ def add_volume_state(
             "see what the move is doing",
             f"holdfast why volumemove/{name} -n {claim.metadata.namespace}",
         )
-
-
-def plan_remarks(
-    context: DiagnosisContext, written_keys: Iterable[tuple[str, str, str]]
-) -> Iterator[str]:
-    """Yield what each written VolumeMove would do. A plan never carries one out."""
-    for key in written_keys:
-        if key[0] == moves.RESOURCE and (entry := context.get(*key)) is not None:
-            yield f"volumemove/{key[2]}: {_effect(context, entry.message)}"
-
-
-def _effect(context: DiagnosisContext, move: VolumeMove) -> str:
-    if moves.is_finished(move):
-        return "it has finished, and does not run again"
-    if move.spec.cancel:
-        return "it is cancelled, so the data would stay where it is"
-    if not context.may("list", "pods", move.metadata.namespace):
-        return "you may not list the pods that it would evict"
-    view, target = context.cluster, move.spec.targetNode
-    try:
-        group = move_rules.find_group(view, move)
-        move_rules.check_pods(view, move, group)
-    except move_rules.UnmovableError as error:
-        return f"it would fail: {error}"
-    problem = move_rules.agent_problem(view, group.node)
-    if problem := problem or (target and move_rules.target_problem(view, group, target)):
-        return f"it would fail: {problem}"
-    pods = [pod.metadata.name for pod in filter(readiness.pod_active, group.pods)]
-    destination = f"node {target}" if target else "another node"
-    text = f"it would move {format_names(group.volumes)} from node {group.node} to {destination}"
-    return f"{text}, and evict {format_names(pods)}" if pods else text

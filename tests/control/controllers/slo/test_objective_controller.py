@@ -14,7 +14,7 @@ from holdfast.api.objects import cost
 from holdfast.api.objects.conditions import condition
 from holdfast.control.controllers.deployment import DeploymentController
 from holdfast.control.controllers.replicaset import ReplicaSetController
-from holdfast.control.features.objectives import ObjectiveController
+from holdfast.control.features.objectives import ObjectiveController, plan
 from holdfast.control.features.objectives import health as objectives
 from holdfast.control.features.objectives.ledger import BURN_WINDOWS_S, RequestLedger
 from holdfast.control.planning.diagnosis import owners
@@ -150,7 +150,7 @@ async def test_the_cost_limits_scaling_and_why_says_so() -> None:
     context = DiagnosisContext(world.cache, world.now)
     entry = world.cache.list(slo.RESOURCE)[0]
     assert "cost more than $72/day" in objectives.diagnose(context, entry, ()).problems[-1]
-    assert "would scale deployment/web" in next(objectives.plan_remarks(context, [entry.key]))
+    assert "would scale deployment/web" in next(plan.plan_remarks(context, [entry.key]))
     workload = world.cache.list(DEPLOYMENTS)[0]
     assert "slo/web" in owners.diagnose_workload(context, workload, ()).summary
 

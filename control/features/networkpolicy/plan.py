@@ -11,7 +11,8 @@ A workload is included only if the caller may list the pods and NetworkPolicies 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import AsyncIterator, Collection, Iterable, Sequence
+from contextlib import asynccontextmanager
 from functools import cache, partial
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -26,11 +27,13 @@ from holdfast.api.objects.connectivity import (
 from holdfast.control.features.networkpolicy import health as network_policies
 from holdfast.control.planning import snippets
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
+from holdfast.control.planning.simulation.hooks import PlanHooks, SimulatedChange
 from holdfast.control.timeslice import Slices
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.control.cache import CacheEntry
+
 
 COMPARISONS_MAX = 100_000
 """The most connections that one plan compares."""
@@ -254,3 +257,17 @@ def _ports(pod: core.Pod, services: Sequence[_SelectingService]) -> list[tuple[i
                 (p.targetPort.intVal, p.protocol) for p in service_ports if p.targetPort.intVal
             }
     return sorted(ports)[:PORTS_MAX]
+
+
+def register(hooks: PlanHooks) -> None:
+    """Compare the policies. The gateway registers later, so it has set `routed_ports` by then."""
+    hooks.comparisons.append(_compare)
+
+
+@asynccontextmanager
+async def _compare(change: SimulatedChange) -> AsyncIterator[None]:
+    before = change.context.cluster.list(network_policy.RESOURCE)
+    yield
+    change.reply.lost_connections.extend(
+        await find_lost_connections(change.context, before, change.dns_address, change.routed_ports)
+    )
