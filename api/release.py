@@ -93,6 +93,8 @@ def _git_status(root: Path) -> str:
     command += ["--branch", "--untracked-files=no", *(f":!{name}" for name in _NOT_INSTALLED)]
     # In a Git hook, these variables describe the repository that runs the hook.
     environment = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
+    # A program that is started with a narrow PATH must report the same version as the others.
+    environment["PATH"] = os.pathsep.join([os.defpath, *os.get_exec_path()])
     try:
         result = subprocess.run(command, cwd=root, env=environment, capture_output=True)
     except OSError:

@@ -106,6 +106,9 @@ def test_an_enclosing_repository_is_ignored(clone: Path) -> None:
     assert release.source_version(clone / "ansible") == f"{release.BASE_VERSION}+unknown"
 
 
-def test_the_commit_is_unknown_without_git(clone: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.skipif(not shutil.which("git", path=os.defpath), reason="Git is not in /usr/bin")
+def test_the_environment_has_no_effect(clone: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    expected = _clean_version(clone)
     monkeypatch.setenv("PATH", str(clone))
-    assert release.source_version(clone) == f"{release.BASE_VERSION}+unknown"
+    monkeypatch.setenv("GIT_INDEX_FILE", str(clone / "other"))
+    assert release.source_version(clone) == expected
