@@ -18,6 +18,8 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from cronsim import CronSim, CronSimError
 
+from holdfast.api import times
+
 MACROS = {
     "@yearly": "0 0 1 1 *",
     "@annually": "0 0 1 1 *",
@@ -32,8 +34,7 @@ UTC = ZoneInfo("UTC")
 # The name, minimum and maximum of the first four fields. `parse` adds the day of week.
 _FIELDS = (("minute", 0, 59), ("hour", 0, 23), ("day of month", 1, 31), ("month", 1, 12))
 _RANGE = re.compile(r"(\*|\?|[a-z]{3}|\d+)(-(?:[a-z]{3}|\d+))?(/\d+)?", re.ASCII | re.IGNORECASE)
-_DURATION = re.compile(r"(\d+(?:\.\d+)?)(h|m|s)", re.ASCII)
-_UNITS = {"h": 3600, "m": 60, "s": 1}
+_DURATION = re.compile(r"(\d+(\.\d+)?[hms])+", re.ASCII)
 _ZONE_PART = re.compile(r"[A-Za-z.\-_0-9+]{1,14}", re.ASCII)
 
 
@@ -118,10 +119,9 @@ def _part(part: str, name: str, minimum: int, maximum: int) -> str:
 
 def _seconds(text: str) -> int:
     """Parse a Go duration such as "1h30m" into seconds."""
-    parts = _DURATION.findall(text)
-    if not parts or "".join(number + unit for number, unit in parts) != text:
+    if not _DURATION.fullmatch(text):
         raise ValueError(f"failed to parse duration {EVERY}{text}")
-    return max(1, int(sum(float(number) * _UNITS[unit] for number, unit in parts)))
+    return max(1, times.duration_value_ns(text) // 10**9)
 
 
 @lru_cache(maxsize=1024)

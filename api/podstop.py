@@ -11,9 +11,14 @@ from __future__ import annotations
 import contextlib
 import json
 import signal
-from collections.abc import Collection
-from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
+
+from holdfast.api import atomic_files
+from holdfast.api.atomic_files import ORDINARY_MODE, Durability
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+    from pathlib import Path
 
 SIGNAL = signal.SIGUSR1
 _REQUEST = "stop-request"
@@ -54,10 +59,9 @@ def hold(directory: Path, pods: Collection[str]) -> None:
 
     If the request cannot be written, as on a full disk, no pod is held.
     """
-    temporary = directory / f".{_HELD}"
+    data = "\n".join(pods).encode()
     try:
-        temporary.write_text("\n".join(pods))
-        temporary.replace(directory / _HELD)
+        atomic_files.write(directory / _HELD, data, Durability.NONE, ORDINARY_MODE)
     except OSError:
         with contextlib.suppress(OSError):
             (directory / _HELD).unlink()
@@ -76,10 +80,9 @@ def write_progress(directory: Path, progress: StopProgress) -> None:
 
     Errors are ignored, so that pods stop even on a full disk.
     """
-    temporary = directory / f".{_PROGRESS}"
+    data = json.dumps(progress).encode()
     with contextlib.suppress(OSError):
-        temporary.write_text(json.dumps(progress))
-        temporary.replace(directory / _PROGRESS)
+        atomic_files.write(directory / _PROGRESS, data, Durability.NONE, ORDINARY_MODE)
 
 
 def progress(directory: Path) -> StopProgress | None:

@@ -31,10 +31,15 @@ _UNITS_NS = {
     "s": 10**9,
     "m": 60 * 10**9,
     "h": 3600 * 10**9,
+    "d": 86400 * 10**9,
+    "w": 7 * 86400 * 10**9,
+    "y": 365 * 86400 * 10**9,
 }
-_DURATION = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)", re.ASCII)
-_DURATIONS = re.compile(f"(?>{_DURATION.pattern})+", re.ASCII)
-_DAYS = re.compile(r"([+-]?)(\d{1,5}(?:\.\d{1,9})?)d(\d.*)?", re.ASCII)
+_NUMBER = r"(\d+(?:\.\d*)?|\.\d+)"
+_PART = re.compile(rf"{_NUMBER} ?([nuµμm]?s|[mhdwy])", re.ASCII)
+_GO_DURATION = re.compile(rf"[+-]?(0|(?>{_NUMBER}([nuµμm]?s|[mh]))+)", re.ASCII)
+_DURATION = re.compile(rf"[+-]?(0|(?>{_NUMBER} ?([nuµμm]?s|[mhdw]))+((?<=d)0)?)", re.ASCII)
+_SECONDS = re.compile(r"-?\d+(\.\d+)?", re.ASCII)
 _NUMBER_CHARACTERS_MAX = 1000
 _INT64_MAX = 2**63 - 1
 
@@ -91,37 +96,46 @@ def duration_text(nanoseconds: int) -> str:
 def parse_duration(text: str) -> int:
     """Parse a Go duration such as "1h30m", "-1.5s" or "0" into nanoseconds.
 
+    Use it only where Kubernetes defines the format. Raises ValueError with a message for the user.
+    """
+    if not _GO_DURATION.fullmatch(text):
+        raise ValueError(f'"{text}" is not a duration like 1h30m or 10s')
+    if abs(total := duration_value_ns(text)) > _INT64_MAX:
+        raise ValueError(f'"{text}" is too long a duration')
+    return total
+
+
+def parse_field_duration_s(text: str) -> float:
+    """Parse a duration of Holdfast's own into seconds.
+
+    It is as in Go, but may also have days and weeks, as in "1d12h", and a space before a unit.
     Raises ValueError with a message for the user.
     """
-    body = text[1:] if text[:1] in ("+", "-") else text
-    # Searching invalid text for parts would take quadratic time.
-    parts = _DURATION.findall(body) if _DURATIONS.fullmatch(body) else []
-    if body != "0" and not parts:
-        raise ValueError(f'"{text}" is not a duration like 1h30m or 10s')
-    total = 0
-    for number, unit in parts:
-        if len(number) > _NUMBER_CHARACTERS_MAX:
-            raise ValueError(f'"{text[:40]}..." is too long a duration')
-        whole, _, fraction = number.partition(".")
-        scale = 10 ** len(fraction)
-        total += int((whole or "0") + fraction) * _UNITS_NS[unit] // scale
-    if total > _INT64_MAX:
-        raise ValueError(f'"{text}" is too long a duration')
-    return -total if text[:1] == "-" else total
+    if not _DURATION.fullmatch(text) or (total := duration_value_ns(text)).bit_length() > 64:
+        raise ValueError(f'"{text}" is not a duration such as 30s, 1h30m or 2d')
+    return total / 10**9
 
 
 def parse_flag_duration_s(text: str) -> float:
-    """Parse a flag's duration into seconds. It is as in Go, and may start with days, as in "1d12h".
+    """Parse a duration as `parse_field_duration_s` does, or a bare number of seconds.
 
-    Raises ValueError with a message for the user.
+    Do not use it for the age at which data is deleted: a user who writes 30 there means days.
     """
-    try:
-        if days := _DAYS.fullmatch(text):
-            seconds = (24 * parse_duration(f"{days[2]}h") + parse_duration(days[3] or "0")) / 1e9
-            return -seconds if days[1] == "-" else seconds
-        return parse_duration(text) / 1e9
-    except ValueError:
-        raise ValueError(f'"{text}" is not a duration such as 30s, 1h30m or 2d') from None
+    return float(text) if _SECONDS.fullmatch(text) else parse_field_duration_s(text)
+
+
+def duration_value_ns(text: str) -> int:
+    """Add up the numbers with units in `text`. Raises ValueError for a number of absurd length.
+
+    Other characters are ignored, and can take quadratic time, so check the grammar first.
+    """
+    total = 0
+    for number, unit in _PART.findall(text):
+        if len(number) > _NUMBER_CHARACTERS_MAX:
+            raise ValueError(f'"{text[:40]}..." is too long a duration')
+        whole, _, fraction = number.partition(".")
+        total += int((whole or "0") + fraction) * _UNITS_NS[unit] // 10 ** len(fraction)
+    return -total if text[:1] == "-" else total
 
 
 def _decimal(value: int, unit: int) -> str:

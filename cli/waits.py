@@ -5,8 +5,7 @@ A broken watch is reopened, so a restarting control node does not end the wait.
 
 from __future__ import annotations
 
-import re
-from collections.abc import AsyncIterator
+import math
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -15,9 +14,11 @@ from holdfast.api.bulk import object_watch
 from holdfast.api.bulk.batching import BulkKey
 
 if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
     from holdfast.api.client import Client
 
-_NUMBER = re.compile(r"-?\d+(\.\d+)?", re.ASCII)
+_INT32_MAX = 2**31 - 1
 
 
 def parse_duration(text: str) -> float:
@@ -37,11 +38,19 @@ def parse_timeout(text: str) -> float | None:
     return None if seconds < 0 else seconds
 
 
-def _seconds(text: str) -> float:
+def parse_whole_seconds(text: str, minimum_s: int = 0, *, needs_unit: bool = False) -> int:
+    """Parse a duration for an int32 field of seconds, rounding up. Raises click.BadParameter."""
+    seconds = _seconds(text, needs_unit=needs_unit)
+    if not minimum_s - 1 < seconds <= _INT32_MAX:
+        raise click.BadParameter(f'"{text}" is out of range')
+    return math.ceil(seconds)
+
+
+def _seconds(text: str, *, needs_unit: bool = False) -> float:
     from holdfast.api import times
 
     try:
-        return float(text) if _NUMBER.fullmatch(text) else times.parse_flag_duration_s(text)
+        return (times.parse_field_duration_s if needs_unit else times.parse_flag_duration_s)(text)
     except ValueError as error:
         raise click.BadParameter(str(error)) from None
 

@@ -11,14 +11,13 @@ import contextlib
 import os
 import shutil
 import sys
-from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import BinaryIO, NamedTuple
+from typing import TYPE_CHECKING, BinaryIO, NamedTuple
 
 import click
 
+from holdfast.api import atomic_files
 from holdfast.api.backup.reader import BackupReader, CorruptBackupError
-from holdfast.api.backup.v1 import backup_pb2
 from holdfast.api.errors import ApiError
 from holdfast.api.tls import certificates, keys
 from holdfast.control.access.ca import save_ca
@@ -28,6 +27,11 @@ from holdfast.control.store.backup.restore import create_store
 from holdfast.control.store.commands import Key, StoreRow
 from holdfast.control.store.engine import StoreError
 from holdfast.control.store.replicated.loader import InitialState
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from holdfast.api.backup.v1 import backup_pb2
 
 CONTROL = "control"
 """The subdirectory in which `holdfast up` keeps a control node's data."""
@@ -88,10 +92,10 @@ def restore(
     try:
         with file.open("rb") as opened, _staging_directory(data_dir) as data_path:
             result = _fill(data_path, opened, initial, lambda ca: _ca_key(file, key, ca))
-            _sync(data_path)
+            atomic_files.sync(data_path)
             _check_free(control)
             data_path.rename(control)
-            _sync(data_dir)
+            atomic_files.sync(data_dir)
     except CorruptBackupError as error:
         raise RestoreError(f"{file} {error}") from error
     except OSError as error:
@@ -211,14 +215,6 @@ def _clear(data_path: Path, lock: int) -> None:
             shutil.rmtree(path)
         elif not os.path.samestat(path.lstat(), lock_stat):
             path.unlink()
-
-
-def _sync(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 if __name__ == "__main__":

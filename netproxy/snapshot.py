@@ -9,16 +9,21 @@ because the control plane is the source of truth.
 
 from __future__ import annotations
 
-import os
-from collections.abc import Iterable, Iterator, Mapping
+import contextlib
 from hashlib import sha256
 from itertools import islice
-from pathlib import Path
+from typing import TYPE_CHECKING
 
 import structlog
 from google.protobuf.message import DecodeError, Message
 
+from holdfast.api import atomic_files
+from holdfast.api.atomic_files import Durability
 from holdfast.netproxy.cluster_state import RESOURCES
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Mapping
+    from pathlib import Path
 
 MAGIC = b"holdfast netproxy 1\n"
 DIGEST_BYTES = 32
@@ -118,19 +123,17 @@ def _split(content: bytes) -> list[tuple[str, bytes]]:
 def _write(path: Path, objects: Iterable[tuple[str, bytes]]) -> None:
     """Write the records in small batches, so that the file's content is never in memory whole."""
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    temporary = path.with_name(f".{path.name}.new")
     digest, records = sha256(), _records(objects)
-    with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+    with (
+        contextlib.suppress(OverflowError),
+        atomic_files.replacing(path, Durability.OLD_OR_NEW) as file,
+    ):
         file.write(MAGIC + bytes(DIGEST_BYTES))
         while batch := b"".join(islice(records, _BATCH_RECORDS)):
             digest.update(batch)
             file.write(batch)
             if file.tell() > BYTES_MAX:
                 log.warning("snapshot is too large and not written", most=BYTES_MAX)
-                temporary.unlink()
-                return
+                raise OverflowError  # The previous snapshot stays.
         file.seek(len(MAGIC))
         file.write(digest.digest())
-        file.flush()
-        os.fsync(file.fileno())
-    temporary.replace(path)

@@ -8,10 +8,14 @@ the pod's directory.
 
 from __future__ import annotations
 
-import os
-from pathlib import Path
+from typing import TYPE_CHECKING
 
+from holdfast.api import atomic_files
+from holdfast.api.atomic_files import ORDINARY_MODE, Durability
 from holdfast.node.machine.containers import StartCheckpoint
+
+if TYPE_CHECKING:
+    from pathlib import Path
 
 FOLDER = "started"
 
@@ -20,18 +24,9 @@ def write(pod_directory: Path, container: str, checkpoint: StartCheckpoint) -> N
     """Record a start so that it survives a power cut. Raises OSError."""
     folder = pod_directory / FOLDER
     folder.mkdir(exist_ok=True)
-    temporary = folder / f".{container}"
-    with temporary.open("w", encoding="ascii") as file:
-        file.write(f"{checkpoint.attempt} {checkpoint.id}\n")
-        file.flush()
-        os.fsync(file.fileno())
-    temporary.replace(folder / container)
-    for directory in (folder, pod_directory, pod_directory.parent):
-        descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
+    data = f"{checkpoint.attempt} {checkpoint.id}\n".encode("ascii")
+    atomic_files.write(folder / container, data, Durability.NEW, ORDINARY_MODE)
+    atomic_files.sync(pod_directory, pod_directory.parent)
 
 
 def read(pod_directory: Path) -> dict[str, StartCheckpoint]:

@@ -7,14 +7,17 @@ length, and the range that starts at 0 is left to the host.
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from pathlib import Path
 from typing import TYPE_CHECKING
 
+from holdfast.api import atomic_files
+from holdfast.api.atomic_files import ORDINARY_MODE, Durability
 from holdfast.node.directories import PRIVATE_MODE
 from holdfast.runtime.interface import USERNS_LENGTH
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+    from pathlib import Path
+
     from holdfast.api.core.v1 import core_pb2 as core
 
 FILE = "users"
@@ -42,7 +45,5 @@ def first_host_id(pod: core.Pod, pods: Path) -> int:
     if not file.exists():
         first = first_free_range({int(path.read_text()) for path in pods.glob(f"*/{FILE}")})
         file.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
-        temporary = file.with_suffix(".new")
-        temporary.write_text(str(first))
-        temporary.rename(file)
+        atomic_files.write(file, b"%d" % first, Durability.NONE, ORDINARY_MODE)
     return int(file.read_text())

@@ -12,13 +12,15 @@ from __future__ import annotations
 import difflib
 import json
 import re
-from collections.abc import Callable, Iterator, Mapping
 from enum import StrEnum
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api import times
 from holdfast.api.objects import conditions, records
 from holdfast.api.objects.field_errors import FieldErrors
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Mapping
 
 PREFIX = "holdfast.dev/"
 AUTO_ROLLBACK = "holdfast.dev/auto-rollback"
@@ -175,7 +177,7 @@ def parse_steps(text: str) -> tuple[CanaryStep, ...]:
 
 
 def _seconds(text: str, minimum_s: int) -> float:
-    seconds = times.parse_duration(text) / 1e9
+    seconds = times.parse_field_duration_s(text)
     if seconds < minimum_s:
         raise ValueError(f"a duration must be at least {minimum_s}s")
     return seconds

@@ -10,16 +10,20 @@ and files 0600. Reading needs only `ssl`, so that netproxy does not load the cry
 
 from __future__ import annotations
 
-import os
 import shutil
 import ssl
 import zlib
-from pathlib import Path
+from typing import TYPE_CHECKING
 
 import orjson
 
+from holdfast.api import atomic_files
+from holdfast.api.atomic_files import Durability
 from holdfast.api.client.endpoint import Endpoint
 from holdfast.api.errors import ApiError, Reason
+
+if TYPE_CHECKING:
+    from pathlib import Path
 
 CA = "ca.pem"
 CERTIFICATE = "tls.crt"
@@ -85,16 +89,16 @@ def save(directory: Path, endpoint: Endpoint) -> None:
         return
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(mode=0o700)
-    _create(folder / CA, endpoint.ca_pem)
-    _create(folder / CERTIFICATE, endpoint.certificate_pem)
-    _create(folder / KEY, endpoint.key_pem)
-    _create(folder / ENDPOINTS, endpoints)
-    _sync(folder)  # before any link points to it
+    atomic_files.write(folder / CA, endpoint.ca_pem, Durability.OLD_OR_NEW)
+    atomic_files.write(folder / CERTIFICATE, endpoint.certificate_pem, Durability.OLD_OR_NEW)
+    atomic_files.write(folder / KEY, endpoint.key_pem, Durability.OLD_OR_NEW)
+    atomic_files.write(folder / ENDPOINTS, endpoints, Durability.OLD_OR_NEW)
+    atomic_files.sync(folder)  # before any link points to it
     _link(directory / _CURRENT, folder.name)
     for name in (CA, CERTIFICATE, KEY, ENDPOINTS):
         if not (directory / name).is_symlink():
             _link(directory / name, f"{_CURRENT}/{name}")
-    _sync(directory)
+    atomic_files.sync(directory)
     for old in directory.glob("set-*"):
         if old != folder:
             shutil.rmtree(old, ignore_errors=True)
@@ -110,35 +114,12 @@ def proxies_socket(directory: Path) -> Path:
 
 def write_private(path: Path, data: bytes) -> None:
     """Write a file atomically and durably, with mode 0600 from its creation."""
-    temporary = path.with_name(f".{path.name}.new")
-    temporary.unlink(missing_ok=True)
-    _create(temporary, data)
-    temporary.replace(path)
-    _sync(path.parent)
-
-
-def _create(path: Path, data: bytes) -> None:
-    """Create and sync a file. Its name is durable only once the directory is synced too."""
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-    with os.fdopen(descriptor, "wb") as file:
-        file.write(data)
-        file.flush()
-        os.fsync(file.fileno())
+    atomic_files.write(path, data, Durability.NEW)
 
 
 def _link(path: Path, target: str) -> None:
-    temporary = path.with_name(f".{path.name}.new")
-    temporary.unlink(missing_ok=True)
-    temporary.symlink_to(target)
-    temporary.replace(path)
-
-
-def _sync(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+    with atomic_files.staging(path) as temporary:
+        temporary.symlink_to(target)
 
 
 def _read(path: Path) -> bytes:

@@ -10,14 +10,18 @@ import asyncio
 import base64
 import gzip
 import json
-import os
 import threading
 import zlib
-from collections.abc import Iterable
-from pathlib import Path
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 import structlog
+
+from holdfast.api import atomic_files
+from holdfast.api.atomic_files import Durability
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+    from pathlib import Path
 
 FILE_NAME = "usage-history.gz"
 SAVE_EVERY_S = 600.0
@@ -79,21 +83,14 @@ class HistoryFile:
             return [json.loads(line, object_hook=_decode_bytes) for line in file]
 
     def _write(self, records: Iterable[Any]) -> None:
-        temporary = self._path.with_suffix(".tmp")
-        with self._write_lock:
-            try:
-                _write_records(temporary, records)
-                temporary.replace(self._path)
-            finally:
-                temporary.unlink(missing_ok=True)  # A partial file would keep a full disk full.
-
-
-def _write_records(path: Path, records: Iterable[Any]) -> None:
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-    with os.fdopen(descriptor, "wb") as raw, gzip.open(raw, "wt", compresslevel=1) as file:
-        file.write(json.dumps(_HEADER) + "\n")
-        for record in records:
-            file.write(json.dumps(record, default=_encode_bytes) + "\n")
+        with (
+            self._write_lock,
+            atomic_files.replacing(self._path, Durability.NONE) as raw,
+            gzip.open(raw, "wt", compresslevel=1) as file,
+        ):
+            file.write(json.dumps(_HEADER) + "\n")
+            for record in records:
+                file.write(json.dumps(record, default=_encode_bytes) + "\n")
 
 
 def _encode_bytes(data: bytes) -> dict[str, str]:

@@ -8,22 +8,24 @@ from __future__ import annotations
 import heapq
 import re
 from bisect import bisect_left, insort
-from collections.abc import Iterable, Iterator
 from functools import lru_cache
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from holdfast.api.kinds import Column
+from holdfast.api import times
 from holdfast.api.kinds.kind import AGE
-from holdfast.control.cache.entries import CacheEntry
-from holdfast.control.store.commands import Key
-from holdfast.control.verbs.selection import RequestSelection
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from holdfast.api.kinds import Column
+    from holdfast.control.cache.entries import CacheEntry
+    from holdfast.control.store.commands import Key
+    from holdfast.control.verbs.selection import RequestSelection
 
 RUN_ROWS = 1000
 """How many rows are sorted in one step. It takes about a millisecond."""
 _NUMBER = re.compile(r"([0-9]{1,18})")
-_DURATION_PART = re.compile(r"([0-9]{1,18})([smhdy])")
 _EVENT_TIMES = ("First Seen", "Last Seen")
-_UNIT_S = {"s": 1, "m": 60, "h": 3600, "d": 86400, "y": 365 * 86400}
 
 SortValue = tuple[Any, ...] | float
 
@@ -100,8 +102,7 @@ class RowOrder:
             return -int(message.metadata.creationTimestamp.seconds)
         text = column.getter(message, now)
         if column.type == "date" or column.name in _EVENT_TIMES:
-            parts = _DURATION_PART.findall(text)
-            return sum(int(number) * _UNIT_S[unit] for number, unit in parts) - now
+            return times.duration_value_ns(text[:64]) / 1e9 - now
         return _natural_order(text[:256])
 
 

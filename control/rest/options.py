@@ -7,9 +7,8 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from functools import lru_cache
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api import times
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, invalid
@@ -18,7 +17,11 @@ from holdfast.api.rpc.v1 import resources_pb2 as wire
 from holdfast.control.registry.metadata import MANAGER_CHARACTERS_MAX
 from holdfast.control.rest import bodies, paths
 from holdfast.control.rest.bodies import FieldValidation
-from holdfast.control.rest.messages import RestRequest
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from holdfast.control.rest.messages import RestRequest
 
 _MATCHES = ("Exact", "NotOlderThan")
 _PROPAGATIONS = {
@@ -83,7 +86,7 @@ def wait_s(request: RestRequest) -> float:
     """Return the `wait` option of a write, in seconds. Raises ApiError BadRequest."""
     text = request.parameter("wait")
     try:
-        return times.parse_duration(text) / 1e9
+        return times.parse_field_duration_s(text)
     except ValueError:
         message = f'wait must be a duration such as 60s or 5m, not "{text[:40]}"'
         raise ApiError(Reason.BAD_REQUEST, message) from None

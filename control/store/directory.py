@@ -10,11 +10,15 @@ from __future__ import annotations
 import fcntl
 import os
 import sqlite3
-from collections.abc import Callable
-from pathlib import Path
+from typing import TYPE_CHECKING
 
+from holdfast.api import atomic_files
 from holdfast.control.store import formats, image
 from holdfast.control.store.engine import FatalStoreError, StoreError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from pathlib import Path
 
 FILE = "store.db"
 _LOCK = "store.lock"
@@ -99,19 +103,11 @@ def create_store(directory: Path, create: Callable[[sqlite3.Connection], None]) 
         finally:
             connection.close()
         temporary.rename(path)
-        _sync_directory(directory)
+        atomic_files.sync(directory)
     except OSError as error:
         raise StoreError(f"creating {path} failed: {error.strerror}") from error
     except sqlite3.Error as error:
         raise StoreError(f"creating {path} failed: {error}") from error
-
-
-def _sync_directory(directory: Path) -> None:
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def wal_bytes(directory: Path) -> int:

@@ -7,6 +7,8 @@ import contextlib
 import os
 from typing import TYPE_CHECKING
 
+from holdfast.api import atomic_files
+from holdfast.api.atomic_files import Durability
 from holdfast.gateway.haproxy.config import BUFFER_BYTES
 
 if TYPE_CHECKING:
@@ -23,13 +25,7 @@ class HaproxyError(Exception):
 
 def write_private(path: Path, data: bytes, *, durable: bool = False) -> None:
     """Replace a file atomically by one that only its owner can read."""
-    temporary = path.with_name(path.name + ".new")
-    with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
-        file.write(data)
-        if durable:
-            file.flush()
-            os.fsync(file.fileno())
-    temporary.replace(path)
+    atomic_files.write(path, data, Durability.OLD_OR_NEW if durable else Durability.NONE)
 
 
 @contextlib.contextmanager

@@ -12,6 +12,7 @@ import struct
 import zlib
 from typing import TYPE_CHECKING
 
+from holdfast.api import atomic_files
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingUpdate
 from holdfast.gateway.haproxy.directory import write_private
 
@@ -78,8 +79,7 @@ class TableJournal:
     def flush(self) -> None:
         """Write the file to disk. This may run in a thread beside `append`. Raises OSError."""
         self.needs_flush = False
-        with self._path.open("rb") as file:
-            os.fsync(file.fileno())
+        atomic_files.sync(self._path)
 
     def _entry(self, changes: Mapping[str, bytes | None]) -> bytes:
         update = RoutingUpdate(sequence=self.generation, complete=not self.generation)

@@ -11,14 +11,19 @@ the source of truth.
 from __future__ import annotations
 
 import json
-import os
 from hashlib import sha256
-from pathlib import Path
+from typing import TYPE_CHECKING
 
 import structlog
 
+from holdfast.api import atomic_files
+from holdfast.api.atomic_files import Durability
 from holdfast.api.rpc.v1.policies_pb2 import PolicyUpdate
-from holdfast.netproxy.policy.state import PolicyState
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from holdfast.netproxy.policy.state import PolicyState
 
 FILE_NAME = "netproxy.policy"
 MAGIC = b"holdfast policy 1\n"
@@ -42,12 +47,7 @@ def save(directory: Path, content: bytes) -> None:
         path.unlink(missing_ok=True)
         return
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    temporary = path.with_name(f".{FILE_NAME}.new")
-    with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
-        file.write(content)
-        file.flush()
-        os.fsync(file.fileno())
-    temporary.replace(path)
+    atomic_files.write(path, content, Durability.OLD_OR_NEW)
 
 
 def restore(directory: Path, state: PolicyState) -> None:

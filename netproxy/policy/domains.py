@@ -13,11 +13,15 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Collection, Iterable
+from typing import TYPE_CHECKING
 
+from holdfast.api import times
 from holdfast.netproxy.policy.rules import PolicySet, domain_set, family_of
 from holdfast.netproxy.policy.ruleset import element_commands
 from holdfast.netproxy.policy.state import canonical_addresses
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable
 
 TTL_MIN_S = 60
 """Shorter TTLs are raised to this, because clients keep answers longer: Java for 30 s."""
@@ -28,7 +32,6 @@ ADDRESSES_MAX = 4096
 """The most addresses in one domain set. Beyond it, the least recently renewed one is dropped."""
 
 _LISTED_ELEMENT = re.compile(r"([0-9a-f.:]+) timeout \w+ expires (\w+)")
-_UNIT_S = {"d": 86400, "h": 3600, "m": 60, "s": 1, "ms": 0.001}
 
 
 def matching_domains(name: str, domains: Collection[str]) -> list[str]:
@@ -85,8 +88,7 @@ class AdmittedAddresses:
         """
         expiries = self._expiries.setdefault(container, {})
         for text, duration in _LISTED_ELEMENT.findall(listing):
-            parts = re.findall(r"(\d+)(ms|[dhms])", duration)
-            left_s = sum(int(number) * _UNIT_S[unit] for number, unit in parts)
+            left_s = times.duration_value_ns(duration) / 1e9
             for address in canonical_addresses([text]):
                 if len(expiries) < ADDRESSES_MAX:
                     expiries.setdefault(address, now + left_s)

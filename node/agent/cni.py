@@ -11,14 +11,14 @@ from __future__ import annotations
 import asyncio
 import fcntl
 import json
-import os
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
 import structlog
 
-from holdfast.api import host_ipv6, ip_families
+from holdfast.api import atomic_files, host_ipv6, ip_families
+from holdfast.api.atomic_files import ORDINARY_MODE, Durability
 from holdfast.node.agent import bandwidth
 from holdfast.runtime.hostports import NETWORK
 from holdfast.runtime.leftovers.networks import RESULTS
@@ -182,12 +182,7 @@ def write(directory: Path, text: str) -> bool:
     if path.exists() and path.read_text("utf-8") == text:
         return False
     directory.mkdir(parents=True, exist_ok=True)
-    temporary = path.with_name(f".{FILE_NAME}.new")
-    with temporary.open("w", encoding="utf-8") as file:
-        file.write(text)
-        file.flush()
-        os.fsync(file.fileno())
-    temporary.replace(path)
+    atomic_files.write(path, text.encode(), Durability.OLD_OR_NEW, ORDINARY_MODE)
     return True
 
 

@@ -10,14 +10,18 @@ target path. `data` is the agent's data directory, and `uid` is a pod's UID.
 from __future__ import annotations
 
 import json
-import os
 import shutil
-from collections.abc import Iterator
 from dataclasses import asdict, dataclass, replace
-from pathlib import Path
+from typing import TYPE_CHECKING
 
+from holdfast.api import atomic_files
+from holdfast.api.atomic_files import ORDINARY_MODE, Durability
 from holdfast.node.csi import layout
 from holdfast.node.volumes import mountpoints
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,12 +49,8 @@ def target(folder: Path) -> Path:
 def write(folder: Path, record: CsiVolumeRecord) -> None:
     """Write the record atomically. Raises OSError."""
     folder.mkdir(mode=0o750, parents=True, exist_ok=True)
-    temp_path = folder / f"{layout.RECORD}.new"
-    with temp_path.open("w") as file:
-        json.dump(asdict(record), file)
-        file.flush()
-        os.fsync(file.fileno())
-    temp_path.replace(folder / layout.RECORD)
+    data = json.dumps(asdict(record)).encode()
+    atomic_files.write(folder / layout.RECORD, data, Durability.OLD_OR_NEW, ORDINARY_MODE)
 
 
 def read(folder: Path) -> CsiVolumeRecord | None:

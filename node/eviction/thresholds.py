@@ -5,12 +5,14 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from enum import StrEnum
 from fractions import Fraction
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import quantity, times
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
 
 
 class EvictionSignal(StrEnum):
@@ -167,7 +169,7 @@ def _amount(text: str, flag: str, *, positive: bool = False) -> ThresholdValue:
 def parse_duration_s(text: str, flag: str) -> float:
     """Parse a duration such as "1m30s". Raises ValueError that names the flag."""
     try:
-        duration_s = times.parse_flag_duration_s(text)
+        duration_s = times.parse_field_duration_s(text)
     except ValueError as error:
         raise ValueError(f'{flag} "{text}": {error}') from None
     if duration_s < 0:

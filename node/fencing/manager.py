@@ -20,22 +20,28 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Awaitable, Callable, Mapping
-from pathlib import Path
+from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api import atomic_files
+from holdfast.api.atomic_files import ORDINARY_MODE, Durability
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.storage import claims, fencing
 from holdfast.api.objects.storage.fencing import ClaimedVolume
 from holdfast.node import host
-from holdfast.node.cgroups import CgroupManager
 from holdfast.node.fencing import protocol
 from holdfast.node.fencing.lease import FencingLease
 from holdfast.node.machine.instructions import RecordPodEvent
-from holdfast.node.machine.pod import PodMachine
-from holdfast.node.object_cache import NodeObjectCache
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Mapping
+    from pathlib import Path
+
+    from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.node.cgroups import CgroupManager
+    from holdfast.node.machine.pod import PodMachine
+    from holdfast.node.object_cache import NodeObjectCache
 
 RENEW_S = 2.0  # The interval between lease renewals.
 RETRY_S = 0.25  # The delay after a renewal that failed.
@@ -234,9 +240,8 @@ class FencingManager:
 
     def _write_held(self, pods: tuple[protocol.FencedPod, ...]) -> None:
         self._directory.mkdir(mode=0o700, exist_ok=True)
-        new = self._directory / f"{protocol.HELD}.new"
-        new.write_text(protocol.serialize(protocol.FencedPods(self._boot, pods)))
-        new.replace(self._directory / protocol.HELD)
+        data = protocol.serialize(protocol.FencedPods(self._boot, pods)).encode()
+        atomic_files.write(self._directory / protocol.HELD, data, Durability.NONE, ORDINARY_MODE)
 
     def _write_until(self, until_s: float) -> None:
         """Overwrite the expiry in place.

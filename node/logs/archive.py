@@ -16,18 +16,23 @@ import os
 import shutil
 import threading
 import time
-from collections.abc import Iterable
-from pathlib import Path
-from typing import BinaryIO, NamedTuple
+from typing import TYPE_CHECKING, BinaryIO, NamedTuple
 
 import structlog
 
-from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api import atomic_files
+from holdfast.api.atomic_files import ORDINARY_MODE, Durability
 from holdfast.api.objects.owners import workload_of
 from holdfast.node.directories import PRIVATE_MODE
 from holdfast.node.logs import retention, segments
 from holdfast.node.logs.retention import ArchiveBudget, ArchivedFile
-from holdfast.node.logs.segments import LogSegment, SegmentKey
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+    from pathlib import Path
+
+    from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.node.logs.segments import LogSegment, SegmentKey
 
 EVERY_S = 10.0
 """The interval at which the agent calls `maintain`."""
@@ -102,9 +107,9 @@ class LogArchive:
                 continue
             with self.lock, contextlib.suppress(OSError):  # The next rotation tries again.
                 if (self._live / pod.directory).exists():
-                    temporary = self._create_directory(pod.directory) / f"{POD_FILE}.new"
-                    temporary.write_text(json.dumps(pod._asdict()))
-                    temporary.rename(temporary.with_name(POD_FILE))
+                    path = self._create_directory(pod.directory) / POD_FILE
+                    data = json.dumps(pod._asdict()).encode()
+                    atomic_files.write(path, data, Durability.NONE, ORDINARY_MODE)
                     self._pods[pod.directory] = pod
 
     def keep(self, path: Path) -> None:
@@ -220,7 +225,7 @@ class LogArchive:
 
     def _compress(self, path: Path) -> None:
         try:
-            if path.suffix == segments.TEMPORARY_SUFFIX:
+            if path.suffix in (atomic_files.TEMPORARY_SUFFIX, segments.TEMPORARY_SUFFIX):
                 path.unlink(missing_ok=True)
             elif path.suffix == ".log" and (segment := segments.describe(path)):
                 segments.compress(segment, lambda: self._is_stopped)

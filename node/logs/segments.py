@@ -16,17 +16,21 @@ from __future__ import annotations
 import os
 import re
 import struct
-from collections.abc import Callable
-from pathlib import Path
-from typing import BinaryIO, NamedTuple
+from typing import TYPE_CHECKING, BinaryIO, NamedTuple
 
+from holdfast.api import atomic_files
+from holdfast.api.atomic_files import Durability
 from holdfast.node.logs.matching import LINE_BYTES_MAX, find_time_ns
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from pathlib import Path
 
 BLOCK_BYTES = 128 << 10
 DISORDER_NS = 10**9
 """How far records may be out of order. Each stream takes its timestamp before it writes."""
 END_OF_TIME_NS = (1 << 63) - 1
-TEMPORARY_SUFFIX = ".tmp"
+TEMPORARY_SUFFIX = ".tmp"  # of the unfinished files that earlier releases may have left
 
 _HEAD_BYTES = 256
 _HEADER = struct.Struct("<IIqqII")
@@ -140,28 +144,15 @@ def compress(segment: LogSegment, should_stop: Callable[[], bool]) -> None:
 
     compressor = zstandard.ZstdCompressor(level=3, write_checksum=True)
     target = segment.path.with_suffix(f".{segment.size_bytes}.zst")
-    temporary = target.with_suffix(TEMPORARY_SUFFIX)
-    try:
-        with segment.path.open("rb") as source, temporary.open("wb") as output:
-            os.fchmod(output.fileno(), 0o600)
-            for block in list_blocks(source, segment, 0, segment.size_bytes):
-                if should_stop():
-                    raise InterruptedError
-                records = os.pread(source.fileno(), block.size_bytes, block.offset)
-                frame = compressor.compress(records)
-                last_record = records[records.rfind(b"\n", 0, -1) + 1 :]
-                times = block.first_ns, find_time_ns(last_record) or END_OF_TIME_NS
-                sizes = len(records), len(frame)
-                output.write(_HEADER.pack(_SKIPPABLE_MAGIC, _HEADER.size - 8, *times, *sizes))
-                output.write(frame)
-            output.flush()
-            os.utime(output.fileno(), ns=(segment.written_ns, segment.written_ns))
-            os.fsync(output.fileno())
-        temporary.rename(target)
-    finally:
-        temporary.unlink(missing_ok=True)
-    directory = os.open(target.parent, os.O_RDONLY)
-    try:
-        os.fsync(directory)
-    finally:
-        os.close(directory)
+    replacement = atomic_files.replacing(target, Durability.NEW, modified_ns=segment.written_ns)
+    with segment.path.open("rb") as source, replacement as output:
+        for block in list_blocks(source, segment, 0, segment.size_bytes):
+            if should_stop():
+                raise InterruptedError
+            records = os.pread(source.fileno(), block.size_bytes, block.offset)
+            frame = compressor.compress(records)
+            last_record = records[records.rfind(b"\n", 0, -1) + 1 :]
+            times = block.first_ns, find_time_ns(last_record) or END_OF_TIME_NS
+            sizes = len(records), len(frame)
+            output.write(_HEADER.pack(_SKIPPABLE_MAGIC, _HEADER.size - 8, *times, *sizes))
+            output.write(frame)

@@ -13,19 +13,24 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import os
 import shutil
 from pathlib import Path
+from typing import TYPE_CHECKING
 
+from holdfast.api import atomic_files
 from holdfast.api.client import Client
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.storage import claims, csi_migration, directories, matching
 from holdfast.api.objects.storage.directories import DirectoryState
-from holdfast.api.objects.storage.size_limits import SizeLimitState
 from holdfast.node.csi import layout, records
-from holdfast.node.object_cache import NodeObjectCache
 from holdfast.node.volumes import mountpoints, project_quotas, roots
 from holdfast.node.volumes.files import VolumeError
+
+if TYPE_CHECKING:
+    from holdfast.api.client import Client
+    from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.api.objects.storage.size_limits import SizeLimitState
+    from holdfast.node.object_cache import NodeObjectCache
 
 LINKS = "persistentVolumeClaim"
 """The subdirectory of a pod's volumes directory that holds the symlinks to its claims' data."""
@@ -151,12 +156,7 @@ def _create(path: Path) -> None:
     """Create a directory durably, so that a power cut does not look like a loss."""
     roots.create(path)
     project_quotas.assign(path)
-    for parent in path.parents[:2]:
-        descriptor = os.open(parent, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
+    atomic_files.sync(*path.parents[:2])
 
 
 def is_present(link: Path, data: Path) -> bool:

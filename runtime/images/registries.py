@@ -12,12 +12,17 @@ import json
 import re
 import ssl
 import tomllib
-from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlsplit
 
 import yaml
+
+from holdfast.api import atomic_files
+from holdfast.api.atomic_files import Durability
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
 
 HEADER = "# Written by Holdfast from its registry settings. Changes here are lost.\n"
 HOSTS_FILE = "hosts.toml"
@@ -176,10 +181,8 @@ def _is_ours(path: Path) -> bool:
 
 def _replace(path: Path, text: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
-    temporary = path.with_name(f".{path.name}.new")
-    temporary.touch(path.stat().st_mode & 0o777 if path.exists() else 0o644)
-    temporary.write_text(text, "utf-8")
-    temporary.replace(path)
+    mode = path.stat().st_mode & 0o777 if path.exists() else 0o644
+    atomic_files.write(path, text.encode(), Durability.NONE, mode)
 
 
 def enable_hosts_directory(config_file: Path) -> tuple[Path, bool]:

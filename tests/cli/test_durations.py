@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from typing import TYPE_CHECKING
 
 import click
 import pytest
@@ -10,13 +10,16 @@ import pytest
 from holdfast.cli import waits
 from holdfast.cli.main import cli
 
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
 
 @pytest.mark.parametrize(("text", "hours"), [("2d", 48), ("1.5d", 36), ("1d12h30m", 36.5)])
 def test_a_day_has_24_hours(text: str, hours: float) -> None:
     assert waits.parse_duration(text) == hours * 3600
 
 
-@pytest.mark.parametrize("text", ["d", "-1d", "1d-1h", "1d2", "1d1d", "9" * 400 + "d"])
+@pytest.mark.parametrize("text", ["d", "-1d", "1d-1h", "1d2", "1y", "9" * 400 + "d"])
 def test_an_invalid_duration_is_refused(text: str) -> None:
     with pytest.raises(click.BadParameter):
         waits.parse_duration(text)

@@ -6,11 +6,14 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
+from holdfast.api import times
+
 if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
     from holdfast.api.slo.v1.slo_pb2 import ServiceLevelObjective
 
 RESOURCE = "servicelevelobjectives.holdfast.dev"
@@ -27,11 +30,8 @@ ACTIVE, LIMITED = "ScalingActive", "ScalingLimited"
 NOT_MEASURED = "NotMeasured"
 """The reason of a selected workload that is left alone, because it serves no measured request."""
 
-_UNITS_MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}
 _NUMBER = r"[0-9]{1,9}(?:\.[0-9]{1,9})?"
 _PERCENT = re.compile(rf"({_NUMBER}) ?%?")
-_DURATION_PART = re.compile(rf"({_NUMBER}) ?(ms|[smhdw])")
-_DURATION = re.compile(rf"(?:{_DURATION_PART.pattern}){{1,4}}")
 
 
 class ServiceLevel(NamedTuple):
@@ -63,7 +63,7 @@ def parse_latency_ms(text: str) -> int:
     latency_ms = _duration_ms(text)
     if latency_ms is None:
         raise ValueError("must be a duration with a unit, such as 200ms or 1.5s")
-    if latency_ms % 1 or not 1 <= latency_ms <= _UNITS_MS["h"]:
+    if latency_ms % 1 or not 1 <= latency_ms <= 3_600_000:
         raise ValueError("must be a whole number of milliseconds from 1ms to 1h")
     return int(latency_ms)
 
@@ -71,16 +71,16 @@ def parse_latency_ms(text: str) -> int:
 def parse_window_s(text: str) -> int:
     """Return a window such as "30d" or "1h30m". Raises ValueError with a sentence."""
     window_ms = _duration_ms(text)
-    if window_ms is None or not 5 * _UNITS_MS["m"] <= window_ms <= 90 * _UNITS_MS["d"]:
+    if window_ms is None or not 5 * 60_000 <= window_ms <= 90 * 86_400_000:
         raise ValueError("must be a duration from 5m to 90d, such as 1h or 28d")
     return int(window_ms // 1000)
 
 
-def _duration_ms(text: str) -> Decimal | None:
-    if not _DURATION.fullmatch(text):
+def _duration_ms(text: str) -> float | None:
+    try:
+        return round(times.parse_field_duration_s(text) * 1000, 6)
+    except ValueError:
         return None
-    parts = _DURATION_PART.findall(text)
-    return sum((Decimal(number) * _UNITS_MS[unit] for number, unit in parts), Decimal())
 
 
 def service_level(objective: ServiceLevelObjective) -> ServiceLevel:

@@ -10,13 +10,11 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import os
-from collections.abc import AsyncIterator, Iterator
-from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO
 
 import grpc
 
-from holdfast.api import grpc_status
+from holdfast.api import atomic_files, grpc_status
 from holdfast.api.backup.format import MAGIC
 from holdfast.api.backup.reader import BackupSummary, CorruptBackupError, summarize
 from holdfast.api.errors import ApiError, Reason
@@ -26,6 +24,9 @@ from holdfast.cli.features.backups.inspection import format_size
 from holdfast.cli.progress import StatusLine
 
 if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Iterator
+    from pathlib import Path
+
     from holdfast.api.client import Client
 
 MODE = 0o600  # The file may contain the CA key.
@@ -48,7 +49,7 @@ async def save(client: Client, path: Path, key: Path | None = None) -> BackupSum
             file.seek(0)
             summary = summarize(file)
             partial_path.replace(path)
-        _sync(path.parent)
+        atomic_files.sync(path.parent)
     except CorruptBackupError as error:
         raise ApiError(Reason.UNAVAILABLE, f"the downloaded backup {error}") from None
     except OSError as error:
@@ -157,11 +158,3 @@ def _lock(file: BinaryIO, partial_path: Path) -> None:
             Reason.CONFLICT,
             f"another `holdfast backup save` writes {partial_path}: wait until it has finished",
         )
-
-
-def _sync(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

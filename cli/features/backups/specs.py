@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import functools
-import math
 import shlex
-from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -14,29 +12,21 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups
 from holdfast.api.objects.storage import claims
 from holdfast.cli import completers, session
+from holdfast.cli.waits import parse_whole_seconds
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from holdfast.api.backups.v1.backups_pb2 import BackupSpec
     from holdfast.api.client import Client
 
-_SECONDS_MAX = 2**31 - 1
 _HOOK_FLAGS = ("before", "after", "selector", "container")
 _FLAGS = ("repository", "namespaces", "exclude_claim", "max_pause", *_HOOK_FLAGS)
 
 
 def seconds(_context: click.Context, _parameter: click.Parameter, text: str | None) -> int | None:
-    """Parse a flag's duration, such as "90s", "12h" or "30d"."""
-    from holdfast.api import times
-
-    if text is None:
-        return None
-    try:
-        value = math.ceil(times.parse_flag_duration_s(text))
-    except ValueError as error:
-        raise click.BadParameter(str(error)) from None
-    if not 0 <= value <= _SECONDS_MAX:
-        raise click.BadParameter(f'"{text}" is out of range')
-    return value
+    """Parse the age at which backups are deleted, such as "30d". It must have a unit."""
+    return None if text is None else parse_whole_seconds(text, needs_unit=True)
 
 
 def flags(function: Callable[..., None]) -> Callable[..., None]:
@@ -61,7 +51,8 @@ def flags(function: Callable[..., None]) -> Callable[..., None]:
         click.option("--before", help="Command to run in pods before their volumes are read."),
         click.option(
             "--max-pause",
-            callback=seconds,
+            type=parse_whole_seconds,
+            metavar="TEXT",
             help="Pause pods for at most this long, so that files that change are of one moment.",
         ),
         click.option(

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import math
-from collections.abc import Callable
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Any
 
@@ -17,15 +15,17 @@ from holdfast.api.objects import conditions
 from holdfast.cli import completers, session
 from holdfast.cli.input import resource_args
 from holdfast.cli.pods import is_foreign
-from holdfast.cli.session import ClusterTarget
+from holdfast.cli.waits import parse_whole_seconds
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from holdfast.api.client import Client
     from holdfast.api.meta.v1.meta_pb2 import LabelSelector
     from holdfast.api.operations.v1.operations_pb2 import Operation, OperationSpec
+    from holdfast.cli.session import ClusterTarget
 
 _PODS = "(POD | TYPE/NAME | -l SELECTOR)"
-_SECONDS_MAX = 2**31 - 1
 _RECONNECT_S = 0.5
 
 
@@ -38,15 +38,7 @@ def command() -> None:
 
 
 def _seconds(_context: click.Context, _parameter: click.Parameter, text: str) -> int:
-    from holdfast.api import times
-
-    try:
-        seconds = math.ceil(times.parse_flag_duration_s(text))
-    except ValueError as error:
-        raise click.BadParameter(str(error)) from None
-    if not 0 < seconds <= _SECONDS_MAX:
-        raise click.BadParameter(f'"{text}" is out of range')
-    return seconds
+    return parse_whole_seconds(text, minimum_s=1)
 
 
 def _duration_option(name: str, default: str, text: str) -> Any:

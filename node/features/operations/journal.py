@@ -9,14 +9,18 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import os
 import time
-from pathlib import Path
+from typing import TYPE_CHECKING
 
 from google.protobuf.message import DecodeError
 
+from holdfast.api import atomic_files
+from holdfast.api.atomic_files import ORDINARY_MODE, Durability
 from holdfast.api.features.operations.operations import PodResult
 from holdfast.api.rpc.v1.sessions_pb2 import OperationReply
+
+if TYPE_CHECKING:
+    from pathlib import Path
 
 FOLDER = "operations"
 RECORDS_MAX = 4096
@@ -42,31 +46,21 @@ def record_start(pod_directory: Path, uid: str, keep_s: int) -> None:
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     if _remove_expired(folder) >= RECORDS_MAX:
         raise OSError(errno.EDQUOT, f"the pod has had {RECORDS_MAX} recent Operations")
-    # The link publishes the record with its expiry time, and only if there is none.
-    temporary = _write_temporary(folder, uid, b"", keep_s)
-    try:
-        (folder / uid).hardlink_to(temporary)
-    finally:
-        temporary.unlink()
-    for directory in (folder, pod_directory, pod_directory.parent):
-        _sync(directory)
+    _write(folder / uid, b"", keep_s, exclusive=True)
+    atomic_files.sync(pod_directory, pod_directory.parent)
 
 
 def record_result(pod_directory: Path, uid: str, reply: OperationReply, keep_s: int) -> None:
     """Replace the record of a start with the result."""
-    folder = pod_directory / FOLDER
-    _write_temporary(folder, uid, reply.SerializeToString(), keep_s).replace(folder / uid)
-    _sync(folder)
+    _write(pod_directory / FOLDER / uid, reply.SerializeToString(), keep_s, exclusive=False)
 
 
-def _write_temporary(folder: Path, uid: str, data: bytes, keep_s: int) -> Path:
-    path, expires_at = folder / f".{uid}", time.time() + keep_s
-    with path.open("wb") as file:
+def _write(path: Path, data: bytes, keep_s: int, *, exclusive: bool) -> None:
+    expires_ns = time.time_ns() + keep_s * 10**9
+    with atomic_files.replacing(
+        path, Durability.NEW, ORDINARY_MODE, modified_ns=expires_ns, exclusive=exclusive
+    ) as file:
         file.write(data)
-        file.flush()
-        os.utime(file.fileno(), (expires_at, expires_at))
-        os.fsync(file.fileno())
-    return path
 
 
 def _remove_expired(folder: Path) -> int:
@@ -79,11 +73,3 @@ def _remove_expired(folder: Path) -> int:
             else:
                 kept += 1
     return kept
-
-
-def _sync(directory: Path) -> None:
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

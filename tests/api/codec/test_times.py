@@ -70,3 +70,18 @@ def test_duration_is_a_special_form() -> None:
 def test_invalid_times_are_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="time"):
         times.parse_time(text)
+
+
+@pytest.mark.parametrize(
+    ("text", "seconds"), [("2d", 172800), ("1w1d", 691200), ("200 ms", 0.2), ("-1d12h", -129600)]
+)
+def test_flags_and_fields_accept_more_than_go(text: str, seconds: float) -> None:
+    assert times.parse_field_duration_s(text) == times.parse_flag_duration_s(text) == seconds
+    with pytest.raises(ValueError, match="is not a duration"):
+        times.parse_duration(text)
+
+
+def test_only_a_flag_may_omit_the_unit() -> None:
+    assert times.parse_flag_duration_s("1.5") == 1.5
+    with pytest.raises(ValueError, match="is not a duration"):
+        times.parse_field_duration_s("1.5")

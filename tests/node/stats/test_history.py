@@ -85,7 +85,7 @@ async def test_a_damaged_file_is_ignored(machine, tmp_path):
 async def test_a_failed_save_leaves_no_partial_file(tmp_path):
     (tmp_path / files.FILE_NAME).mkdir()
     await files.HistoryFile(tmp_path, NodeHistory()).save()
-    assert not (tmp_path / files.FILE_NAME).with_suffix(".tmp").exists()
+    assert not list(tmp_path.glob(".*"))
 
 
 async def test_a_period_that_begins_after_the_last_sample_has_the_present_usage(machine):

@@ -322,7 +322,7 @@ async def test_opting_out_leaves_nothing_behind(resource: str) -> None:
         (DEPLOYMENTS, {rollouts.CANARY_STEPS: "5%"}, {}, "or steps such as"),
         (DEPLOYMENTS, {rollouts.CANARY_STEPS: "150%:1m"}, {}, "between 1% and 100%"),
         (DEPLOYMENTS, {rollouts.CANARY_STEPS: "9%:1m,5%:1m"}, {}, "must not be smaller"),
-        (DEPLOYMENTS, {rollouts.CANARY_STEPS: "5%:1d"}, {}, "is not a duration"),
+        (DEPLOYMENTS, {rollouts.CANARY_STEPS: "5%:1y"}, {}, "is not a duration"),
         (DEPLOYMENTS, AUTO | {rollouts.ROLLBACK_WINDOW: "-1s"}, {}, "at least 0s"),
         (DEPLOYMENTS, CANARY | {rollouts.AUTO_ROLLBACK: "false"}, {}, "implies it"),
         (DEPLOYMENTS, {rollouts.ACTION: "abort"}, {}, "needs the annotation"),

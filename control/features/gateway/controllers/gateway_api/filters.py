@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from holdfast.api import names
+from holdfast.api import names, times
 from holdfast.api.rpc.v1.gateways_pb2 import (
     CorsPolicy,
     HeaderChanges,
@@ -38,8 +38,6 @@ _FRAMING_HEADERS = frozenset({"content-length", "transfer-encoding"})
 """Changing these would make a backend or client disagree with the gateway where a message ends."""
 _REDIRECT_STATUSES = (301, 302, 303, 307, 308)
 _DURATION = re.compile(r"([0-9]{1,5}(h|ms|m|s)){1,4}")
-_DURATION_PART = re.compile(r"([0-9]+)(h|ms|m|s)")
-_UNITS_MS = {"h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1}
 _INT32_MAX = 2**31 - 1
 _CORS_FIELDS = frozenset(
     {"allowOrigins", "allowMethods", "allowHeaders", "exposeHeaders", "allowCredentials", "maxAge"}
@@ -72,8 +70,7 @@ def timeout_ms(timeouts: Tree, path: str) -> int:
     for name, text in timeouts.items():
         if not _DURATION.fullmatch(text):
             raise SpecError(f'The field {path}.{name} must be a duration such as "1m30s"')
-        parts = _DURATION_PART.findall(text)
-        durations_ms.append(sum(int(count) * _UNITS_MS[unit] for count, unit in parts))
+        durations_ms.append(times.duration_value_ns(text) // 10**6)
     if not durations_ms:
         return 0
     return min(min(filter(None, durations_ms), default=-1), _INT32_MAX)
