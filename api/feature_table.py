@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from importlib import import_module
 from pathlib import Path
+from types import ModuleType
 from typing import Literal, TypeVar
 
 FEATURES = (
@@ -35,20 +36,26 @@ FEATURES = (
 )
 """The features, in the order in which they register."""
 
+_Program = Literal["api", "cli", "control", "netproxy", "node"]
 _Registry = TypeVar("_Registry")
 
 
-def register_features(
-    program: Literal["api", "cli", "control", "netproxy", "node"], part: str, registry: _Registry
-) -> _Registry:
+def register_features(program: _Program, part: str, registry: _Registry) -> _Registry:
     """Let each feature that has this part add itself to the registry, and return the registry.
 
     Do not call it while a module is being imported, because the features may import that module.
     """
-    package = import_module(f"holdfast.{program}.features")
+    for module in import_part(program, part):
+        module.register(registry)
+    return registry
+
+
+def import_part(program: _Program, part: str) -> list[ModuleType]:
+    """Import this part of each feature that has it, without registering anything."""
+    package, modules = import_module(f"holdfast.{program}.features"), []
     for name in FEATURES:
         # Asking the import system would import every feature's package in each CLI command.
         path = Path(package.__path__[0], name, part)
         if path.with_suffix(".py").exists() or (path / "__init__.py").exists():
-            import_module(f"{package.__name__}.{name}.{part}").register(registry)
-    return registry
+            modules.append(import_module(f"{package.__name__}.{name}.{part}"))
+    return modules

@@ -25,8 +25,9 @@ import structlog
 
 from holdfast.api import heap, ready
 from holdfast.api.client.readyz import ReadinessCheck
+from holdfast.api.feature_table import import_part, register_features
 from holdfast.api.gc_scheduler import GcScheduler
-from holdfast.control import metrics
+from holdfast.control import controllers, metrics
 from holdfast.control.access import Authenticator
 from holdfast.control.access.ca import open_ca
 from holdfast.control.access.join_tokens import JoinTokens
@@ -46,36 +47,27 @@ from holdfast.control.cache import Cache
 from holdfast.control.cache.hub import WatchHub
 from holdfast.control.cluster import admin_kubeconfig, backends, joiner
 from holdfast.control.cluster.api_endpoints import CHECK_TIMEOUT_S, ApiEndpointsReconciler
-from holdfast.control.cluster.core import ControlCore
 from holdfast.control.cluster.isolation import IsolationMonitor
 from holdfast.control.cluster.joiner import JoinResult
-from holdfast.control.cluster.leader import LeaderComponents, LeaderDependencies
+from holdfast.control.cluster.leader import TermComponents
 from holdfast.control.cluster.leaderelection import LeaderElector
+from holdfast.control.cluster.manager import ControlManager, RpcGuards
 from holdfast.control.cluster.marker import StoreMarker
 from holdfast.control.cluster.member_list import MemberList
-from holdfast.control.cluster.observability import Observability
 from holdfast.control.config import ControlConfig
 from holdfast.control.controllers.tainteviction import DefaultTolerations
 from holdfast.control.dashboard.setup import DashboardSetup
 from holdfast.control.event_budget import EventBudget
-from holdfast.control.features.backups.relay.agents import RelayingAgents
-from holdfast.control.features.federation.local_cluster import LocalCluster
-from holdfast.control.features.federation.membership import Membership
-from holdfast.control.features.federation.service import FederationService
-from holdfast.control.features.gateway.distributor import RoutingDistributor
-from holdfast.control.features.gateway.traffic.monitor import TrafficMonitor
-from holdfast.control.features.networkpolicy.distributor import PolicyDistributor
-from holdfast.control.features.operations.agents import OperationAgents
 from holdfast.control.loop_lag import LoopLag
 from holdfast.control.manager import Component, ComponentManager, Hook
-from holdfast.control.monitoring.collector import MetricSources, create_collector
+from holdfast.control.monitoring.collector import CollectorSources, build_collector
 from holdfast.control.monitoring.raft_metrics import RaftMetrics
 from holdfast.control.monitoring.state.endpoint import StateEndpoint
-from holdfast.control.planning.planner import Planner, SimulationDependencies
+from holdfast.control.planning.planner import Planner, PlannerHooks, SimulationDependencies
 from holdfast.control.planning.readiness.waiter import ReadinessWaiter
 from holdfast.control.readiness import ReadinessGate
 from holdfast.control.recorder import EventRecorder
-from holdfast.control.registry import DerivedRandomness, IdGenerator, Registry
+from holdfast.control.registry import DerivedRandomness, IdGenerator, Registry, strategies
 from holdfast.control.rest.aggregated.proxy import AggregatorProxy
 from holdfast.control.rest.handler import ApiServerHandler, HandlerDependencies
 from holdfast.control.rest.leader_client import LeaderClient
@@ -134,6 +126,13 @@ async def run(config: ControlConfig) -> None:
         await node.wait_for_failure()
 
 
+def import_extensions() -> None:
+    """Import the strategies, the controllers and the features' components."""
+    strategies.has_addresses("pods")
+    controllers.registrations()
+    import_part("control", "setup")
+
+
 class ControlNode:
     """Builds the components of one control node.
 
@@ -149,8 +148,10 @@ class ControlNode:
         shutdown: contextlib.AsyncExitStack,
         joined: JoinResult | StoreMarker | None = None,
     ) -> None:
+        # Imports stall the event loop, which a running member of a cluster cannot afford.
+        import_extensions()
         self.config = config
-        self._manager = ComponentManager(shutdown)
+        self._components = ComponentManager(shutdown)
         self._rng = random.SystemRandom()
         # Generated names are seeded by the request ID, so that a retry gets the same names.
         self._ids = IdGenerator(random.Random(), DerivedRandomness)  # noqa: S311
@@ -164,7 +165,6 @@ class ControlNode:
         self._encryption = DataKeyManager(self.engine, secrets.token_bytes)
         self.cache = Cache(self.engine)
         self._store.scale_timeouts(self.cache)
-        self._records = Observability(config, self.cache, time.time, random.Random())  # noqa: S311
         self._revocations = Revocations(self.engine, self.cache)
         self._access_monitor = AccessMonitor(self.cache)
         self._accounts = ServiceAccountTokens(self.engine, self.cache, time.time, self._rng)
@@ -202,13 +202,14 @@ class ControlNode:
         cyclic garbage collection.
         """
         gc_scheduler = GcScheduler()
-        await self._manager.add(*self._storage_components())
-        core = self._build_core()
-        leader = await self._build_leader(core)
-        await self._manager.add(*self._records.attach(core.registry, core.sessions))
-        await self._manager.add(*leader.components(), *self._core_components(core))
-        await self._manager.add(
-            *self._serving_components(core, leader),
+        await self._components.add(*self._storage_components())
+        manager = register_features("control", "setup", self._build_manager())
+        leader = await self._build_leader(manager)
+        await self._components.add(
+            *manager.hooks.components, *leader.components(), *self._core_components(manager)
+        )
+        await self._components.add(
+            *self._serving_components(manager, leader),
             Component(
                 "memory-collector",
                 start=gc_scheduler.finish_startup,
@@ -218,7 +219,7 @@ class ControlNode:
 
     async def wait_for_failure(self) -> None:
         """Wait until a component fails, and raise its error."""
-        await self._manager.wait_for_failure()
+        await self._components.wait_for_failure()
 
     def _storage_components(self) -> list[Component]:
         store = self._store
@@ -233,39 +234,43 @@ class ControlNode:
             Component("peer-server", start=lambda: store.listen(self._certificate)),
         ]
 
-    def _core_components(self, core: ControlCore) -> list[Component]:
-        elector = LeaderElector(self._manager.lead)
+    def _core_components(self, manager: ControlManager) -> list[Component]:
+        elector = LeaderElector(self._components.lead)
 
         def watch_leadership() -> None:
             self._group.watch(elector.on_leadership_change)
             elector.on_leadership_change(self._group.view)
 
         async def wait_for_leadership_if_sole_voter() -> None:
-            if core.leadership.alone:  # a sole voter must be the leader before it serves requests
-                await self._manager.wait_until_leading()
+            if (
+                manager.leadership.alone
+            ):  # a sole voter must be the leader before it serves requests
+                await self._components.wait_until_leading()
 
         return [
             Component("leader-client", stop=self._leader_client.close),
-            Component("webhook-client", stop=core.webhooks.close),
-            Component("aggregated-discovery", run=lambda _: core.catalog.run()),
+            Component("webhook-client", stop=manager.webhooks.close),
+            Component("aggregated-discovery", run=lambda _: manager.catalog.run()),
             Component("leader-election", start=watch_leadership, run=lambda _: elector.run()),
             Component("first-term", start=wait_for_leadership_if_sole_voter),
         ]
 
-    def _serving_components(self, core: ControlCore, leader: LeaderComponents) -> list[Component]:
+    def _serving_components(
+        self, manager: ControlManager, leader: TermComponents
+    ) -> list[Component]:
         hub = WatchHub(self.cache)  # after loading, so that its history holds only later changes
-        isolation = IsolationMonitor(hub.end_watches, lambda: core.leadership.alone)
+        isolation = IsolationMonitor(hub.end_watches, lambda: manager.leadership.alone)
         readiness = ReadinessGate(self.engine, self._authenticator.authenticate)
-        core.member_list.subscribe(
-            lambda _: _on_removed(hub, readiness) if core.member_list.removed else None
+        manager.member_list.subscribe(
+            lambda _: _on_removed(hub, readiness) if manager.member_list.removed else None
         )
         verbs = ApiVerbs(
             self.engine,
             self.cache,
             hub,
-            core.registry,
-            core.event_budget,
-            core.leadership.require,
+            manager.registry,
+            manager.event_budget,
+            manager.leadership.require,
             TokenIssuers(self._accounts, self._oidc),
         )
 
@@ -281,22 +286,22 @@ class ControlNode:
             Component("audit-log", stop=self._stop_audit_log),
             Component(
                 "grpc-server",
-                start=partial(self._serve_grpc, core, verbs, readiness),
+                start=partial(self._serve_grpc, manager, verbs, readiness),
                 stop=self._stop_grpc,  # in case a later server fails to start
             ),
             Component(
-                "rest-server", start=partial(self._serve_rest, core, verbs, readiness, leader)
+                "rest-server", start=partial(self._serve_rest, manager, verbs, readiness, leader)
             ),
-            Component("metrics-server", start=partial(self._serve_metrics, core, verbs, leader)),
+            Component("metrics-server", start=partial(self._serve_metrics, manager, verbs, leader)),
             # The gRPC server stops early, so that no call reaches a component that has stopped.
             Component("grpc-shutdown", stop=self._stop_grpc),
             Component("leadership-transfer", stop=self._store.transfer_leadership),
-            Component("change-history-flush", stop=self._records.changes.stop),
-            Component("kubeconfig", start=partial(self._maintain_kubeconfig, core.member_list)),
+            *(Component("before-handover", stop=hook) for hook in manager.hooks.before_handover),
+            Component("kubeconfig", start=partial(self._maintain_kubeconfig, manager.member_list)),
         ]
 
-    def _build_core(self) -> ControlCore:
-        config, cache, group = self.config, self.cache, self._group
+    def _build_manager(self) -> ControlManager:
+        config, cache, group, ca = self.config, self.cache, self._group, self._ca
         leadership = LeaderGate(lambda: group.view, group.member, group.members)
         # The registry calls webhooks through node sessions, and sessions write through the
         # registry, so `streams` is looked up at each call.
@@ -320,49 +325,46 @@ class ControlNode:
         simulation = SimulationDependencies(
             time.time, numpy.random.default_rng, self._ids, config.ranges
         )
-        routing = RoutingDistributor(
-            cache, registry, time.time, sessions.gateway_applied, leadership.not_leader_error
-        )
-        local = LocalCluster(
-            cache, registry, self._ca, self._cluster_id, member_list.addresses, time.time
-        )
-        federation = Membership(local, self._join_tokens, self._rng)
-        member_list.subscribe(federation.on_addresses_changed)
-        traffic = TrafficMonitor(
-            cache,
-            routing,
-            time.time,
-            leadership.not_leader_error,
-            self._records.usage.requests if self._records.usage else None,
-            self._records.spans,
-        )
-        return ControlCore(
-            federation=federation,
+        event_budget = EventBudget(lambda: cache.changes, time.monotonic)
+        extensions = ExtensionServerClient(cache, dial, FrontProxy(ca), self._rng)
+        return ControlManager(
+            config=config,
+            clock=time.time,
+            rng=random.Random(),  # noqa: S311
+            secure_rng=self._rng,
+            random_bytes=secrets.token_bytes,
+            new_rng=numpy.random.default_rng,
+            engine=self.engine,
+            encryption=self._encryption,
+            cache=cache,
             registry=registry,
-            leadership=leadership,
-            sessions=sessions,
-            policies=PolicyDistributor(
-                cache, registry, sessions, time.time, leadership.not_leader_error
-            ),
-            routing=routing,
-            traffic=traffic,
-            event_budget=EventBudget(lambda: cache.changes, time.monotonic),
-            member_list=member_list,
-            streams=streams,
             webhooks=webhooks,
-            catalog=DiscoveryCatalog(
-                cache, ExtensionServerClient(cache, dial, FrontProxy(self._ca), self._rng)
-            ),
-            planner=Planner(cache, simulation, self._tolerations, routing, traffic),
+            event_budget=event_budget,
+            new_recorder=lambda: EventRecorder(event_budget, registry, time.time, self._ids),
+            group=group,
+            member_list=member_list,
+            leadership=leadership,
+            ca=ca,
+            join_tokens=self._join_tokens,
+            account_tokens=self._accounts,
+            admin_endpoint=lambda: ca.admin(members.addresses(group.members()), self._cluster_id()),
+            auditor=self._auditor,
+            sessions=sessions,
+            streams=streams,
+            drivers=SessionCsiCaller(streams),
+            volume_agents=VolumeTaskCaller(streams),
+            catalog=DiscoveryCatalog(cache, extensions),
+            planner=Planner(cache, simulation, self._tolerations, hooks=PlannerHooks()),
+            tolerations=self._tolerations,
         )
 
-    async def _build_leader(self, core: ControlCore) -> LeaderComponents:
+    async def _build_leader(self, manager: ControlManager) -> TermComponents:
         config = self.config
         check = ReadinessCheck(self._ca.pem, CHECK_TIMEOUT_S)
         api_endpoints = ApiEndpointsReconciler(
-            self.cache, core.registry, config.rest_port, check.is_ready
+            self.cache, manager.registry, config.rest_port, check.is_ready
         )
-        core.member_list.subscribe(api_endpoints.set_addresses)
+        manager.member_list.subscribe(api_endpoints.set_addresses)
         floating = None
         if config.floating_address:
             # Imported here: the netlink library is slow to load, and most clusters do not need it.
@@ -371,43 +373,7 @@ class ControlNode:
             floating = await asyncio.to_thread(
                 FloatingAddress, config.floating_address, config.listen
             )
-        dependencies = LeaderDependencies(
-            cache=self.cache,
-            registry=core.registry,
-            sessions=core.sessions,
-            policies=core.policies,
-            routing=core.routing,
-            traffic=core.traffic,
-            member_list=core.member_list,
-            drivers=SessionCsiCaller(core.streams),
-            operation_agents=OperationAgents(core.streams, self._auditor),
-            volume_agents=RelayingAgents(
-                VolumeTaskCaller(core.streams),
-                self.cache,
-                config.restic_dir,
-                time.time,
-                secrets.token_bytes,
-            ),
-            federation=core.federation,
-            streams=core.streams,
-            planner=core.planner,
-            ca=self._ca,
-            admin_endpoint=lambda: self._ca.admin(
-                members.addresses(self._group.members()), self._cluster_id()
-            ),
-            account_tokens=self._accounts,
-            api_endpoints=api_endpoints,
-            floating_address=floating,
-            catalog=core.catalog,
-            encryption=self._encryption,
-            tolerations=self._tolerations,
-            clock=time.time,
-            new_recorder=lambda: EventRecorder(
-                core.event_budget, core.registry, time.time, self._ids
-            ),
-            new_rng=numpy.random.default_rng,
-        )
-        return LeaderComponents(config, dependencies)
+        return TermComponents(manager, api_endpoints, floating)
 
     def _cluster_id(self) -> str:
         return self.engine.status().cluster_id
@@ -427,47 +393,29 @@ class ControlNode:
         return await self._authenticator.authenticate(credentials_from_context(context))
 
     async def _serve_grpc(
-        self, core: ControlCore, verbs: ApiVerbs, readiness: ReadinessGate
+        self, manager: ControlManager, verbs: ApiVerbs, readiness: ReadinessGate
     ) -> None:
         config, certificate, ca = self.config, self._certificate, self._ca
-        kubelets = KubeletCertificates(ca, self.cache, core.sessions.get, config.rest)
-        dependencies = services.ServiceDependencies(
-            engine=self.engine,
-            cache=self.cache,
-            verbs=verbs,
-            registry=core.registry,
-            sessions=core.sessions,
-            policies=core.policies,
-            routing=core.routing,
-            traffic=core.traffic,
-            streams=core.streams,
-            usage_ledger=self._records.usage,
-            ca=ca,
-            tokens=self._join_tokens,
+        kubelets = KubeletCertificates(ca, self.cache, manager.sessions.get, config.rest)
+        authenticate = context_authenticator(readiness.authenticate)
+        handlers = services.create_handlers(
+            manager,
+            RpcGuards(authenticate, manager.leadership.require, verbs.flow_control),
+            verbs,
             revocations=self._revocations,
-            authenticate=context_authenticator(readiness.authenticate),
             kubelet_access=KubeletAccess(kubelets, readiness.authenticate, self._auditor),
-            planner=core.planner,
-            group=self._group,
-            federation=FederationService(core.federation, self.engine, lambda: self._group.view),
-            restic_dir=config.restic_dir,
-            require=core.leadership.require,
-            encryption=self._encryption,
-            peers=self._store.replicates,
             dashboard=self._dashboard.access(self._authenticator),
-            changes=self._records.changes,
-            tracer=self._records.tracer,
-            waiter=ReadinessWaiter(verbs, time.time, core.sessions.proxies_revision, core.routing),
+            waiter=_new_waiter(manager, verbs),
+            peers=self._store.replicates,
         )
+        names = services.service_names(handlers)
         # Each listener has its own TLS context, which gets the newest certificate per handshake.
         listeners = [GrpcListener(a, certificate.mutual_tls()) for a in config.endpoints]
         listeners += [GrpcListener(a, certificate.server_tls()) for a in config.token_endpoints]
-        handlers = with_auditing(
-            services.build_handlers(dependencies, time.time, self._rng), self._auditor
-        )
+        handlers = with_auditing(handlers, self._auditor)
         handlers = with_metrics(handlers, verbs, time.monotonic)
         handlers = with_access_monitor(handlers, self._access_monitor)
-        self._grpc = await serve(listeners, handlers, services.NAMES)
+        self._grpc = await serve(listeners, handlers, names)
 
     async def _stop_grpc(self) -> None:
         server, self._grpc = self._grpc, None
@@ -483,35 +431,39 @@ class ControlNode:
             await asyncio.to_thread(self._audit[1].stop)
 
     async def _serve_rest(
-        self, core: ControlCore, verbs: ApiVerbs, readiness: ReadinessGate, leader: LeaderComponents
+        self,
+        manager: ControlManager,
+        verbs: ApiVerbs,
+        readiness: ReadinessGate,
+        leader: TermComponents,
     ) -> Hook | None:
         """Start the REST server, and return the function that stops it.
 
         If the default port is taken, the control node runs without REST. A port that was set
         explicitly must be free.
         """
-        config, cache, require = self.config, self.cache, core.leadership.require
+        config, cache, require = self.config, self.cache, manager.leadership.require
         if not config.rest:
             return None
         state = StateEndpoint(cache, lambda: self._group.view.leads)
         dependencies = HandlerDependencies(
             verbs=verbs,
             pods=PodStreams(
-                cache, core.streams, require, verbs.flow_control, core.registry.admission
+                cache, manager.streams, require, verbs.flow_control, manager.registry.admission
             ),
             proxy_targets=ProxyTargets(cache, self._rng),
-            usage=UsageHandler(cache, core.sessions, require),
+            usage=UsageHandler(cache, manager.sessions, require),
             leader=self._leader_client,
             authenticate=readiness.authenticate,
             ready=readiness.check,
-            waiter=ReadinessWaiter(verbs, time.time, core.sessions.proxies_revision, core.routing),
+            waiter=_new_waiter(manager, verbs),
             clock=time.time,
-            aggregated=AggregatorProxy(cache, core.catalog, verbs.flow_control),
+            aggregated=AggregatorProxy(cache, manager.catalog, verbs.flow_control),
             alone=self._store.alone,
             dashboard=self._dashboard.handler(
                 verbs, self._leader_client, readiness, self._auditor, self._group.member
             ),
-            metrics=partial(metrics.render, self._collector(core, verbs, leader)),
+            metrics=partial(metrics.render, self._collector(manager, verbs, leader)),
             state_metrics=state.respond if config.state_metrics else None,
         )
         meter = RestRequestMeter(verbs.request_stats, verbs.find_custom_kind, time.monotonic)
@@ -522,7 +474,7 @@ class ControlNode:
             from holdfast.control.workers.setup import WorkerSetup
 
             setup = WorkerSetup(config, self._ca, self._store, self._authenticator, self._audit)
-            self._workers = setup.create_pool(server, core, verbs, readiness)
+            self._workers = setup.create_pool(server, manager, verbs, readiness)
         listener = self._workers or server
         try:
             addresses = [(host, config.rest) for host in config.listen]
@@ -536,42 +488,39 @@ class ControlNode:
         return listener.stop
 
     def _serve_metrics(
-        self, core: ControlCore, verbs: ApiVerbs, leader: LeaderComponents
+        self, manager: ControlManager, verbs: ApiVerbs, leader: TermComponents
     ) -> Hook | None:
         """Start the metrics server if it has a port, and return the function that stops it."""
         if not self.config.metrics_port:
             return None
-        return metrics.serve(self.config.metrics_port, self._collector(core, verbs, leader))
+        return metrics.serve(self.config.metrics_port, self._collector(manager, verbs, leader))
 
     def _collector(
-        self, core: ControlCore, verbs: ApiVerbs, leader: LeaderComponents
+        self, manager: ControlManager, verbs: ApiVerbs, leader: TermComponents
     ) -> metrics.ControlCollector:
         raft = self._store.engine
-        sources = MetricSources(
-            engine=self.engine,
+        sources = CollectorSources(
+            manager=manager,
             lag=self._lag,
             verbs=verbs,
-            sessions=core.sessions,
-            routing=core.routing,
-            traffic=core.traffic,
-            event_budget=core.event_budget,
             leader=leader,
             audit_log=self._audit[1] if self._audit else None,
             raft=RaftMetrics(raft) if isinstance(raft, RaftEngine) else None,
-            member_list=core.member_list,
-            spans=self._records.spans,
             authenticator=self._authenticator,
-            ca=self._ca,
-            data_dir=self.config.data_dir,
-            clock=time.time,
             api_workers=lambda: self._workers.metric_families() if self._workers else (),
         )
-        return create_collector(sources)
+        return build_collector(sources)
 
     def _maintain_kubeconfig(self, member_list: MemberList) -> None:
         member_list.subscribe(
             partial(admin_kubeconfig.write, self.config, self._ca, self._cluster_id())
         )
+
+
+def _new_waiter(manager: ControlManager, verbs: ApiVerbs) -> ReadinessWaiter:
+    return ReadinessWaiter(
+        verbs, time.time, manager.sessions.proxies_revision, manager.hooks.routing
+    )
 
 
 def _on_removed(hub: WatchHub, readiness: ReadinessGate) -> None:

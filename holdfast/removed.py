@@ -122,13 +122,15 @@ def validate_user_ids(context: Any, path: str, found: FieldErrors) -> None:
 
 def gateway_definitions() -> list[Any]:
     """Return the shipped CustomResourceDefinitions of Gateway API."""
+    from holdfast.control.features.gateway.setup import GATEWAY_API
     from holdfast.control.registry import shipped_crds
 
-    return shipped_crds.shipped_definitions(shipped_crds.GATEWAY_API)
+    return shipped_crds.shipped_definitions(GATEWAY_API)
 
 
 async def install_gateway_crds(registry: Any, cache: Any) -> None:
     """Install the CustomResourceDefinitions of Gateway API if that is still to be done."""
+    from holdfast.control.features.gateway.setup import GATEWAY_API
     from holdfast.control.registry import shipped_crds
 
-    await shipped_crds.install_crds(registry, cache, shipped_crds.GATEWAY_API)
+    await shipped_crds.install_crds(registry, cache, GATEWAY_API)

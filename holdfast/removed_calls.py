@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
 _Current = Callable[..., Any]
 _LATER_COMPONENTS = ("policies", "routing", "traffic", "kubelet_access", "federation")
-_LATER_SERVICES = (".Policies", ".Gateways", ".GatewayTraffic", ".Routes", ".KubeletRelay")
 _NO_CRDS = SimpleNamespace(get=lambda *_: None, list=lambda *_: (), by_index=lambda *_: ())
 """Release 0.1.0 had only built-in kinds."""
 
@@ -71,16 +70,26 @@ def service_dependencies(
     )
 
 
-def build_handlers(current: _Current, parts: Any, clock: Callable[[], float], rng: Any) -> Any:
-    """Return the handlers of the services that need only the components of release 0.2.0."""
-    if any(getattr(parts, name) is not None for name in _LATER_COMPONENTS):
-        return NotImplemented
-    from holdfast.control.sessions.session import never_wait
+def planner(
+    current: _Current,
+    self: Any,
+    cache: Any,
+    dependencies: Any = None,
+    tolerations: Any = None,
+    routing: Any = None,
+    traffic: Any = None,
+    *,
+    means: Any = None,
+) -> None:
+    """Initialize a planner that explains connections and URLs without a control node."""
+    from holdfast.control.controllers.tainteviction import DEFAULTS
+    from holdfast.control.features.gateway import setup as gateway
+    from holdfast.control.features.networkpolicy import setup as networkpolicy
 
-    policies = SimpleNamespace(check=never_wait)
-    federation = SimpleNamespace(handler=lambda *_: None)
-    built = current(replace(parts, policies=policies, federation=federation), clock, rng)
-    return [item for item in built if item and not item.service_name().endswith(_LATER_SERVICES)]
+    dependencies = dependencies or means
+    current(self, cache, dependencies, tolerations or DEFAULTS)
+    networkpolicy.extend_planner(self, dependencies.ranges.dns_ip)
+    gateway.extend_planner(self, routing, traffic)
 
 
 class _ExplicitRecords:

@@ -5,7 +5,7 @@ Control nodes install them. The command line uses them for users who may not lis
 
 from __future__ import annotations
 
-from importlib import resources
+from pathlib import Path
 from typing import Any
 
 import orjson
@@ -16,12 +16,16 @@ from holdfast.api.crd.definitions import CRD_RESOURCE
 DIRECTORIES = ("gateway_api", "mcs_api", "volume_snapshots")
 
 
-def read(directory: str) -> list[Any]:
-    """Return the definitions in one of `DIRECTORIES`."""
-    files = (resources.files("holdfast.api.crd") / directory).iterdir()
+def read(directory: str | Path) -> list[Any]:
+    """Return the definitions in the JSON and YAML files of a directory.
+
+    `directory` is one of `DIRECTORIES`, or an absolute path.
+    """
+    trees = []
+    for file in sorted((Path(__file__).parent / directory).iterdir()):
+        if file.suffix == ".json":
+            trees.append(orjson.loads(file.read_bytes()))
+        elif file.suffix == ".yaml":
+            trees += [document.tree for document in codec.load_yaml(file.read_bytes())]
     message = kinds.by_resource(CRD_RESOURCE).message
-    return [
-        codec.from_json(message, orjson.loads(file.read_bytes()))[0]
-        for file in sorted(files, key=lambda file: file.name)
-        if file.name.endswith(".json")
-    ]
+    return [codec.from_json(message, tree)[0] for tree in trees]

@@ -5,5 +5,5 @@ a new control node, `peers` carries Raft messages, and `member_list` tracks name
 `leaderelection` starts and stops the components that `leader` lists, and `isolation` closes watches
 while there is no leader. `api_endpoints`, `floating_address` and `format_upgrade` are leader
 components, and `marker` records which store a data directory uses. `control.main` wires them
-together.
+together, and features extend them through `manager`.
 """

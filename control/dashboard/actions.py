@@ -1,4 +1,4 @@
-"""Run the code of `rollout`, `drain` and `backup list` for the page, as the user."""
+"""Run the code of `rollout`, `drain` and the features' actions for the page, as the user."""
 
 from __future__ import annotations
 
@@ -8,22 +8,22 @@ from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.api import drain
-from holdfast.api.client import Client
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
 from holdfast.api.rollout import history
 from holdfast.api.rollout.status import CHANGE_CAUSE
 from holdfast.control.cache.served_kinds import by_resource
+from holdfast.control.dashboard.extensions import extensions
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.viewer import DashboardViewer, Send
-from holdfast.control.features.backups.dashboard import list_backups
 
 
 async def run_action(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
     """Run the action that `verb` names, and send its progress. Raises ApiError."""
-    action = _ACTIONS.get(fields.text("verb"))
+    actions = {**_ACTIONS, **extensions().actions}
+    action = actions.get(fields.text("verb"))
     if action is None:
-        raise ApiError(Reason.BAD_REQUEST, f"verb must be one of {', '.join(_ACTIONS)}")
+        raise ApiError(Reason.BAD_REQUEST, f"verb must be one of {', '.join(actions)}")
     await action(viewer, fields, send)
 
 
@@ -94,8 +94,8 @@ async def _drain(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
     if fields.flag("dryRun"):
         for pod in pods:
             await send({"line": f"would evict pod {pod.metadata.namespace}/{pod.metadata.name}"})
-        if claims := await _stranded_claims(client, name, pods):
-            await send({"claims": claims})
+        for preview in extensions().drain_previews:
+            await preview(client, name, pods, send)
         return
     if await drain.set_unschedulable(client, node, True):
         await send({"line": f"node/{name} cordoned"})
@@ -110,17 +110,6 @@ async def _drain(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
     finally:
         eviction.cancel()
     await send({"line": f"node/{name} drained"})
-
-
-async def _stranded_claims(client: Client, node: str, pods: list[Any]) -> list[str]:
-    """Return the claims of these pods whose data stays on the node, as NAMESPACE/NAME."""
-    from holdfast.api.features.volumes import volume_moves
-
-    try:
-        claims = await volume_moves.claims_to_move(client, node, pods, include_unused=False)
-    except ApiError:  # A drain needs no permission to list volumes.
-        return []
-    return ["/".join(claim) for claim in claims]
 
 
 class _DrainProgress:
@@ -140,10 +129,4 @@ class _DrainProgress:
             self.lines.put_nowait(f"pods that are not deleted yet: {remaining}")
 
 
-_ACTIONS = {
-    "restart": _restart,
-    "undo": _undo,
-    "revisions": _revisions,
-    "drain": _drain,
-    "backups": list_backups,
-}
+_ACTIONS = {"restart": _restart, "undo": _undo, "revisions": _revisions, "drain": _drain}

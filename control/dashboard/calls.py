@@ -11,34 +11,17 @@ from google.protobuf import json_format, message_factory
 
 from holdfast.api.client import Client, decoding
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.rpc.v1 import (
-    changes_pb2,
-    log_search_pb2,
-    overview_pb2,
-    planning_pb2,
-    traces_pb2,
-    usage_history_pb2,
-)
+from holdfast.control.dashboard.extensions import extensions
 from holdfast.control.dashboard.fields import JsonFields, message_tree
 from holdfast.control.dashboard.viewer import DashboardViewer, Send
 from holdfast.control.offload import run_offloaded
 
-_FILES = (changes_pb2, log_search_pb2, overview_pb2, planning_pb2, traces_pb2, usage_history_pb2)
-METHODS: dict[str, Any] = {
-    f"{service.name}/{method.name}": method
-    for file in _FILES
-    for service in file.DESCRIPTOR.services_by_name.values()
-    for method in service.methods
-    if file is not planning_pb2 or method.name in ("Why", "Drain")
-}
-"""The descriptors of the methods that the page may call. None of them writes."""
-
 
 async def call_method(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
     """Call a method and send each of its replies. Raises ApiError."""
-    name = fields.required_text("method")
-    if (method := METHODS.get(name)) is None:
-        raise ApiError(Reason.BAD_REQUEST, f"method must be one of {', '.join(sorted(METHODS))}")
+    name, methods = fields.required_text("method"), extensions().methods
+    if (method := methods.get(name)) is None:
+        raise ApiError(Reason.BAD_REQUEST, f"method must be one of {', '.join(sorted(methods))}")
     request = message_factory.GetMessageClass(method.input_type)()
     try:
         json_format.ParseDict(JsonFields(fields.tree.get("request", {}), "request").tree, request)

@@ -56,10 +56,12 @@ class DashboardSetup:
             return None
 
         def load() -> DashboardHandler:
+            from holdfast.control.dashboard.extensions import extensions
             from holdfast.control.dashboard.oidc import OidcLogins
             from holdfast.control.dashboard.routes import DashboardRoutes
             from holdfast.control.dashboard.sockets import SocketDependencies
 
+            extensions()
             deps = SocketDependencies(
                 verbs.cache, verbs.flow_control, leader, readiness.authenticate, clock, auditor
             )

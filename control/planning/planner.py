@@ -8,9 +8,9 @@ is imported when it is first asked.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
 
 from holdfast.api import imports
 from holdfast.api.errors import ApiError, Reason
@@ -24,9 +24,6 @@ if TYPE_CHECKING:
     from holdfast.api.identity import Identity
     from holdfast.api.rpc.v1 import planning_pb2 as wire
     from holdfast.control.cache import Cache
-    from holdfast.control.features.gateway.distributor import RoutingDistributor
-    from holdfast.control.features.gateway.traffic.monitor import TrafficMonitor
-    from holdfast.control.features.gateway.traffic.series import SeriesTable
     from holdfast.control.planning.why import Readable
     from holdfast.control.registry import AddressRanges, IdGenerator
     from holdfast.control.scheduler.table import NodeTable, PodKey
@@ -43,6 +40,19 @@ class SimulationDependencies:
     ranges: AddressRanges
 
 
+_Explainer = Callable[[DiagnosisContext, Any], Awaitable["wire.ConnectionReply"]]
+
+
+@dataclass
+class PlannerHooks:
+    """What the features of a running control node add to its planner."""
+
+    live_data: list[Callable[[], object]] = field(default_factory=list)
+    """Each returns an object that health rules can get from `DiagnosisContext.find`."""
+    explainers: dict[type, _Explainer] = field(default_factory=dict)
+    """The functions that explain a path through the network, by the class of their request."""
+
+
 class Planner:
     """Answers what-if queries: `holdfast why`, `plan`, `rebalance` and the check before a drain.
 
@@ -56,11 +66,10 @@ class Planner:
         cache: Cache,
         dependencies: SimulationDependencies,
         tolerations: DefaultTolerations = DEFAULTS,
-        routing: RoutingDistributor | None = None,
-        traffic: TrafficMonitor | None = None,
+        *,
+        hooks: PlannerHooks | None = None,
     ) -> None:
-        self._traffic = traffic
-        self._routing = routing
+        self.hooks = hooks or PlannerHooks()
         self._tolerations = tolerations
         self._cache = cache
         self._dependencies = dependencies
@@ -89,38 +98,16 @@ class Planner:
         )
         return await query.answer(resource, namespace, name, self.live_data())
 
-    async def why_connection(
-        self, request: wire.ConnectionRequest, permits: Permits = permit_all
+    async def explain(
+        self, request: wire.ConnectionRequest | wire.UrlRequest, permits: Permits = permit_all
     ) -> wire.ConnectionReply:
-        """Answer `holdfast why connection`.
+        """Answer `holdfast why connection` or `holdfast why URL`.
 
-        Raises ApiError if the source or the destination is invalid, missing or not readable.
+        Raises ApiError if the request is invalid, or names what is missing or not readable.
         """
-        await imports.preload("holdfast.control.features.networkpolicy.connections.explanation")
-        from holdfast.control.features.networkpolicy.connections.explanation import (
-            explain_connection,
-        )
-
         context = DiagnosisContext(self._cache, self._dependencies.clock(), permits)
-        return await explain_connection(context, request, self._dependencies.ranges.dns_ip)
-
-    async def why_url(
-        self, request: wire.UrlRequest, permits: Permits = permit_all
-    ) -> wire.ConnectionReply:
-        """Answer `holdfast why URL`.
-
-        Raises ApiError if the request is invalid, or if the routing table is not complete yet.
-        """
-        await imports.preload("holdfast.control.features.gateway.health.urls")
-        from holdfast.control.features.gateway.health.urls import explain_url
-
-        term = self._routing.term if self._routing else None
-        if term is None or not term.is_synced:
-            raise ApiError(Reason.UNAVAILABLE, "the routing table is just being built: try again")
-        context = DiagnosisContext(self._cache, self._dependencies.clock(), permits)
-        return await explain_url(
-            context, dict(term.items), dict(term.gateways), request, self.request_series()
-        )
+        context.live = self.live_data()
+        return await self.hooks.explainers[type(request)](context, request)
 
     async def moves(self, most: int, readable: Readable) -> wire.MovesReply:
         """Answer `holdfast rebalance` with up to `most` moves. Raises the same error as `why`."""
@@ -138,11 +125,7 @@ class Planner:
 
     def live_data(self) -> Sequence[object]:
         """Return what health rules can get from `DiagnosisContext.find`, to read only."""
-        return [self.request_series()]
-
-    def request_series(self) -> SeriesTable | None:
-        """Return the gateways' measurements, to read only, or None if there are none."""
-        return self._traffic.table if self._traffic else None
+        return [read() for read in self.hooks.live_data]
 
     def node_table(self) -> NodeTable:
         """Return the scheduler's table, to read only. Raises the same error as `why`."""

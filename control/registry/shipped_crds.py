@@ -7,6 +7,7 @@ them, because definitions of two versions should not be mixed.
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import structlog
@@ -14,8 +15,6 @@ import structlog
 from holdfast.api.crd import bundles
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.gateway import gateway
-from holdfast.api.features.volumes import snapshots
 from holdfast.control.registry.bootstrap import IDENTITY
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.store import formats
@@ -33,14 +32,10 @@ class CrdBundle(NamedTuple):
     """The shipped CustomResourceDefinitions of one API group."""
 
     group: str
-    directory: str
-    """The directory in `holdfast.api.crd` that has a JSON file for each definition."""
+    directory: str | Path
+    """Where the definitions' files are: a directory in `holdfast.api.crd`, or an absolute path."""
     format_min: int
     """The data format from which all control nodes can serve the API."""
-
-
-GATEWAY_API = CrdBundle(gateway.GROUP, "gateway_api", 3)
-VOLUME_SNAPSHOTS = CrdBundle(snapshots.GROUP, "volume_snapshots", formats.DATA_PROTECTION)
 
 
 def shipped_definitions(bundle: CrdBundle) -> list[Any]:

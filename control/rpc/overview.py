@@ -196,7 +196,7 @@ class OverviewService:
 
         caller = DiagnosisContext(self._cache, self._clock(), permits)
         return OverviewScope(
-            self._cache, self._tracker, caller, namespace, self._planner.request_series()
+            self._cache, self._tracker, caller, namespace, *self._planner.live_data()
         )
 
     async def _authorize_any(

@@ -98,11 +98,11 @@ class PlanningService:
         self, request: wire.ConnectionRequest, identity: Identity
     ) -> wire.ConnectionReply:
         """Explain whether a connection is allowed. Each object is authorized as it is read."""
-        return await self._planner.why_connection(request, self._permits(identity))
+        return await self._planner.explain(request, self._permits(identity))
 
     async def why_url(self, request: wire.UrlRequest, identity: Identity) -> wire.ConnectionReply:
         """Explain how the gateway would answer a request, as far as the caller may read."""
-        return await self._planner.why_url(request, self._permits(identity))
+        return await self._planner.explain(request, self._permits(identity))
 
     async def plan(self, request: wire.PlanRequest, identity: Identity) -> wire.PlanReply:
         """Simulate the effects of some writes. Each is authorized and validated like a real one."""

@@ -33,7 +33,7 @@ from holdfast.control.audit.auditor import Auditor
 from holdfast.control.cache.hub import WatchHub
 from holdfast.control.cluster.isolation import IsolationMonitor
 from holdfast.control.event_budget import EventBudget
-from holdfast.control.registry import DerivedRandomness, IdGenerator
+from holdfast.control.registry import DerivedRandomness, IdGenerator, strategies
 from holdfast.control.rest.aggregated.proxy import AggregatorProxy
 from holdfast.control.rest.handler import ApiServerHandler, HandlerDependencies
 from holdfast.control.rest.http.connections import ServerConnection
@@ -57,6 +57,7 @@ _RELAYED: Any = None
 
 async def run(stream: socket.socket, sockets: socket.socket, revision_descriptor: int) -> None:
     """Serve until the control process closes the link or asks to stop, or until SIGTERM."""
+    strategies.has_addresses("pods")  # so that no request waits for the imports
     gc_scheduler = GcScheduler()
     link, stopping = WorkerLink(), asyncio.Event()
     replica = ReplicaEngine(link, revision_descriptor)

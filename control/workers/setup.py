@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from holdfast.control.access.ca import CertificateAuthority
     from holdfast.control.audit.auditor import Auditor
     from holdfast.control.audit.log_backend import AuditLogBackend
-    from holdfast.control.cluster.core import ControlCore
     from holdfast.control.cluster.etcd_backend import EtcdBackend
+    from holdfast.control.cluster.manager import ControlManager
     from holdfast.control.cluster.raft_backend import RaftBackend
     from holdfast.control.config import ControlConfig
     from holdfast.control.readiness import ReadinessGate
@@ -38,7 +38,7 @@ class WorkerSetup:
     audit: tuple[Auditor, AuditLogBackend] | None
 
     def create_pool(
-        self, server: RestServer, core: ControlCore, verbs: ApiVerbs, readiness: ReadinessGate
+        self, server: RestServer, core: ControlManager, verbs: ApiVerbs, readiness: ReadinessGate
     ) -> ApiWorkerPool:
         """Return a pool that has not been started."""
         config, ca = self.config, self.ca
@@ -64,7 +64,7 @@ class WorkerSetup:
         return ApiWorkerPool(config.api_workers, config.log_level, server, dependencies)
 
     def _state_reader(
-        self, core: ControlCore, readiness: ReadinessGate
+        self, core: ControlManager, readiness: ReadinessGate
     ) -> Callable[[], ControlNodeState]:
         store, group = self.store, self.store.group
         cluster_id = store.engine.status().cluster_id

@@ -15,13 +15,12 @@ from tests.node.test_fleet import free_port
 
 
 class ControlNodeWithOldLeader(ControlNode):
-    async def _build_leader(self, core):
-        current = await super()._build_leader(core)
-        deps = current._deps
+    async def _build_leader(self, deps):
+        current = await super()._build_leader(deps)
         shared = deps.cache, deps.registry, deps.sessions, deps.member_list
         old = Leader(*shared, deps.clock, deps.new_recorder, deps.new_rng)
         old.authority, old.catalog, old.encryption = deps.ca, deps.catalog, deps.encryption
-        old.gateways, old.planner, old.moves_per_minute = deps.api_endpoints, deps.planner, 1
+        old.gateways, old.planner, old.moves_per_minute = current._api_endpoints, deps.planner, 1
         current.components = lambda: [Component("old", run=old.lead, needs_leadership=True)]
         return current
 

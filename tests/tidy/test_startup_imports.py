@@ -37,6 +37,8 @@ PROGRAMS = {
 def test_program_loads_only_the_libraries_that_it_always_needs(program: str) -> None:
     modules, allowed = PROGRAMS[program]
     imports = ", ".join(f"holdfast.{module}" for module in modules)
+    if program == "control":
+        imports += "; holdfast.control.main.import_extensions()"
     script = f"import sys, {imports}; print(*sys.modules)"
     loaded = set(subprocess.check_output([sys.executable, "-c", script], text=True).split())
     assert loaded & LARGE == allowed

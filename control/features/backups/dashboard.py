@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api.features.backups import backups
 from holdfast.control.dashboard.calls import stream_replies
+from holdfast.control.dashboard.extensions import DashboardExtensions
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.tables import SEARCH_CHARACTERS_MAX
 from holdfast.control.dashboard.viewer import DashboardViewer, Send
@@ -19,6 +20,11 @@ ROWS_MAX = 50
 DETAILS_MAX = 50
 """The most warnings, and the most skipped claims, that are sent for one backup."""
 _LIST = "/holdfast.api.rpc.v1.Backups/List"
+
+
+def register(dashboard: DashboardExtensions) -> None:
+    """Add the list of backups."""
+    dashboard.actions["backups"] = list_backups
 
 
 async def list_backups(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:

@@ -1,12 +1,16 @@
-"""The state metrics of VolumeMoves.
-
-Pure module: no I/O, clock or randomness.
-"""
+"""The state metrics of VolumeMoves and VolumeSnapshots."""
 
 from __future__ import annotations
 
 from holdfast.api.features.volumes import moves
-from holdfast.control.monitoring.state.samples import StateFamily, StateKind, number, one_of
+from holdfast.api.features.volumes.snapshots import SNAPSHOTS, read_snapshot
+from holdfast.control.monitoring.state.samples import (
+    CREATED,
+    StateFamily,
+    StateKind,
+    number,
+    one_of,
+)
 
 VOLUME_MOVES = StateKind(
     moves.RESOURCE,
@@ -23,3 +27,26 @@ VOLUME_MOVES = StateKind(
         ),
     ),
 )
+VOLUME_SNAPSHOTS = StateKind(
+    SNAPSHOTS,
+    "holdfast_volumesnapshot",
+    "volumesnapshot",
+    (
+        CREATED,
+        StateFamily(
+            "ready",
+            "1 if the snapshot is ready to use.",
+            lambda message: (("", int(read_snapshot(message).is_ready)),),
+        ),
+        StateFamily(
+            "failed",
+            "1 if the snapshot's status has an error.",
+            lambda message: (("", int(bool(read_snapshot(message).error))),),
+        ),
+    ),
+)
+
+
+def register(kinds: list[StateKind]) -> None:
+    """Add the kinds to /metrics/state."""
+    kinds += [VOLUME_SNAPSHOTS, VOLUME_MOVES]

@@ -11,9 +11,11 @@ import asyncio
 import zlib
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
+from functools import cache
 from typing import Any
 
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.feature_table import register_features
 from holdfast.control.cache import Cache
 from holdfast.control.monitoring.state import samples
 from holdfast.control.monitoring.state.samples import StateKind
@@ -36,6 +38,14 @@ _SERVED = (
     "# TYPE holdfast_state_metrics_served gauge\n"
     "holdfast_state_metrics_served {:d}\n"
 )
+
+
+@cache
+def own_kinds() -> tuple[StateKind, ...]:
+    """Return the kinds that kube-state-metrics lacks, which are served even if it is installed."""
+    from holdfast.control.monitoring.state.cluster import TLS_SECRETS
+
+    return tuple(register_features("control", "metrics", [TLS_SECRETS]))
 
 
 class StateEndpoint:
@@ -68,11 +78,11 @@ class StateEndpoint:
 
     async def _chunks(self, is_responsible: bool) -> AsyncGenerator[bytes, None]:
         # Imported here, so that a cluster without Prometheus does not load them.
-        from holdfast.control.monitoring.state import cluster, own_kinds, pods, workloads
+        from holdfast.control.monitoring.state import cluster, pods, workloads
 
         slices = Slices()
         is_served = is_responsible and not await self._is_replaced(slices)
-        state_kinds = [*own_kinds.KINDS] if is_responsible else []
+        state_kinds = [*own_kinds()] if is_responsible else []
         if is_served:
             state_kinds += [*cluster.KINDS, *workloads.KINDS, pods.PODS]
         text = _SERVED.format(is_served)

@@ -19,6 +19,7 @@ from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.cli.input import connection_args
 from holdfast.control.controllers import create_controllers
 from holdfast.control.features.networkpolicy.connections import proposals
+from holdfast.control.features.networkpolicy.setup import extend_planner
 from holdfast.control.planning.diagnosis.context import Permits, permit_all
 from holdfast.control.planning.planner import Planner
 from holdfast.control.registry import IdGenerator, Registry
@@ -68,7 +69,9 @@ async def ask(
 ) -> wire.ConnectionReply:
     """Return the reply to `holdfast why connection`. `permits` authorizes the caller's reads."""
     request = connection_args.parse((source, destination), "default")
-    return await Planner(world.cache, dependencies(world)).why_connection(request, permits)
+    planner = Planner(world.cache, dependencies(world))
+    extend_planner(planner, dependencies(world).ranges.dns_ip)
+    return await planner.explain(request, permits)
 
 
 async def test_every_name_of_a_service_resolves_to_its_pods(shop: World) -> None:

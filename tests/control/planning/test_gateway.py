@@ -31,6 +31,7 @@ from holdfast.control.features.gateway.controllers.endpoints import (
 from holdfast.control.features.gateway.health import requests
 from holdfast.control.features.gateway.health.entrances import GatewayEntrance, check_entrance
 from holdfast.control.features.gateway.health.urls import explain_url
+from holdfast.control.features.gateway.setup import extend_planner
 from holdfast.control.features.gateway.table import RoutingTable
 from holdfast.control.features.gateway.traffic.monitor import TrafficMonitor
 from holdfast.control.planning.diagnosis.context import (
@@ -95,7 +96,8 @@ class ExplainedWorld(GatewayWorld):
 
     async def why(self, resource: str, name: str) -> str:
         await self.idle()
-        planner = Planner(self.cache, dependencies(self), traffic=self.traffic)
+        planner = Planner(self.cache, dependencies(self))
+        extend_planner(planner, None, self.traffic)
         planner.lead(PlacementView().table)
         return "\n".join(format_diagnosis(name, await planner.why(resource, "default", name, bool)))
 

@@ -15,6 +15,7 @@ from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.controllers.deployment import DeploymentController
 from holdfast.control.controllers.replicaset import ReplicaSetController
+from holdfast.control.features.gateway.setup import extend_planner
 from holdfast.control.features.gateway.traffic.monitor import TrafficMonitor
 from holdfast.control.planning.planner import Planner
 from holdfast.control.rpc.overview import OverviewService
@@ -61,7 +62,8 @@ class OverviewLab:
         self.age_s = age_s
         self.is_leader = True
         self.flow_control = FlowController()
-        planner, view = Planner(world.cache, dependencies(world), traffic=traffic), PlacementView()
+        planner, view = Planner(world.cache, dependencies(world)), PlacementView()
+        extend_planner(planner, None, traffic)
         for entry in world.cache.list("nodes"):
             view.table.set_node(entry.message)
         planner.lead(view.table)

@@ -8,9 +8,9 @@ from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.features.gateway import gateway
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.controllers import create_controllers
+from holdfast.control.features.gateway.setup import GATEWAY_API
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.registry.shipped_crds import (
-    GATEWAY_API,
     install_crds,
     shipped_definitions,
 )

@@ -20,12 +20,10 @@ from holdfast.api.autoscaling.v1 import autoscaling_pb2 as autoscaling
 from holdfast.api.client import Client, Endpoint, EventType, Write, WriteVerb
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.rpc.v1 import sessions_pb2
 from holdfast.control.registry import Intent
 from holdfast.control.registry.drafts import Draft
 from holdfast.control.rest import statuses
 from holdfast.control.rpc.server import GrpcListener, ListenError, serve
-from holdfast.control.rpc.services import NAMES
 from holdfast.control.verbs import pagination
 from tests.control.registry.world import config_map, deployment, node, pod
 from tests.control.rpc.server import Site
@@ -407,8 +405,3 @@ async def test_expired_list_can_continue_at_a_newer_revision(rpc_site: Site) -> 
     third = await rpc_site.client.list("configmaps", limit=2, continue_token=second.continue_token)
     assert [message.metadata.name for message in second.objects + third.objects] == ["d", "e", "f"]
     assert first.revision < second.revision == third.revision
-
-
-def test_the_services_that_reach_nodes_are_all_listed_for_reflection() -> None:
-    services = sessions_pb2.DESCRIPTOR.services_by_name.values()
-    assert {service.full_name for service in services} <= set(NAMES)

@@ -14,7 +14,7 @@ from holdfast.api.features.federation import multicluster
 from holdfast.api.features.federation.multicluster import EXPORTED_SERVICES, EXPORTS, IMPORTS
 from holdfast.api.multicluster.v1.multicluster_pb2 import ExportedService
 from holdfast.control.access.ca import open_ca
-from holdfast.control.features.federation.multicluster import metrics
+from holdfast.control.features.federation import metrics
 from holdfast.control.features.federation.multicluster.exports import is_ready
 from holdfast.control.monitoring.state import samples
 from holdfast.control.planning.diagnosis import table
@@ -222,7 +222,7 @@ async def test_an_ip_family_that_the_cluster_lacks_is_reported(east: Member, wes
 async def test_invalid_exports_are_reported(east: Member) -> None:
     await east.export()
     assert east.reasons()["Valid"] == "NoService"
-    kind = metrics.KINDS[1]
+    kind = metrics.SERVICES[1]
     objects = [(kind.identity(message), message) for message in east.all(EXPORTS)]
     assert samples.lines(kind, kind.families[0], objects) == (
         'holdfast_serviceexport_problems{namespace="default",service="web"} 1\n'

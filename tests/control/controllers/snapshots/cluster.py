@@ -9,9 +9,10 @@ from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.storage import claims
 from holdfast.control.cache import served_kinds
 from holdfast.control.controllers import create_controllers
+from holdfast.control.features.volumes.setup import VOLUME_SNAPSHOTS
 from holdfast.control.features.volumes.snapshot_class import create_default_class
 from holdfast.control.registry import Intent, IntentVerb
-from holdfast.control.registry.shipped_crds import VOLUME_SNAPSHOTS, install_crds
+from holdfast.control.registry.shipped_crds import install_crds
 from tests.control.controllers.persistentvolume.storage import claim
 from tests.control.controllers.world import World
 

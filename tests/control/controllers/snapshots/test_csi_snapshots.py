@@ -9,8 +9,8 @@ import pytest
 from holdfast.api.errors import ApiError
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.storage import claims, csi, sidecars
+from holdfast.control.features.volumes.metrics import VOLUME_SNAPSHOTS
 from holdfast.control.features.volumes.snapshot_class import create_default_class
-from holdfast.control.features.volumes.snapshots.metrics import VOLUME_SNAPSHOTS
 from holdfast.control.monitoring.state import samples
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.table import examination_for

@@ -1,0 +1,28 @@
+"""Adds the membership in a federation to a control node."""
+
+from __future__ import annotations
+
+from holdfast.control.cluster.manager import (
+    ControlManager,
+)
+from holdfast.control.features.federation.local_cluster import LocalCluster
+from holdfast.control.features.federation.membership import Membership
+from holdfast.control.features.federation.service import FederationService
+
+
+def register(manager: ControlManager) -> None:
+    """Create the membership, and add its component and its service."""
+    local = LocalCluster(
+        manager.cache,
+        manager.registry,
+        manager.ca,
+        lambda: manager.engine.status().cluster_id,
+        manager.member_list.addresses,
+        manager.clock,
+    )
+    membership = Membership(local, manager.join_tokens, manager.secure_rng)
+    manager.member_list.subscribe(membership.on_addresses_changed)
+    service = FederationService(membership, manager.engine, lambda: manager.group.view)
+    hooks = manager.hooks
+    hooks.leader_components["federation"] = lambda term: membership.lead(term.number, term.recorder)
+    hooks.services.append(lambda rpc: [service.handler(*rpc)])

@@ -1,0 +1,38 @@
+"""Adds snapshots, clones and moves of volumes to a control node."""
+
+from __future__ import annotations
+
+from holdfast.api.features.volumes import snapshots
+from holdfast.control.cluster.manager import (
+    ControllerInputs,
+    ControlManager,
+    LeaderTerm,
+    Running,
+)
+from holdfast.control.features.volumes import snapshot_class
+from holdfast.control.features.volumes.local_driver import LocalCsiDriver
+from holdfast.control.features.volumes.moves.component import MoveDependencies, run_moves
+from holdfast.control.registry.shipped_crds import CrdBundle
+from holdfast.control.store import formats
+
+VOLUME_SNAPSHOTS = CrdBundle(snapshots.GROUP, "volume_snapshots", formats.DATA_PROTECTION)
+
+
+def register(manager: ControlManager) -> None:
+    """Add the snapshot API, the driver of the built-in class and the leader's components."""
+    hooks, cache, registry, clock = manager.hooks, manager.cache, manager.registry, manager.clock
+
+    def add_local_driver(inputs: ControllerInputs) -> None:
+        inputs.drivers = LocalCsiDriver(cache, manager.volume_agents, inputs.drivers, clock)
+
+    def move_volumes(term: LeaderTerm) -> Running:
+        streams, table, rng = manager.streams, term.node_table, manager.new_rng()
+        dependencies = MoveDependencies(cache, registry, streams, clock, term.recorder, table, rng)
+        return run_moves(dependencies, term.number)
+
+    hooks.crds.append(VOLUME_SNAPSHOTS)
+    hooks.controller_inputs.append(add_local_driver)
+    hooks.leader_components |= {
+        "volume-moves": move_volumes,
+        "snapshot-class": lambda term: snapshot_class.run(registry, cache, term.number),
+    }
