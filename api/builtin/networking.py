@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from holdfast.api.kinds.columns import cluster, ingresses, services
+from holdfast.api.kinds.columns import cluster, services
 from holdfast.api.kinds.declaration import (
     READ_VERBS,
     BuiltinKind,
@@ -21,7 +21,7 @@ from holdfast.api.kinds.declaration import (
     FieldSupport,
     KindRules,
 )
-from holdfast.api.kinds.indexes import INGRESS_HOST, LEASE_NAME, SERVICE, SERVICE_LABEL
+from holdfast.api.kinds.indexes import LEASE_NAME, SERVICE, SERVICE_LABEL
 
 ORDER = 3
 """The position of these kinds in discovery documents. Lower numbers come first."""
@@ -74,30 +74,6 @@ _LEASE_SUPPORT = FieldSupport(
 )
 
 
-def _ingress_rules() -> KindRules:
-    from holdfast.api.objects.rules import ingresses as rules
-
-    return KindRules(validate=rules.validate_new, revalidate=rules.validate_changed)
-
-
-def _ingress_indexes() -> CacheIndexes:
-    def hosts_and_domains(ingress: Any) -> list[str]:
-        from holdfast.api.features.gateway.ingress import claims
-        from holdfast.api.features.gateway.ingress.annotations import parse_options
-
-        hosts = claims.claimed_hosts(ingress, parse_options(ingress))
-        domains = {wildcard[1:] for wildcard in map(claims.covering_wildcard, hosts) if wildcard}
-        return [*(host or "*" for host in hosts), *sorted(domains)]
-
-    return CacheIndexes(multi={INGRESS_HOST: hosts_and_domains})
-
-
-def _ingress_class_rules() -> KindRules:
-    from holdfast.api.objects.rules import ingresses as rules
-
-    return KindRules(rules.default_class, rules.validate_class, rules.validate_class_update)
-
-
 def _network_policy_rules() -> KindRules:
     from holdfast.api.objects.rules import network_policies
 
@@ -140,22 +116,6 @@ KINDS = (
         field_support=_LEASE_SUPPORT,
         indexes=_lease_indexes,
         read_role="edit", write_role="edit",
-        built=True,
-    ),
-    BuiltinKind(
-        _GROUP, "v1", "Ingress", "ingresses", _MODULE, ("ing",),
-        subresources=("status",),
-        columns=ingresses.INGRESSES,
-        rules=_ingress_rules,
-        indexes=_ingress_indexes,
-        read_role="view", write_role="edit",
-        built=True,
-    ),
-    BuiltinKind(
-        _GROUP, "v1", "IngressClass", "ingressclasses", _MODULE,
-        namespaced=False,
-        columns=ingresses.CLASSES,
-        rules=_ingress_class_rules,
         built=True,
     ),
     BuiltinKind(

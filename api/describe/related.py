@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import selectors
+from holdfast.api.describe.hooks import describers
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.objects import network_policy, owners, readiness
 from holdfast.api.objects.storage import claims
 
@@ -106,15 +106,8 @@ async def _fetch_non_events(
         labels = f"{SERVICE_LABEL}={name}"
         listing = await client.list("endpointslices.discovery.k8s.io", namespace, labels=labels)
         related.slices = listing.objects
-    elif kind.resource == INGRESSES:
-        services = (await client.list("services", namespace)).objects
-        paths = (path for rule in message.spec.rules for path in rule.ingressRuleValue.http.paths)
-        backends = (message.spec.defaultBackend, *(path.backend for path in paths))
-        if names := {backend.service.name for backend in backends} - {""}:
-            labels = f"{SERVICE_LABEL} in ({','.join(sorted(names))})"
-            listing = await client.list("endpointslices.discovery.k8s.io", namespace, labels=labels)
-            related.slices = listing.objects
-        related.services = services
+    elif fetch := describers().fetchers.get(kind.resource):
+        await fetch(client, message, related)
 
 
 async def _events(client: Client, kind: Kind, message: Any) -> list[Any]:

@@ -5,7 +5,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from holdfast.api.describe import parts
 from holdfast.api.describe.layout import DescribeTable, Fields
@@ -13,8 +13,12 @@ from holdfast.api.describe.related import RelatedObjects
 from holdfast.api.features.backups import backups
 from holdfast.api.objects import conditions
 
+if TYPE_CHECKING:
+    from holdfast.api.backups.v1.backups_pb2 import Backup, BackupVolumeStatus
+    from holdfast.api.describe.hooks import Describers
 
-def describe_backup(obj: Any, related: RelatedObjects, now: float) -> Fields:
+
+def describe_backup(obj: Backup, related: RelatedObjects, now: float) -> Fields:
     """Describe a Backup with each claim's result."""
     spec, status = obj.spec, obj.status
     verified = conditions.condition(status.conditions, backups.VERIFIED)
@@ -47,7 +51,7 @@ def describe_backup(obj: Any, related: RelatedObjects, now: float) -> Fields:
     ]
 
 
-def _volume_row(volume: Any) -> list[str]:
+def _volume_row(volume: BackupVolumeStatus) -> list[str]:
     return [
         f"{volume.namespace}/{volume.claim}",
         volume.node,
@@ -57,3 +61,8 @@ def _volume_row(volume: Any) -> list[str]:
         parts.format_bool(volume.pointInTime),
         f"{volume.pausedMilliseconds / 1000:g}s",
     ]
+
+
+def register(describers: Describers) -> None:
+    """Add the pages of this feature."""
+    describers.pages[backups.BACKUPS] = describe_backup

@@ -1,4 +1,4 @@
-"""The declarations of BackupRepository, BackupSchedule and Backup.
+"""The declarations of BackupRepository, BackupSchedule, Backup and Standby.
 
 No default role includes them, because they are cluster-scoped, and deleting a Backup deletes data.
 
@@ -10,37 +10,36 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import names
-from holdfast.api.features.backups import standby_kinds
 from holdfast.api.kinds import cells, held_data
 from holdfast.api.kinds.declaration import BuiltinKind, CacheIndexes, KindRules
 from holdfast.api.kinds.kind import AGE, NAME, Column, field_column
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup, BackupSchedule
+    from holdfast.api.standbys.v1.standbys_pb2 import Standby
+
 
 _MODULE = "backups.v1.backups_pb2"
 
 
 def _repository_rules() -> KindRules:
-    from holdfast.api.features.backups import rules as backups
+    from holdfast.api.features.backups import rules
 
     return KindRules(
-        backups.default_repository, backups.validate_repository, backups.validate_repository_update
+        rules.default_repository, rules.validate_repository, rules.validate_repository_update
     )
 
 
 def _schedule_rules() -> KindRules:
-    from holdfast.api.features.backups import rules as backups
+    from holdfast.api.features.backups import rules
 
-    return KindRules(backups.default_schedule, backups.validate_schedule, name_rule=names.label)
+    return KindRules(rules.default_schedule, rules.validate_schedule, name_rule=names.label)
 
 
 def _backup_rules() -> KindRules:
-    from holdfast.api.features.backups import rules as backups
+    from holdfast.api.features.backups import rules
 
-    return KindRules(
-        backups.default_backup, backups.validate_backup, backups.validate_backup_update
-    )
+    return KindRules(rules.default_backup, rules.validate_backup, rules.validate_backup_update)
 
 
 def _backup_indexes() -> CacheIndexes:
@@ -181,6 +180,46 @@ KINDS = (
 )
 
 
+def _standby_rules() -> KindRules:
+    from holdfast.api.features.backups import rules
+
+    return KindRules(rules.default_standby, rules.validate_standby, rules.validate_standby_update)
+
+
+def _backup_age(standby: Standby, now: float) -> str:
+    time = standby.status.backup.startTime
+    return cells.age(time, now) if time.seconds else cells.NONE
+
+
+def _reason(standby: Standby, _now: float) -> str:
+    return next((item.reason for item in standby.status.conditions), "")
+
+
+STANDBY_KINDS = (
+    BuiltinKind(
+        group="holdfast.dev",
+        version="v1",
+        kind="Standby",
+        plural="standbys",
+        module="standbys.v1.standbys_pb2",
+        namespaced=False,
+        subresources=("status",),
+        columns=(
+            NAME,
+            field_column("Repository", "spec.repository"),
+            Column("Status", "string", 0, _reason),
+            field_column("Backup", "status.backup.name"),
+            Column("Backup Age", "string", 0, _backup_age),
+            AGE,
+        ),
+        held_data=lambda standby: "it holds a backup" if standby.status.backup.name else "",
+        rules=_standby_rules,
+        status_ignores_metadata=True,
+        built=True,
+    ),
+)
+
+
 def register(declarations: list[BuiltinKind]) -> None:
     """Add the kinds of this feature."""
-    declarations.extend(KINDS + standby_kinds.KINDS)
+    declarations.extend(KINDS + STANDBY_KINDS)

@@ -1,4 +1,4 @@
-"""Defaulting and validation of BackupRepositories, BackupSchedules and Backups.
+"""Defaulting and validation of BackupRepositories, BackupSchedules, Backups and Standbys.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import holdfast.api.features.backups.restic.layout as layout
 from holdfast.api import cron, names
 from holdfast.api.features.backups import backups
+from holdfast.api.features.backups.standbys import StandbyPhase
 from holdfast.api.objects import labels
 from holdfast.api.objects.field_errors import IMMUTABLE
 
@@ -22,12 +23,17 @@ if TYPE_CHECKING:
         BackupSpec,
     )
     from holdfast.api.objects.field_errors import FieldErrors
+    from holdfast.api.standbys.v1.standbys_pb2 import Standby
+
 
 HOOKS_MAX = 100
 SPEC_BYTES_MAX = 128 << 10
 KEPT_DEFAULT = 7
 KEPT_MAX = 10_000
 _DAY_S = 86400
+
+MAX_AGE_S_DEFAULT = 26 * 3600
+MAX_AGE_S_MAX = 366 * 86400
 
 
 def default_repository(repository: BackupRepository) -> None:
@@ -168,3 +174,34 @@ def _validate_hook(spec: BackupSpec, hook: BackupHook, path: str, errors: FieldE
 def _check_range(path: str, value: int, minimum: int, maximum: int, errors: FieldErrors) -> None:
     if not minimum <= value <= maximum:
         errors.invalid(path, value, f"must be between {minimum} and {maximum}")
+
+
+def default_standby(standby: Standby) -> None:
+    """Fill in the age from which a backup is too old."""
+    if not standby.spec.HasField("maxAgeSeconds"):
+        standby.spec.maxAgeSeconds = MAX_AGE_S_DEFAULT
+
+
+def validate_standby(standby: Standby, errors: FieldErrors) -> None:
+    """Report the field errors of a Standby."""
+    spec = standby.spec
+    errors.name("spec.repository", spec.repository, names.subdomain(spec.repository))
+    if spec.schedule:
+        errors.rule("spec.schedule", spec.schedule, names.label(spec.schedule))
+    for index, namespace in enumerate(spec.namespaces):
+        errors.rule(f"spec.namespaces[{index}]", namespace, names.label(namespace))
+    for old, new in sorted(spec.storageClasses.items()):
+        errors.rule(f"spec.storageClasses[{old}]", new, names.subdomain(new))
+    if not 1 <= spec.maxAgeSeconds <= MAX_AGE_S_MAX:
+        errors.invalid("spec.maxAgeSeconds", spec.maxAgeSeconds, "must be from a second to a year")
+    if spec.force and not spec.promote:
+        errors.forbidden("spec.force", "needs spec.promote")
+
+
+def validate_standby_update(old: Standby, new: Standby, errors: FieldErrors) -> None:
+    """Reject a change of what is restored, and the reversal of a promotion."""
+    for field in ("repository", "schedule", "namespaces", "storageClasses"):
+        if getattr(old.spec, field) != getattr(new.spec, field):
+            errors.forbidden(f"spec.{field}", IMMUTABLE)
+    if old.status.phase in (StandbyPhase.PROMOTING, StandbyPhase.PROMOTED) and not new.spec.promote:
+        errors.forbidden("spec.promote", "a promotion cannot be undone")

@@ -5,7 +5,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from holdfast.api import selectors
 from holdfast.api.describe import layout, parts
@@ -14,8 +14,14 @@ from holdfast.api.describe.related import RelatedObjects
 from holdfast.api.features.objectives import slo
 from holdfast.api.kinds.cells import NONE, UNKNOWN
 
+if TYPE_CHECKING:
+    from holdfast.api.describe.hooks import Describers
+    from holdfast.api.slo.v1.slo_pb2 import ServiceLevelObjective
 
-def describe_objective(objective: Any, related: RelatedObjects, now: float) -> Fields:
+
+def describe_objective(
+    objective: ServiceLevelObjective, related: RelatedObjects, now: float
+) -> Fields:
     """Describe the objective, its measurements, and why each workload has its replicas."""
     spec, status = objective.spec, objective.status
     workloads = [
@@ -49,3 +55,8 @@ def describe_objective(objective: Any, related: RelatedObjects, now: float) -> F
         ("Conditions", parts.conditions_table(status.conditions)),
         ("Events", parts.events_table(related.events, now)),
     ]
+
+
+def register(describers: Describers) -> None:
+    """Add the pages of this feature."""
+    describers.pages[slo.RESOURCE] = describe_objective

@@ -16,9 +16,9 @@ if TYPE_CHECKING:
 
 
 def _rules() -> KindRules:
-    from holdfast.api.features.objectives import rules as slo
+    from holdfast.api.features.objectives import rules
 
-    return KindRules(slo.default, slo.validate)
+    return KindRules(rules.default, rules.validate)
 
 
 def _indexes() -> CacheIndexes:

@@ -5,7 +5,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from holdfast.api.describe import parts
 from holdfast.api.describe.layout import DescribeBlock, Fields
@@ -13,8 +13,16 @@ from holdfast.api.describe.related import RelatedObjects
 from holdfast.api.features.operations import operations
 from holdfast.api.kinds import cells
 
+if TYPE_CHECKING:
+    from holdfast.api.describe.hooks import Describers
+    from holdfast.api.operations.v1.operations_pb2 import (
+        Operation,
+        OperationPodStatus,
+        OperationStatus,
+    )
 
-def describe_operation(obj: Any, related: RelatedObjects, now: float) -> Fields:
+
+def describe_operation(obj: Operation, related: RelatedObjects, now: float) -> Fields:
     """Describe an Operation with each pod's result and output."""
     spec, status = obj.spec, obj.status
     return [
@@ -36,7 +44,7 @@ def describe_operation(obj: Any, related: RelatedObjects, now: float) -> Fields:
     ]
 
 
-def _times(status: Any) -> Fields:
+def _times(status: OperationStatus | OperationPodStatus) -> Fields:
     return [
         (label, parts.format_time(getattr(status, field)))
         for label, field in (("Started", "startTime"), ("Finished", "completionTime"))
@@ -44,7 +52,7 @@ def _times(status: Any) -> Fields:
     ]
 
 
-def _pod_block(target: Any) -> DescribeBlock:
+def _pod_block(target: OperationPodStatus) -> DescribeBlock:
     fields: Fields = [("Result", operations.result_text(target))]
     if target.container:
         fields.append(("Container", f"{target.container} on node {target.node}"))
@@ -52,3 +60,8 @@ def _pod_block(target: Any) -> DescribeBlock:
     if lines := operations.output_lines(target):
         fields.append(("Output", lines))
     return DescribeBlock(fields)
+
+
+def register(describers: Describers) -> None:
+    """Add the pages of this feature."""
+    describers.pages[operations.RESOURCE] = describe_operation

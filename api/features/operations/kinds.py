@@ -17,9 +17,9 @@ _ACTION_CHARACTERS_MAX = 40
 
 
 def _rules() -> KindRules:
-    from holdfast.api.features.operations import rules as operations
+    from holdfast.api.features.operations import rules
 
-    return KindRules(operations.default, operations.validate, operations.validate_update)
+    return KindRules(rules.default, rules.validate, rules.validate_update)
 
 
 def _indexes() -> CacheIndexes:

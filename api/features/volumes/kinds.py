@@ -10,9 +10,9 @@ from holdfast.api.kinds.kind import AGE, NAME, field_column
 
 
 def _rules() -> KindRules:
-    from holdfast.api.features.volumes import rules as volume_moves
+    from holdfast.api.features.volumes import rules
 
-    return KindRules(volume_moves.default, volume_moves.validate, volume_moves.validate_update)
+    return KindRules(rules.default, rules.validate, rules.validate_update)
 
 
 KINDS = (

@@ -11,8 +11,7 @@ from holdfast.api import codec
 from holdfast.api.client.events import Write, WriteVerb
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway import gateway
-from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
-from holdfast.api.kinds.columns.ingresses import is_default
+from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES, is_default
 from holdfast.api.objects import load_balancer_pool
 from holdfast.api.objects.host_ports import HOST_PORTS_ANNOTATION
 from holdfast.cli import creation

@@ -9,12 +9,16 @@ from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
 from holdfast.api import cron, times
-from holdfast.api.features.backups import backup_retention, backups
+from holdfast.api.features.backups import backup_retention, backups, restores
+from holdfast.api.objects.storage import claims
+from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
 from holdfast.control.planning.simulation.hooks import PlanHooks
+from holdfast.control.planning.simulation.provisioners import SimulatedProvisioner
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import BackupSchedule
+    from holdfast.control.cache import CacheUpdate
 
 
 def plan_remarks(
@@ -45,6 +49,21 @@ def _schedule_effects(context: DiagnosisContext, schedule: BackupSchedule) -> It
         yield f"it would delete {format_count(len(expired), 'backup')}: {names}"
 
 
+class _SimulatedRestorer(SimulatedProvisioner):
+    """Gives each new claim from a backup a volume that is already filled."""
+
+    name = "assumed-restorer"
+
+    def __init__(self) -> None:
+        self.event_handlers = {claims.CLAIMS: _on_claim_created}
+
+
+def _on_claim_created(_view: ClusterView, update: CacheUpdate) -> Iterator[ReconcileKey]:
+    if update.old is None and update.new and restores.is_incomplete(update.new.message):
+        yield ReconcileKey(update.new.key.namespace, update.new.key.name)
+
+
 def register(hooks: PlanHooks) -> None:
-    """Add the remarks about backups and their schedules."""
+    """Simulate restores, and add the remarks about backups and their schedules."""
+    hooks.controllers.append(_SimulatedRestorer)
     hooks.add_remarks(plan_remarks)

@@ -21,6 +21,7 @@ from google.protobuf.message import DecodeError
 from holdfast.api import kinds
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.feature_table import import_part
 from holdfast.api.grpc_status import status_bytes
 from holdfast.api.objects import references
 from holdfast.api.rpc.v1 import planning_pb2 as wire
@@ -63,6 +64,9 @@ HORIZON_S = 7 * 86400.0
 """The limit on simulated time. A longer rollout is not run to its end."""
 WORK_S = 60.0
 """The limit on real time for each of the two settling phases."""
+
+# The planner imports this module in a thread, where loading the features does not block its loop.
+import_part("control", "plan")
 
 
 class PlanSimulation:

@@ -13,7 +13,6 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.features.backups import restores
 from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects.storage import claims, csi
 from holdfast.control.controllers.persistentvolume import local_provisioner
@@ -72,9 +71,7 @@ def _provisioner_of(view: ClusterView, claim: core.PersistentVolumeClaim) -> str
 
 
 def _on_provisioner_assigned(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    """Return the key of a claim that is new and from a backup, or just got its provisioner."""
-    if update.old is None and update.new and restores.is_incomplete(update.new.message):
-        return (ReconcileKey(update.new.key.namespace, update.new.key.name),)
+    """Return the key of a claim that just got its provisioner."""
     if update.old is None or update.new is None:
         return ()
     before, after = (entry.message.metadata.annotations for entry in (update.old, update.new))

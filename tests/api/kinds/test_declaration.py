@@ -28,7 +28,7 @@ def _run(program: str, *arguments: str) -> list[str]:
     return subprocess.check_output([sys.executable, "-c", program, *arguments], text=True).split()
 
 
-def test_kinds_of_a_new_builtin_module_are_discovered_and_listed_last(tmp_path: Path) -> None:
+def test_kinds_of_a_new_builtin_module_are_listed_before_the_features(tmp_path: Path) -> None:
     (tmp_path / "zz_widgets.py").write_text(
         f"from {BuiltinKind.__module__} import BuiltinKind\nKINDS = (BuiltinKind(*{WIDGET}),)\n"
     )
@@ -37,7 +37,8 @@ def test_kinds_of_a_new_builtin_module_are_discovered_and_listed_last(tmp_path: 
         "print(*(kind.resource for kind in kinds.all_kinds()))"
     )
     resources = [kind.resource for kind in kinds.all_kinds()]
-    assert _run(program, str(tmp_path)) == [*resources, "widgets.example.dev"]
+    resources.insert(resources.index("servicelevelobjectives.holdfast.dev"), "widgets.example.dev")
+    assert _run(program, str(tmp_path)) == resources
 
 
 def test_declarations_load_no_object_schema() -> None:

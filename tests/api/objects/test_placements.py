@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from holdfast.api import codec, names
-from holdfast.api.features.federation import placement_rules as rules
 from holdfast.api.features.federation import placements
+from holdfast.api.features.federation.rules import default_placement, validate_placement
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.placements.v1.placements_pb2 import Placement
 
@@ -68,6 +68,6 @@ def test_an_invalid_placement_gets_one_error_that_names_the_field(
     spec: dict[str, Any], field: str
 ) -> None:
     placement, errors = codec.from_json(Placement, {"spec": spec})[0], FieldErrors()
-    rules.default(placement)
-    rules.validate(placement, errors)
+    default_placement(placement)
+    validate_placement(placement, errors)
     assert [error.field for error in errors] == [field]

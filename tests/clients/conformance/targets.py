@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from holdfast.api.features.gateway import gateway
-from holdfast.api.kinds.columns.ingresses import DEFAULT_CLASS
+from holdfast.api.features.gateway.ingress.classes import DEFAULT_CLASS
 from holdfast.cli.cluster import network, settings
 from tests.clients.conformance.groups import ZONES, E2eGroup
 from tests.integration.ansible.playbooks import bundle, run_playbook

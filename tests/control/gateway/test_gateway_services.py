@@ -8,12 +8,11 @@ import pytest
 
 from holdfast.api.errors import ApiError
 from holdfast.api.features.gateway import gateway
-from holdfast.api.features.gateway.ingress.classes import INGRESSES
-from holdfast.api.kinds.columns.ingresses import is_default
+from holdfast.api.features.gateway.ingress.classes import INGRESSES, is_default
+from holdfast.api.features.gateway.rules import CLASS_ANNOTATION
 from holdfast.api.meta.v1.meta_pb2 import OwnerReference
 from holdfast.api.objects import host_ports, load_balancer_pool
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL, GATEWAY_SWITCH_ANNOTATION
-from holdfast.api.objects.rules.ingresses import CLASS_ANNOTATION
 from holdfast.control.controllers.crd import CrdController
 from holdfast.control.controllers.loadbalancer import LoadBalancerController
 from holdfast.control.controllers.reconcile import ReconcileKey

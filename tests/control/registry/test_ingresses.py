@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.kinds.columns.ingresses import DEFAULT_CLASS
+from holdfast.api.features.gateway.ingress.classes import DEFAULT_CLASS
 from holdfast.api.meta.v1 import meta_pb2 as meta
 from holdfast.api.networking.v1 import networking_pb2 as networking
 from tests.control.registry.world import World

@@ -9,16 +9,20 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.features.gateway.gateway import CONTROLLER_NAME
-from holdfast.api.kinds.columns.ingresses import is_default
-from holdfast.api.objects.rules.ingresses import CLASS_ANNOTATION
+from holdfast.api.features.gateway.rules import CLASS_ANNOTATION
 
 if TYPE_CHECKING:
+    from holdfast.api.networking.v1 import networking_pb2 as networking
     from holdfast.api.networking.v1.networking_pb2 import Ingress, IngressClass
+
 
 INGRESSES = "ingresses.networking.k8s.io"
 INGRESS_CLASSES = "ingressclasses.networking.k8s.io"
 NGINX_CLASS = "nginx"
 """The class that most charts name. The gateway stands in for it while it does not exist."""
+
+DEFAULT_CLASS = "ingressclass.kubernetes.io/is-default-class"
+"""The annotation that marks an IngressClass as the default."""
 
 
 class ServedClasses(NamedTuple):
@@ -56,3 +60,8 @@ def served_classes(all_classes: Iterable[IngressClass]) -> ServedClasses:
             default_controllers.add(ingress_class.spec.controller)
     is_ours = default_controllers == {CONTROLLER_NAME}
     return ServedClasses(frozenset(names), is_ours, is_ours and not has_nginx)
+
+
+def is_default(found: networking.IngressClass) -> bool:
+    """Return whether the IngressClass `found` is the default for Ingresses that name no class."""
+    return found.metadata.annotations.get(DEFAULT_CLASS) == "true"

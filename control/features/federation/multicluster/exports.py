@@ -17,7 +17,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.crd.objects import content_of
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.features.federation import multicluster
-from holdfast.api.features.federation.multicluster_rules import validate_metadata
+from holdfast.api.features.federation.rules import validate_export_metadata
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 from holdfast.api.multicluster.v1.multicluster_pb2 import ExportedService
 from holdfast.api.objects import intorstring
@@ -77,7 +77,7 @@ def export_service(
     )
     _set_identity(exported, export.key.namespace, export.key.name)
     errors = FieldErrors()
-    validate_metadata(exported, "spec.", errors)
+    validate_export_metadata(exported, "spec.", errors)
     if errors:
         exported.exportedLabels.clear()
         exported.exportedAnnotations.clear()

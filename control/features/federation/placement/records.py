@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.federation import placements
-from holdfast.api.features.federation.placement_rules import parse_patch
 from holdfast.api.features.federation.placements import PlacedPhase
+from holdfast.api.features.federation.rules import parse_patch
 from holdfast.api.objects import template_namespaces
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.api.placements.v1.placements_pb2 import PlacedCluster, PlacedObjectSpec

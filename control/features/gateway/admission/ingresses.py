@@ -13,10 +13,9 @@ from typing import Any
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway.ingress import claims
 from holdfast.api.features.gateway.ingress.annotations import parse_options
-from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
-from holdfast.api.kinds.columns.ingresses import is_default
+from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES, is_default
+from holdfast.api.features.gateway.rules import CLASS_ANNOTATION
 from holdfast.api.objects import template_namespaces
-from holdfast.api.objects.rules.ingresses import CLASS_ANNOTATION
 from holdfast.control.features.gateway.admission.ingress_claims import (
     covered_hosts,
     stored_claimants,

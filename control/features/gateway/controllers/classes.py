@@ -13,8 +13,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api import kinds
 from holdfast.api.crd import definitions, objects
 from holdfast.api.features.gateway import gateway
-from holdfast.api.features.gateway.ingress.classes import INGRESSES, class_name
-from holdfast.api.kinds.columns.ingresses import DEFAULT_CLASS
+from holdfast.api.features.gateway.ingress.classes import DEFAULT_CLASS, INGRESSES, class_name
 from holdfast.api.networking.v1 import networking_pb2 as networking
 from holdfast.control.controllers.reconcile import (
     NOTHING,

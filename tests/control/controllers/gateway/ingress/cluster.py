@@ -14,8 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from holdfast.api import codec, identity, kinds
 from holdfast.api.features.gateway.gateway import CONTROLLER_NAME
 from holdfast.api.features.gateway.ingress.annotations import NGINX_PREFIX
-from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
-from holdfast.api.kinds.columns.ingresses import DEFAULT_CLASS
+from holdfast.api.features.gateway.ingress.classes import DEFAULT_CLASS, INGRESS_CLASSES, INGRESSES
 from holdfast.api.rpc.v1.gateways_pb2 import RouteRule
 from holdfast.control.features.gateway.controllers.ingress import frontends, queries
 from holdfast.control.features.gateway.controllers.ingress.controller import IngressController

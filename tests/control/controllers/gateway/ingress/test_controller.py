@@ -10,10 +10,10 @@ import pytest
 from holdfast.api.errors import ApiError
 from holdfast.api.features.gateway.ingress.annotations import SHARE_ANNOTATION
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
+from holdfast.api.features.gateway.rules import CLASS_ANNOTATION
 from holdfast.api.networking.v1.networking_pb2 import Ingress
 from holdfast.api.objects.host_ports import HOST_PORTS_ANNOTATION
 from holdfast.api.objects.load_balancer_pool import SET_POOL_COMMAND
-from holdfast.api.objects.rules.ingresses import CLASS_ANNOTATION
 from holdfast.control.controllers.loadbalancer import LoadBalancerController
 from holdfast.control.features.gateway.controllers.addresses import HostPortsController
 from holdfast.control.features.gateway.controllers.endpoints import GatewayEndpointsController

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from holdfast.api.networking.v1 import networking_pb2 as networking
     from holdfast.api.objects.field_errors import FieldErrors
 
+
 CLASS_ANNOTATION = "kubernetes.io/ingress.class"
 """The legacy annotation that `spec.ingressClassName` replaces."""
 PATH_TYPES = ("Exact", "ImplementationSpecific", "Prefix")

@@ -1,20 +1,22 @@
-"""The `describe` output for Ingresses, in kubectl's layout.
-
-Pure module: no I/O, clock or randomness.
-"""
+"""The `describe` output for Ingresses, in kubectl's layout."""
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from holdfast.api.describe import parts
 from holdfast.api.describe.layout import NONE, DescribeTable, Fields
 from holdfast.api.describe.related import SERVICE_LABEL, RelatedObjects
 from holdfast.api.describe.services import format_endpoints
-from holdfast.api.features.gateway.ingress.classes import class_name
+from holdfast.api.features.gateway.ingress.classes import INGRESSES, class_name
+
+if TYPE_CHECKING:
+    from holdfast.api.client import Client
+    from holdfast.api.describe.hooks import Describers
+    from holdfast.api.networking.v1.networking_pb2 import Ingress, IngressBackend
 
 
-def describe_ingress(ingress: Any, related: RelatedObjects, now: float) -> Fields:
+def describe_ingress(ingress: Ingress, related: RelatedObjects, now: float) -> Fields:
     """Describe an Ingress with its addresses, its rules and the endpoints of their backends."""
     spec, points = ingress.spec, ingress.status.loadBalancer.ingress
     addresses = filter(None, (point.ip or point.hostname for point in points))
@@ -48,7 +50,7 @@ def describe_ingress(ingress: Any, related: RelatedObjects, now: float) -> Field
     ]
 
 
-def _backend(backend: Any, related: RelatedObjects) -> str:
+def _backend(backend: IngressBackend, related: RelatedObjects) -> str:
     if backend.HasField("resource"):
         resource = backend.resource
         return (
@@ -65,3 +67,21 @@ def _backend(backend: Any, related: RelatedObjects) -> str:
         return f"{name}:{wanted} (<error: the Service has no such port>)"
     slices = (item for item in related.slices if item.metadata.labels.get(SERVICE_LABEL) == name)
     return f"{name}:{wanted} ({format_endpoints(port.name, slices)})"
+
+
+async def _fetch_backends(client: Client, ingress: Ingress, related: RelatedObjects) -> None:
+    namespace = ingress.metadata.namespace
+    services = (await client.list("services", namespace)).objects
+    paths = (path for rule in ingress.spec.rules for path in rule.ingressRuleValue.http.paths)
+    backends = (ingress.spec.defaultBackend, *(path.backend for path in paths))
+    if names := {backend.service.name for backend in backends} - {""}:
+        labels = f"{SERVICE_LABEL} in ({','.join(sorted(names))})"
+        listing = await client.list("endpointslices.discovery.k8s.io", namespace, labels=labels)
+        related.slices = listing.objects
+    related.services = services
+
+
+def register(describers: Describers) -> None:
+    """Add the pages of this feature."""
+    describers.pages[INGRESSES] = describe_ingress
+    describers.fetchers[INGRESSES] = _fetch_backends
