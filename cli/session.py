@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from holdfast.api.bulk.batching import CRD_RESOURCE
+from holdfast.api.concurrency import in_background
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import completers
 from holdfast.cli.input import discovery
@@ -168,14 +169,10 @@ def run(
         metadata = (*target.impersonation, parent.header) if parent else target.impersonation
         async with Client.connect(endpoint, manager, metadata) as client:
             client.warned = WarningPrinter().warn
-            waiting = asyncio.create_task(show_connecting(client))
-            try:
+            async with in_background(show_connecting(client)):
                 if target.impersonation:
                     await review_self(client)  # Fails on servers that would ignore impersonation.
                 await work(client)
-            finally:
-                waiting.cancel()
-                await asyncio.gather(waiting, return_exceptions=True)
 
     asyncio.run(connected())
 

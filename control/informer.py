@@ -10,10 +10,12 @@ what was committed during one step.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
+from holdfast.api.concurrency import cancel_and_wait
 from holdfast.control.cache import CacheEventType, CacheUpdate
 from holdfast.control.timeslice import SLICE_S
 
@@ -27,6 +29,26 @@ enough to share the work that is the same for all of them."""
 UpdateHandler = Callable[[str, "Sequence[CacheUpdate]"], None]
 """Receives a resource name and updates of that resource, in order. It must not raise."""
 _Batch = tuple[str, "Sequence[CacheUpdate]"]
+
+
+@contextlib.contextmanager
+def subscribed(
+    cache: Cache, callback: Callable[[list[CacheUpdate]], None], *resources: str
+) -> Iterator[None]:
+    """Subscribe to resources during the block. `callback` runs inside commits, so keep it short."""
+    with contextlib.ExitStack() as subscriptions:
+        for resource in resources:
+            subscriptions.callback(cache.subscribe(resource, callback))
+        yield
+
+
+async def wait_until(cache: Cache, holds: Callable[[], object], *resources: str) -> None:
+    """Return once a condition holds. It is checked now, and after changes to the resources."""
+    changed = asyncio.Event()
+    with subscribed(cache, lambda _: changed.set(), *resources):
+        while not holds():
+            await changed.wait()
+            changed.clear()
 
 
 def _as_added(listed: list[tuple[str, list[CacheEntry]]]) -> Iterator[_Batch]:
@@ -54,7 +76,7 @@ class Informer:
 
     async def run(
         self,
-        step: Callable[[], Awaitable[bool]],
+        step: Callable[[], Awaitable[bool]] | None = None,
         timeout_s: Callable[[], float | None] = lambda: None,
     ) -> None:
         """Alternate between delivering updates and calling `step`, until cancelled.
@@ -69,15 +91,12 @@ class Informer:
             while True:
                 self._wake.clear()
                 await self._drain()
-                if not await step():
+                if step is None or not await step():
                     await self._sleep(timeout_s())
                 await asyncio.sleep(0)
         finally:
             self._unsubscribe()
-            tasks = list(self._tasks)
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            await cancel_and_wait(*self._tasks)
 
     def spawn(
         self, in_flight: dict[asyncio.Task[None], None], work: Coroutine[Any, Any, None]

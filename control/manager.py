@@ -15,6 +15,7 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any
 
+from holdfast.api.concurrency import cancel_and_wait
 from holdfast.control.taskgroup import run_together
 
 Hook = Callable[[], object]
@@ -101,7 +102,7 @@ class ComponentManager:
         if component.run is not None:
             task = asyncio.create_task(component.run(0), name=component.name)
             task.add_done_callback(self._task_ended)
-            self._shutdown.push_async_callback(_cancel, task)
+            self._shutdown.push_async_callback(cancel_and_wait, task)
 
     def _task_ended(self, task: asyncio.Task[None]) -> None:
         if task.cancelled() or self._failure.done():
@@ -114,9 +115,3 @@ class ComponentManager:
 async def _call(hook: Hook | None) -> object:
     result = None if hook is None else hook()
     return await result if inspect.isawaitable(result) else result
-
-
-async def _cancel(task: asyncio.Task[None]) -> None:
-    """Cancel a task and wait for it. If it failed, `_task_ended` has reported the error."""
-    task.cancel()
-    await asyncio.gather(task, return_exceptions=True)

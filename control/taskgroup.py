@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Coroutine
 from typing import Any
 
+from holdfast.api.concurrency import cancel_and_wait
+
 
 async def run_together(*coroutines: Coroutine[Any, Any, None]) -> None:
     """Run the coroutines until cancelled or until one ends, then cancel and await the rest.
@@ -25,8 +27,6 @@ async def run_together(*coroutines: Coroutine[Any, Any, None]) -> None:
     try:
         ended_task = await first
     finally:
-        for task in reversed(tasks):
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*reversed(tasks))
     ended_task.result()
     raise RuntimeError(f"{ended_task.get_coro()} stopped unexpectedly")

@@ -19,6 +19,8 @@ import contextlib
 from collections.abc import Sequence
 from pathlib import Path
 
+from holdfast.api.concurrency import cancel_and_wait
+
 RECONNECT_S = 1.0
 PROBLEMS_SHOWN_MAX = 3
 PROBLEM_CHARACTERS_MAX = 300
@@ -81,6 +83,5 @@ class AgentReporter:
                 await writer.drain()
                 await self._changed.wait()
         finally:
-            end.cancel()
-            await asyncio.gather(end, return_exceptions=True)
+            await cancel_and_wait(end)
             writer.close()

@@ -16,12 +16,13 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from ipaddress import IPv4Address, IPv6Address
 from typing import Any
 
 from holdfast.api import ip_families
 from holdfast.api.client import Client
+from holdfast.api.concurrency import TaskSet
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.readiness import pod_finished
@@ -79,7 +80,7 @@ class HollowNode:
     ) -> None:
         self.machine = machine
         self._client = client
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = TaskSet()
         self._timers = timers
         self._timings = timings
         self._rng = rng
@@ -155,12 +156,7 @@ class HollowNode:
 
     def _on_ticket(self, ticket: sessions_pb2.Ticket) -> None:
         """Serve a ticket: the control plane's request for a stream, such as exec or attach."""
-        self._spawn(dial.serve(self._client, ticket, self._serve_ticket))
-
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.get_running_loop().create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._tasks.spawn(dial.serve(self._client, ticket, self._serve_ticket))
 
     async def _serve_ticket(self, ticket: sessions_pb2.Ticket, stream: dial.TicketStream) -> None:
         """Serve exec, attach and port forwarding with simulated processes. There are no logs."""
@@ -269,7 +265,7 @@ class HollowNode:
         self._schedule(0.0, self.pods.deliver, machine.uid, event)
 
     def _leave_services(self, machine: PodMachine, _: instructions.LeaveServices) -> None:
-        self._spawn(self._leave(machine.uid))
+        self._tasks.spawn(self._leave(machine.uid))
 
     async def _leave(self, uid: str) -> None:
         """Wait until no proxy sends new connections to the pod, then notify its state machine."""

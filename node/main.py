@@ -25,6 +25,7 @@ from holdfast.api import heap, ip_families, quantity, ready, release
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.client.endpoint import token_listener
+from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.gc_scheduler import GcScheduler
 from holdfast.api.tls import bootstrap, certificates, credentials, tokens
@@ -99,8 +100,7 @@ async def _run_until_shutdown(
             await agent.shut_down(config.shutdown_grace_s)
         raise
     finally:
-        agent_task.cancel()
-        await asyncio.gather(agent_task, return_exceptions=True)
+        await cancel_and_wait(agent_task)
 
 
 async def _work(
@@ -339,8 +339,7 @@ async def _serve_until_renewal(
         credentials.save(config.credentials, renewed)
         return renewed
     finally:
-        serving.cancel()
-        await asyncio.gather(serving, return_exceptions=True)
+        await cancel_and_wait(serving)
         await client.close()
 
 

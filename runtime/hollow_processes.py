@@ -11,6 +11,7 @@ import contextlib
 import socket
 from collections.abc import AsyncIterator
 
+from holdfast.api.concurrency import TaskSet
 from holdfast.runtime.hollow import HollowMachine
 from holdfast.runtime.interface import (
     Connection,
@@ -26,7 +27,7 @@ WAITING_MAX = 4
 ECHO_PORT = 7
 HTTP_PORT = 80
 READ_BYTES = 64 << 10
-_SERVING: set[asyncio.Task[None]] = set()  # The event loop keeps only weak references to tasks.
+_SERVING = TaskSet()
 
 
 def start(machine: HollowMachine, container_id: str, command: ExecCommand) -> HollowProcess:
@@ -51,9 +52,7 @@ async def connect(machine: HollowMachine, sandbox_id: str, port: int) -> Connect
         raise ContainerRuntimeError(RuntimeErrorCode.FAILED, message)
     client_end, server_end = socket.socketpair()
     reader, writer = await asyncio.open_connection(sock=server_end)
-    serving = asyncio.create_task(serve(reader, writer))
-    _SERVING.add(serving)
-    serving.add_done_callback(_SERVING.discard)
+    _SERVING.spawn(serve(reader, writer))
     return await asyncio.open_connection(sock=client_end)
 
 

@@ -12,6 +12,7 @@ import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
 
+from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.transport import race
 
 CONNECTIONS_MAX = 400
@@ -39,9 +40,7 @@ class FailoverProxy:
             yield server.sockets[0].getsockname()[1]
         finally:
             server.close()
-            for task in self._connections:
-                task.cancel()
-            await asyncio.gather(*self._connections, return_exceptions=True)
+            await cancel_and_wait(*self._connections)
 
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if len(self._connections) >= CONNECTIONS_MAX:
@@ -71,9 +70,7 @@ class FailoverProxy:
             await closed.wait()
         finally:
             gateway[1].close()
-            for task in copies:
-                task.cancel()
-            await asyncio.gather(*copies, return_exceptions=True)
+            await cancel_and_wait(*copies)
 
     async def _require_ready(self, gateway: tuple[str, int]) -> tuple[str, int]:
         """Return the gateway if it is ready. Raise ConnectionRefusedError otherwise."""

@@ -13,6 +13,8 @@ from collections.abc import Callable, Sequence
 
 import structlog
 
+from holdfast.api.concurrency import TaskSet
+
 ACCEPTS_MAX = 128
 """The most connections that one socket accepts in one iteration."""
 RETRY_S = 1.0
@@ -40,7 +42,7 @@ class Acceptor:
         self._loop = asyncio.get_running_loop()
         self._server = server
         self._factory = factory
-        self._connecting: set[asyncio.Task[None]] = set()
+        self._connecting = TaskSet()
         try:
             for bound in server.sockets:
                 self.sockets.append(listening := bound.dup())
@@ -80,9 +82,7 @@ class Acceptor:
                 return
             with contextlib.suppress(OSError):  # A Unix socket has no such option.
                 client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            task = self._loop.create_task(serve_socket(self._factory, client))
-            self._connecting.add(task)
-            task.add_done_callback(self._connecting.discard)
+            self._connecting.spawn(serve_socket(self._factory, client))
 
 
 async def close_all(acceptors: Sequence[Acceptor]) -> None:

@@ -22,6 +22,7 @@ from typing import Any, Self
 
 import grpc
 
+from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.transport import failures, metadata
 from holdfast.api.transport.clientcall import (
     BidirectionalCall,
@@ -88,8 +89,7 @@ class GrpcChannel:
         if self._probe_timer is not None:
             self._probe_timer.cancel()
         if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+            await cancel_and_wait(self._task)
         links = list(self._links)
         for link in links:
             for stream in list(link.streams.values()):

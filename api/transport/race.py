@@ -6,10 +6,11 @@ A dead or frozen server then costs only a short delay instead of a full timeout.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections import deque
 from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, TypeVar
+
+from holdfast.api.concurrency import cancel_and_wait, wait_for_event
 
 HEAD_START_S = 0.3
 """The delay between attempts: longer than a handshake, but too short for a user to notice."""
@@ -39,16 +40,12 @@ async def first_successful(
                 tasks[-1].add_done_callback(lambda _: finished.set())
             elif all(task.done() for task in tasks):
                 return tasks[0].result()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(HEAD_START_S if not_started else None):
-                    await finished.wait()
+            await wait_for_event(finished, HEAD_START_S if not_started else None)
             finished.clear()
             winner = next((task for task in tasks if _has_succeeded(task)), None)
         return winner.result()
     finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*tasks)
         for task in tasks:
             if task is not winner and _has_succeeded(task):
                 drop(task.result())

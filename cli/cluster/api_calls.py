@@ -6,7 +6,6 @@ Its only argument is the cluster's data directory. It exits when the supervisor 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import json
 import os
 import socket
@@ -17,6 +16,7 @@ import uvloop
 
 from holdfast import import_hook
 from holdfast.api import kubeconfig, logs
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.core.v1 import core_pb2
 from holdfast.api.errors import ApiError
 from holdfast.api.objects import conditions
@@ -45,8 +45,7 @@ class StartupCalls:
     async def node_changes(self) -> dict[str, str]:
         """Return why each node that changed since the last call is not Ready, or "" if it is."""
         self._watch = self._watch or asyncio.create_task(self._watch_nodes())
-        with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(self._changed.wait(), NODES_WAIT_S)
+        await wait_for_event(self._changed, NODES_WAIT_S)
         if self._watch.done():
             self._watch.result()
         self._changed.clear()

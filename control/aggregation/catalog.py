@@ -15,11 +15,13 @@ from http import HTTPStatus
 from typing import NamedTuple
 
 from holdfast.api.apiregistration.v1.apiregistration_pb2 import APIService, APIServiceSpec
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.objects.rules.apiservices import RESOURCE
 from holdfast.control import apiservice_status
 from holdfast.control.aggregation import discovery_parser
 from holdfast.control.aggregation.backends import ExtensionServerClient, api_root
 from holdfast.control.cache import Cache, CacheUpdate
+from holdfast.control.dispatcher import TaskDispatcher
 from holdfast.control.webhooks import connections
 from holdfast.control.webhooks.resolver import NoEndpointError
 
@@ -60,7 +62,6 @@ class _Monitor:
     result: DiscoveryResult | None = None
     due: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when a change in the cache calls for a new check."""
-    task: asyncio.Task[None] = field(init=False)
 
 
 class DiscoveryCatalog:
@@ -74,7 +75,8 @@ class DiscoveryCatalog:
         self.backends = backends
         self.checked = asyncio.Event()
         self._cache = cache
-        self._monitors: dict[str, _Monitor] = {}
+        self._tasks = asyncio.TaskGroup()
+        self._monitors = TaskDispatcher[str, _Monitor](self._tasks, self._monitor)
 
     def latest_result(self, item: APIService) -> DiscoveryResult | None:
         """Return the latest result for an APIService's current server, or None if there is none."""
@@ -102,13 +104,13 @@ class DiscoveryCatalog:
             stack.callback(self._cache.subscribe(RESOURCE, lambda _: changed.set()))
             for resource in ("services", _SLICES):
                 stack.callback(self._cache.subscribe(resource, self._on_endpoints_changed))
-            async with asyncio.TaskGroup() as tasks:
+            async with self._tasks:
                 while True:
                     changed.clear()
-                    self._sync_monitors(tasks)
+                    self._sync_monitors()
                     await changed.wait()
 
-    def _sync_monitors(self, tasks: asyncio.TaskGroup) -> None:
+    def _sync_monitors(self) -> None:
         wanted = {
             item.metadata.name: item for item in apiservice_status.list_aggregated(self._cache)
         }
@@ -116,14 +118,12 @@ class DiscoveryCatalog:
             if name not in wanted or _server_identity(wanted[name]) != _server_identity(
                 monitor.item
             ):
-                self._monitors.pop(name).task.cancel()
+                self._monitors.stop(name)
             elif wanted[name] != monitor.item:
                 monitor.item = wanted[name]
                 monitor.due.set()
         for name, item in wanted.items():
-            if name not in self._monitors:
-                monitor = self._monitors[name] = _Monitor(item)
-                monitor.task = tasks.create_task(self._monitor(monitor))
+            self._monitors.start(name, _Monitor(item))
 
     def _on_endpoints_changed(self, updates: Sequence[CacheUpdate]) -> None:
         """Trigger a check of the APIServices whose Service or EndpointSlices changed."""
@@ -152,9 +152,7 @@ class DiscoveryCatalog:
                 monitor.result = result
                 self.checked.set()
             await asyncio.sleep(PAUSE_S)
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(min(failures * RETRY_S, RETRY_S_MAX) or CHECK_S):
-                    await monitor.due.wait()
+            await wait_for_event(monitor.due, min(failures * RETRY_S, RETRY_S_MAX) or CHECK_S)
 
     async def _check(self, spec: APIServiceSpec) -> DiscoveryResult:
         root = api_root(spec)

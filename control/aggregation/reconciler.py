@@ -7,13 +7,13 @@ the cache. Every write has the revision that it was based on as a precondition.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 import structlog
 
 from holdfast.api.apiregistration.v1.apiregistration_pb2 import APIService
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.core.v1.core_pb2 import Namespace
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import for_controller
@@ -24,6 +24,7 @@ from holdfast.control.aggregation import discovery_parser
 from holdfast.control.aggregation.catalog import PASSED, DiscoveryCatalog, DiscoveryResult
 from holdfast.control.aggregation.namespace_cleanup import delete_namespace_content
 from holdfast.control.cache import Cache, CacheEntry
+from holdfast.control.informer import subscribed
 from holdfast.control.registry import Intent, IntentVerb, Registry
 from holdfast.control.taskgroup import run_together
 
@@ -82,9 +83,7 @@ class ApiServiceReconciler:
         `with_content` returns the aggregated APIServices that may have namespaced objects.
         """
         changed = asyncio.Event()
-        with contextlib.ExitStack() as stack:
-            for resource in ("namespaces", RESOURCE):
-                stack.callback(self._cache.subscribe(resource, lambda _: changed.set()))
+        with subscribed(self._cache, lambda _: changed.set(), "namespaces", RESOURCE):
             while True:
                 changed.clear()
                 terminating = (
@@ -162,6 +161,4 @@ def _status_update(entry: CacheEntry, new: Any) -> Intent:
 
 async def _wait(changed: asyncio.Event, *, is_done: bool) -> None:
     """Wait for the event. Unless `is_done`, wait no longer than RETRY_S."""
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(None if is_done else RETRY_S):
-            await changed.wait()
+    await wait_for_event(changed, None if is_done else RETRY_S)

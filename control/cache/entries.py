@@ -210,3 +210,10 @@ class CacheUpdate(NamedTuple):
     """The new entry, or None for DELETED."""
     revision: int
     """The revision of this change."""
+
+    @property
+    def entry(self) -> CacheEntry:
+        """The new entry or, if the object was deleted, its last one."""
+        entry = self.new or self.old
+        assert entry is not None, "an update must have an old or a new object"
+        return entry

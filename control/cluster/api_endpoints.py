@@ -10,7 +10,6 @@ An `Intent` is a create, update or delete request to the registry, which validat
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import ipaddress
 import itertools
 from collections.abc import Awaitable, Callable, Iterable
@@ -18,6 +17,7 @@ from collections.abc import Awaitable, Callable, Iterable
 import structlog
 
 from holdfast.api import ip_families, names
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.errors import ApiError
 from holdfast.api.identity import for_controller
@@ -126,9 +126,7 @@ class ApiEndpointsReconciler:
                         "cannot update the endpoints of the kubernetes Service", why=result.message
                     )
                     recheck = True
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(CHECK_INTERVAL_S if recheck else RESYNC_S):
-                    await self._changed.wait()
+            await wait_for_event(self._changed, CHECK_INTERVAL_S if recheck else RESYNC_S)
 
     async def _check(self, port: int, host: str) -> bool:
         for _ in range(CHECK_ATTEMPTS):

@@ -85,10 +85,7 @@ class EventTtlController:
         return Decision(actions, self._due[0][0] + ROUND_S if self._due else None)
 
     def _event_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-        entry = update.new or update.old
-        if entry is None:
-            return ()
-        event_key = (entry.key.namespace, entry.key.name)
+        event_key = (update.entry.key.namespace, update.entry.key.name)
         if update.new is None:
             self._latest.pop(event_key, None)
             self._set_size(event_key, 0)

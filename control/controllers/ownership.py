@@ -176,9 +176,7 @@ class OrphanIndex:
 
     def observe(self, update: CacheUpdate) -> bool:
         """Record a change, and return whether the object is now an orphan."""
-        entry = update.new or update.old
-        if entry is None:
-            return False
+        entry = update.entry
         namespace, name = entry.key.namespace, entry.key.name
         deleted = update.new is None or entry.message.metadata.HasField("deletionTimestamp")
         if not deleted and not entry.owner:
@@ -214,9 +212,7 @@ def pod_event_handler(tally: PodTally, resource: str) -> EventHandler:
             return ()
         if after and after.kind not in ("", kind) and (before is None or before.kind != kind):
             return ()  # most pods belong to another kind, and every handler sees every pod
-        entry = update.new or update.old
-        if entry is None:
-            return ()
+        entry = update.entry
         if after and after.kind == kind and (before is None or before.owner == after.owner):
             return (ReconcileKey(entry.key.namespace, after.name),)
         slots = [slot for slot in (before, after) if slot is not None and slot.kind == kind]

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from typing import Any
 
 from holdfast.api import codec
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.describe import pages, related
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
@@ -54,8 +54,7 @@ async def follow_object(viewer: DashboardViewer, fields: JsonFields, send: Send)
             )
             await send(data)
             await asyncio.sleep(min(max(INTERVAL_S, 4 * (loop.time() - started)), REFRESH_S))
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(changed.wait(), REFRESH_S)
+            await wait_for_event(changed, REFRESH_S)
     finally:
         unsubscribe()
 

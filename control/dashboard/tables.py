@@ -11,6 +11,7 @@ import contextlib
 from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
 from holdfast.api.rpc.v1 import resources_pb2
@@ -164,10 +165,8 @@ class LiveTable:
             cost_s = loop.time() - started
             if was_moved or data != sent:
                 await send(sent := data)
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._moved.wait(), min(max(INTERVAL_S, 4 * cost_s), 2))
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._wakeup.wait(), REFRESH_S)
+            await wait_for_event(self._moved, min(max(INTERVAL_S, 4 * cost_s), 2))
+            await wait_for_event(self._wakeup, REFRESH_S)
 
     async def _readable_namespaces(self) -> _Namespaces:
         """Return the selected namespace. If not all may be listed, return those that may."""

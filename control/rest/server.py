@@ -20,6 +20,7 @@ from urllib.parse import parse_qs, unquote
 from multidict import CIMultiDict, CIMultiDictProxy
 
 from holdfast.api import traceparent
+from holdfast.api.concurrency import TaskSet
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.transport.acceptor import Acceptor, ProtocolFactory, close_all, serve_socket
 from holdfast.api.transport.handshakes import HandshakeQueue
@@ -83,7 +84,7 @@ class RestServer:
         self._listeners: list[Acceptor] = []
         self._handshakes: HandshakeQueue | None = None
         self._stopped = False
-        self._adopting: set[asyncio.Task[object]] = set()
+        self._adopting = TaskSet()
         self.divert: Divert | None = None
 
     async def listen(
@@ -128,9 +129,7 @@ class RestServer:
         serve = partial(self._serve, credentials=credentials)
         plain = partial(ServerConnection, serve, self._handler.clock)
         factory = plain if credentials or self._handshakes is None else self._handshakes
-        task = asyncio.create_task(serve_socket(factory, client))
-        self._adopting.add(task)
-        task.add_done_callback(self._adopting.discard)
+        self._adopting.spawn(serve_socket(factory, client))
 
     @property
     def ports(self) -> list[int]:

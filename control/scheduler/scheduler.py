@@ -194,8 +194,7 @@ class Scheduler:
         self._retrier.schedule_recheck(now)
 
     def _group_changed(self, update: CacheUpdate, now: float) -> None:
-        entry = update.new or update.old
-        assert entry is not None
+        entry = update.entry
         group = (entry.key.namespace, entry.key.name)
         gang = self._gangs.get(group)
         min_count = intents.min_count(entry.message) if update.new else None
@@ -207,8 +206,7 @@ class Scheduler:
     def _storage_changed(self, update: CacheUpdate, now: float) -> None:
         """Recheck unschedulable pods, and the pods that wait for a changed claim."""
         self._retrier.schedule_recheck(now)
-        entry = update.new or update.old
-        assert entry is not None
+        entry = update.entry
         if entry.key.resource == CLAIMS:
             for binding in self._volume_bindings.of_claim((entry.key.namespace, entry.key.name)):
                 self._check_volumes(binding, now)
@@ -229,8 +227,7 @@ class Scheduler:
             self.binding_rejected(binding, now)
 
     def _pod_changed(self, update: CacheUpdate, now: float) -> None:
-        entry = update.new or update.old
-        assert entry is not None
+        entry = update.entry
         key = (entry.key.namespace, entry.key.name)
         pod: core.Pod = entry.message
         if update.new is None or readiness.pod_finished(pod):

@@ -75,8 +75,7 @@ class EndpointDrainTracker(Generic[DrainWaiter]):
         """Apply EndpointSlice updates, and return the waiters that can be answered now."""
         affected = False
         for update in updates:
-            entry = update.new or update.old
-            assert entry is not None, "an update must have an old or a new object"
+            entry = update.entry
             before, after = _endpoint_states(update.old), _endpoint_states(update.new)
             for uid in before.keys() - after.keys():
                 slices = self._states_by_pod.get(uid, {})

@@ -21,6 +21,7 @@ from typing import Any, Protocol
 
 import structlog
 
+from holdfast.api.concurrency import TaskSet
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1.usage_pb2 import Follow, NodeUsage
@@ -129,13 +130,13 @@ class NodeSession:
         self._task = asyncio.current_task()
         self._ended: ApiError | None = None
         # The tasks of `_send_later`, which are referenced here until they finish.
-        self._send_tasks: set[asyncio.Task[None]] = set()
+        self._send_tasks = TaskSet()
         self._probes: dict[int, asyncio.Future[bool]] = {}  # by number, until they are answered
         self._probe_number = 0
         self._writing: asyncio.Task[None] | None = None
         self._policy_status = policy_status
         self._on_pod_metrics = on_pod_metrics
-        self._policy_checks: set[asyncio.Task[None]] = set()
+        self._policy_checks = TaskSet()
         self.opened_at = asyncio.get_running_loop().time()
         self.proxy_running_since = math.inf
         """Since when the agent reports that a proxy runs, on the loop's clock, or infinity."""
@@ -235,10 +236,8 @@ class NodeSession:
             case "beat" if self.proxy_running_since == math.inf:
                 self.proxy_running_since = asyncio.get_running_loop().time()
             case "policy_check":
-                task = asyncio.create_task(self._answer_check(message.policy_check, check_policies))
-                self._policy_checks.add(task)
-                task.add_done_callback(self._policy_checks.discard)
-                task.add_done_callback(_log_failure)
+                answer = self._answer_check(message.policy_check, check_policies)
+                self._policy_checks.spawn(answer).add_done_callback(_log_failure)
             case "writes":
                 self._write(message.writes, commit)
             case "usage":
@@ -299,10 +298,7 @@ class NodeSession:
         self._send_later(self._send_ack(sequence, served=served, leased=leased))
 
     def _send_later(self, sending: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.create_task(sending)
-        self._send_tasks.add(task)
-        task.add_done_callback(self._send_tasks.discard)
-        task.add_done_callback(_log_failure)
+        self._send_tasks.spawn(sending).add_done_callback(_log_failure)
 
     def _write(self, writes: wire.Writes, commit: WriteCommitter) -> None:
         """Start committing a batch of the node's API writes. Only one may be in flight."""

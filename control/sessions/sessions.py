@@ -17,12 +17,12 @@ nodes look for the next leader.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 import structlog
 
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason, not_leader
 from holdfast.api.identity import NODE_PREFIX, Identity
 from holdfast.api.objects import network_policy
@@ -293,9 +293,7 @@ class NodeSessions:
 
     async def _wait_for_term(self) -> None:
         """Wait for `run` to start. Raises ApiError (NotLeader) if it does not, or has ended."""
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(BEGIN_S):
-                await self._begun.wait()
+        await wait_for_event(self._begun, BEGIN_S)
         if not self._begun.is_set():
             raise self._redirect_error()
 

@@ -9,11 +9,11 @@ one side only after the other has taken the previous one, so flow control works 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Callable
 from typing import Any, Protocol
 
 from holdfast.api import grpc_status as errors
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
@@ -84,9 +84,7 @@ class DialBackStream:
 
         Raises ApiError if the stream broke instead of ending.
         """
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(BREAK_KNOWN_S):
-                await self._broken.wait()
+        await wait_for_event(self._broken, BREAK_KNOWN_S)
         if self._broken.is_set():
             raise ApiError(Reason.UNAVAILABLE, f'the stream from node "{self.node}" broke off')
 

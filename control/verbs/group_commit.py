@@ -13,6 +13,7 @@ import asyncio
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from holdfast.api.concurrency import TaskSet
 from holdfast.api.errors import ApiError
 from holdfast.api.identity import Identity
 from holdfast.control.audit import recording
@@ -65,7 +66,7 @@ class GroupCommitter:
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
         self._queued_by_group: dict[_GroupKey, list[_QueuedRequest]] = {}
-        self._commits: set[asyncio.Task[None]] = set()
+        self._commits = TaskSet()
 
     def takes(self, intents: Sequence[Intent]) -> bool:
         """Return whether the intents can share a commit, and so may be passed to `add`.
@@ -99,9 +100,7 @@ class GroupCommitter:
         requests = self._queued_by_group.get(group_key)
         if requests is None:
             requests = self._queued_by_group[group_key] = []
-            commit = loop.create_task(self._commit_until_empty(group_key, identity))
-            self._commits.add(commit)
-            commit.add_done_callback(self._commits.discard)
+            self._commits.spawn(self._commit_until_empty(group_key, identity))
         answers: asyncio.Future[CommitResults] = loop.create_future()
         requests.append(_QueuedRequest(intents, answers))
         return answers

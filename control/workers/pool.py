@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, cast
 
 import structlog
 
+from holdfast.api.concurrency import cancel_and_wait, wait_for_event
 from holdfast.control.monitoring.families import counter, gauge
 from holdfast.control.workers.link import SocketChannel, WorkerLink
 from holdfast.control.workers.services import WorkerDependencies, WorkerServices
@@ -99,9 +100,7 @@ class ApiWorkerPool:
         """Start the workers, wait up to START_S for them, and then act as `RestServer.listen`."""
         self._tasks = [asyncio.create_task(self._supervise()) for _ in range(self._count)]
         try:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(START_S):
-                    await self._started.wait()
+            await wait_for_event(self._started, START_S)
             await self._server.listen(addresses, tls, floating, partial(_Dispatcher, self._pass_on))
         except BaseException:
             await self.stop()
@@ -115,9 +114,7 @@ class ApiWorkerPool:
             link.notify("stop")
         await self._server.stop()
         await asyncio.gather(*(link.wait_closed(STOP_S) for link in stopping))
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_and_wait(*self._tasks)
         self._deps.feed.close()
 
     def metric_families(self) -> Iterator[Metric]:

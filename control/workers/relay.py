@@ -18,6 +18,7 @@ from functools import partial
 
 from httptools import HttpParserError, HttpParserUpgrade, HttpResponseParser
 
+from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import ApiError
 from holdfast.control.access.request_credentials import RequestCredentials
 from holdfast.control.rest.http.connections import ServerConnection
@@ -49,9 +50,8 @@ async def relay(
         try:
             await _copy_response(connection, incoming, own_end)
         finally:
-            sending.cancel()
             # Wait for that, because only one task at a time may wait for the connection's input.
-            await asyncio.gather(sending, return_exceptions=True)
+            await cancel_and_wait(sending)
 
 
 async def _copy_response(

@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable, Sequence
 import dns.rcode
 import structlog
 
+from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.objects.dns_service import DnsForwardError, parse_forwarding
 from holdfast.netproxy.dns.answers import error_reply, question_name
 from holdfast.netproxy.dns.cache import (
@@ -83,10 +84,7 @@ class DnsForwarder:
 
     async def close(self) -> None:
         """Cancel the upstream queries, and close the sockets to the forwarded domains' servers."""
-        tasks = list(self._pending.values())
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*self._pending.values())
         self._pending.clear()  # A task that was cancelled before it began has not removed itself.
         for resolver in self._resolvers.values():
             await resolver.close()

@@ -17,6 +17,7 @@ from typing import cast
 import dns.rcode
 import structlog
 
+from holdfast.api.concurrency import TaskSet, cancel_and_wait
 from holdfast.netproxy.dns import answers
 from holdfast.netproxy.dns.answers import CnameChase, DnsAnswer, DnsForward
 from holdfast.netproxy.dns.forwarder import AnswerHandler, DnsForwarder
@@ -84,7 +85,7 @@ class DnsServer:
         self._cache: dict[bytes, tuple[bytes, ...]] = {}
         self._cache_version = 0
         self._rotation_counters = [0] * ROTATION_COUNTERS
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = TaskSet()
         self._connections: set[asyncio.Task[None]] = set()
         self._sockets: list[asyncio.DatagramTransport | asyncio.Server] = []
 
@@ -110,10 +111,7 @@ class DnsServer:
         """Stop listening. Queries in progress get no response."""
         while self._sockets:
             self._sockets.pop().close()
-        tasks = [*self._tasks, *self._connections]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*self._tasks, *self._connections)
         await self._forwarder.close()
         await asyncio.sleep(0)  # A transport closes its socket in the next loop iteration.
 
@@ -160,9 +158,7 @@ class DnsServer:
         async def forward() -> None:
             listener.send(await self._ask_upstream(data, step, tcp=False), peer)
 
-        task = asyncio.create_task(forward())
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._tasks.spawn(forward())
 
     async def _ask_upstream(
         self, data: bytes, step: DnsForward | CnameChase, *, tcp: bool

@@ -16,6 +16,7 @@ from weakref import WeakValueDictionary
 
 import structlog
 
+from holdfast.api.concurrency import TaskSet, cancel_and_wait
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.api.http.client import Connector
@@ -92,7 +93,7 @@ class InstructionExecutor:
         self.steps = StepReporter()
         self._dependencies = DependencyGate(policies.send) if policies else None
         self._starting_once = 0  # The starts in progress of containers that may run only once.
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = TaskSet()
         self._cgroup_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._semaphores: dict[type, asyncio.Semaphore] = {
             instructions.RunSandbox: asyncio.Semaphore(SANDBOXES_MAX),
@@ -130,17 +131,12 @@ class InstructionExecutor:
         elif isinstance(instruction, instructions.DeletePod):
             self._writer.delete(machine)
         else:
-            self._spawn(self._perform(machine, instruction))
+            self._tasks.spawn(self._perform(machine, instruction))
         runs_sandbox = isinstance(instruction, instructions.RunSandbox)
         if runs_sandbox and self._policies and machine.policy_wait is not None:
             # Ask the leader whether NetworkPolicies exist while the sandbox is being created, so
             # that this round trip does not delay the start of the first container.
-            self._spawn(self._policies.confirm(machine.policy_wait.revision))
-
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.get_running_loop().create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+            self._tasks.spawn(self._policies.confirm(machine.policy_wait.revision))
 
     async def stop(self) -> None:
         """Cancel the instructions in progress. Containers keep running.
@@ -153,10 +149,7 @@ class InstructionExecutor:
                 # Polling is acceptable, because this runs only once, when the agent exits.
                 while self._starting_once:  # noqa: ASYNC110
                     await asyncio.sleep(0.02)
-        tasks = list(self._tasks)
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*self._tasks)
 
     async def _perform(self, machine: PodMachine, instruction: Instruction) -> None:
         if self._dependencies is not None and isinstance(instruction, instructions.RunSandbox):

@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 import structlog
 
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.node.agent import containers, sandboxes
 from holdfast.node.cgroups import ContainerCgroup
@@ -188,9 +189,7 @@ class Pleg:
             except (ContainerRuntimeError, OSError) as error:
                 pause_s = min(pause_s, retry.fail(0.0))
                 log.warning("failed to relist containers", why=str(error))
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(pause_s):
-                    await self._relist_now.wait()
+            await wait_for_event(self._relist_now, pause_s)
             self._relist_now.clear()
 
     def request_relist(self) -> None:

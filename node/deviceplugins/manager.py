@@ -18,6 +18,7 @@ import grpc
 import grpc.aio
 import structlog
 
+from holdfast.api.concurrency import TaskSet, cancel_and_wait
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.deviceplugin.v1beta1 import deviceplugin_pb2 as wire
 from holdfast.api.deviceplugin.v1beta1 import deviceplugin_pb2_grpc as calls
@@ -75,7 +76,7 @@ class DeviceManager:
         self._active_pod_uids = active_pod_uids
         self._allocations = DeviceAllocations()
         self._plugins: dict[str, DevicePlugin] = {}
-        self._watch_tasks: set[asyncio.Task[None]] = set()
+        self._watch_tasks = TaskSet()
         self._admission_lock = asyncio.Lock()
         self._save_lock = asyncio.Lock()
 
@@ -107,9 +108,7 @@ class DeviceManager:
             try:
                 await asyncio.Event().wait()
             finally:
-                for task in list(self._watch_tasks):
-                    task.cancel()
-                await asyncio.gather(*self._watch_tasks, return_exceptions=True)
+                await cancel_and_wait(*self._watch_tasks)
 
     @contextlib.asynccontextmanager
     async def _serve_registration(self, directory: Path) -> AsyncIterator[None]:
@@ -148,9 +147,7 @@ class DeviceManager:
                 f"no plugin answers at {request.endpoint}: {error.details()}"
             ) from None
         plugin = self._plugins[resource] = DevicePlugin(stub, options, channel)
-        task = asyncio.create_task(self._watch(resource, plugin))
-        self._watch_tasks.add(task)
-        task.add_done_callback(self._watch_tasks.discard)
+        self._watch_tasks.spawn(self._watch(resource, plugin))
         log.info("device plugin registered", resource=resource)
 
     async def _watch(self, resource: str, plugin: DevicePlugin) -> None:

@@ -19,6 +19,7 @@ import grpc.aio
 import structlog
 
 from holdfast.api.client import Client
+from holdfast.api.concurrency import TaskSet, cancel_and_wait
 from holdfast.api.errors import ApiError, Reason, to_status
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1 import sessions_pb2_grpc
@@ -83,8 +84,7 @@ class TicketStream:
         try:
             await asyncio.gather(putting, return_exceptions=True)
         finally:
-            call_ended.cancel()
-            await asyncio.gather(call_ended, return_exceptions=True)
+            await cancel_and_wait(call_ended)
 
     def ignore(self) -> None:
         """Discard all queued and future frames."""
@@ -199,24 +199,18 @@ class StreamDialer:
         self._deps = deps
         self._machines = machines
         self._log_searches = LogSearchServer(machines)
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = TaskSet()
 
     def serve_ticket(self, ticket: wire.Ticket) -> None:
         """Start serving a ticket in the background."""
         if len(self._tasks) >= STREAMS_MAX:
             log.warning("too many streams, dropping a request", streams=len(self._tasks))
             return
-        serving = serve(self._client, ticket, self._perform)
-        task = asyncio.get_running_loop().create_task(serving)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._tasks.spawn(serve(self._client, ticket, self._perform))
 
     async def stop(self) -> None:
         """Close all streams."""
-        tasks = list(self._tasks)
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*self._tasks)
         self._log_searches.close()
 
     async def _perform(self, ticket: wire.Ticket, stream: TicketStream) -> None:

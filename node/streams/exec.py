@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 from typing import Any
 
+from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.runtime.interface import (
@@ -42,8 +43,7 @@ async def serve(process: ContainerProcess, stream: Any) -> None:
             await stream.write(wire.Frame(channel=_CHANNELS[output], data=data))
         await stream.write(wire.Frame(exit_code=await process.exit_code()))
     finally:
-        input_task.cancel()
-        await asyncio.gather(input_task, return_exceptions=True)
+        await cancel_and_wait(input_task)
         await process.close()
 
 

@@ -30,6 +30,7 @@ import structlog
 from holdfast.api.client import Client, Outcome, Write
 from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.client.decoding import outcomes
+from holdfast.api.concurrency import TaskSet
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.grpc_status import parse_status
 from holdfast.api.rpc.v1 import sessions_pb2, sessions_pb2_grpc
@@ -138,7 +139,7 @@ class UplinkSession:
         # The result of the batch in flight, for which `batch` waits. It is set when the Written
         # message arrives or the stream ends.
         self._written: asyncio.Future[sessions_pb2.Written] | None = None
-        self._probes: set[asyncio.Task[None]] = set()
+        self._probes = TaskSet()
         self._leader_checks_policies = False
         self._check_number = 0
         self._pending_checks: dict[int, asyncio.Future[sessions_pb2.PolicyCheckResult | None]] = {}
@@ -424,9 +425,7 @@ class UplinkSession:
         elif message.HasField("follow"):
             self._hooks.subscribe(message.follow)
         elif message.HasField("probe") and len(self._probes) < PROBES_MAX:
-            probe_task = asyncio.create_task(self._answer_probe(message.probe))
-            self._probes.add(probe_task)
-            probe_task.add_done_callback(self._probes.discard)
+            self._probes.spawn(self._answer_probe(message.probe))
 
     async def _answer_probe(self, probe: sessions_pb2.PeerProbe) -> None:
         if self._hooks.probe is not None:

@@ -15,6 +15,7 @@ import structlog
 
 from holdfast.api.client import Client, Event, EventType, Reflector
 from holdfast.api.client.backoff import JitteredBackoff
+from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.storage import claims
@@ -72,10 +73,7 @@ class LocalVolumeDeleter:
                 latest_only=True,
             ).run()
         finally:
-            tasks = list(self._removing.values())
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            await cancel_and_wait(*self._removing.values())
 
     async def _may_have_volumes(self) -> bool:
         """Return whether the node may already have volumes.

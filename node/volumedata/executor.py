@@ -16,6 +16,7 @@ from pathlib import Path
 
 import structlog
 
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeTask, VolumeTaskUpdate
@@ -47,8 +48,7 @@ class _TaskState:
 
     async def ends_within(self, seconds: float) -> bool:
         """Wait for the end of the task, and return whether it came in time."""
-        with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(self.ended.wait(), seconds)
+        await wait_for_event(self.ended, seconds)
         return self.ended.is_set()
 
 

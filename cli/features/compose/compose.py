@@ -16,6 +16,7 @@ from typing import Any
 import click
 
 from holdfast.api import codec
+from holdfast.api.concurrency import in_background
 from holdfast.api.names import subdomain
 from holdfast.cli import session
 from holdfast.cli.commands import apply
@@ -260,8 +261,9 @@ async def _attach(cluster: ProjectClient, project: ComposeProject, services: Seq
         for name in services
     )
     labels = set(map(names.label_value, services))
-    following = asyncio.create_task(printer.follow(WarningPrinter().warn, until_finished=may_end))
-    try:
+    async with in_background(
+        printer.follow(WarningPrinter().warn, until_finished=may_end)
+    ) as following:
         if not await _is_interrupted(asyncio.shield(following)):
             return
         click.echo("Gracefully stopping... (press Ctrl+C again to stop all at once)", err=True)
@@ -269,9 +271,6 @@ async def _attach(cluster: ProjectClient, project: ComposeProject, services: Seq
         if await _is_interrupted(cluster.stop(workloads)):
             await cluster.stop(workloads, in_order=False)
         raise click.Abort
-    finally:
-        following.cancel()
-        await asyncio.gather(following, return_exceptions=True)
 
 
 async def _is_interrupted(work: Awaitable[None]) -> bool:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import sessions_pb2
 from holdfast.cli import streams, terminal
@@ -82,9 +83,7 @@ class LogPrinter:
                     return
                 await asyncio.sleep(2 * POLL_S)
         finally:
-            for task in tasks.values():
-                task.cancel()
-            await asyncio.gather(*tasks.values(), return_exceptions=True)
+            await cancel_and_wait(*tasks.values())
 
     async def _have_finished(self, pods: Sequence[Any]) -> bool:
         """Return whether the pods have ended, and none of the services is about to get another."""

@@ -67,9 +67,7 @@ class CrdController:
         return _finalize(view, entry, now)
 
     def _crd_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-        entry = update.new or update.old
-        if entry is None:
-            return ()
+        entry = update.entry
         name, before, after = (
             entry.key.name,
             _accepted_names(update.old),

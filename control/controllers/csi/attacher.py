@@ -426,8 +426,7 @@ def _pod_volume_names(view: ClusterView, pod: CacheEntry) -> Iterator[str]:
 
 def _pod_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
     """Return the volumes of a pod that was scheduled, has finished or was deleted."""
-    entry, old = update.new or update.old, update.old
-    assert entry is not None
+    entry, old = update.entry, update.old
     node = entry.indexed[NODE_AT]  # the pod's spec.nodeName, from the cache's index
     if not node:
         return ()
@@ -460,8 +459,7 @@ def _is_ours(attachment: CacheEntry) -> bool:
 
 def _attachment_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
     """Return the attachment's key and, if it was deleted, the keys that wait for its volume."""
-    entry = update.new or update.old
-    assert entry is not None
+    entry = update.entry
     if not _is_ours(entry):
         return ()
     key = _key(entry)
@@ -492,8 +490,7 @@ def _drivers_changed(view: ClusterView, update: CacheUpdate) -> Iterable[Reconci
 
 def _node_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
     """Return the attachments of a node that is gone or fenced."""
-    entry = update.new or update.old
-    assert entry is not None
+    entry = update.entry
     if not _is_fenced(view, entry.key.name):
         return ()
     attachments = view.by_index(ATTACHMENTS, "spec.nodeName", entry.key.name)

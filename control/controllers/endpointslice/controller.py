@@ -152,10 +152,7 @@ class EndpointSliceController:
 
     def _node_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         """Return the Services whose hints or zones depend on what changed in a node."""
-        entry = update.new or update.old
-        if entry is None:
-            return ()
-        name, node = entry.key.name, update.new.message if update.new else None
+        name, node = update.entry.key.name, update.new.message if update.new else None
         keys: dict[ReconcileKey, None] = {}
         if self._capacities.update(name, node):
             keys, self._allocated = self._allocated, {}
@@ -170,10 +167,7 @@ class EndpointSliceController:
 
     def _service_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         self._members.service_changed(view, update)
-        entry = update.new or update.old
-        if entry is None:
-            return ()
-        key = ReconcileKey(entry.key.namespace, entry.key.name)
+        key = ReconcileKey(update.entry.key.namespace, update.entry.key.name)
         if update.new is None or not topology.has_auto_mode(update.new.message):
             self._allocated.pop(key, None)
             self._obstacles.pop(key, None)

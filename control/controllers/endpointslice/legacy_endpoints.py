@@ -201,9 +201,7 @@ def _slice_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[Reconcil
 
 
 def _endpoints_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    entry = update.new or update.old
-    assert entry is not None
-    return (ReconcileKey(entry.key.namespace, entry.key.name),)
+    return (ReconcileKey(update.entry.key.namespace, update.entry.key.name),)
 
 
 REGISTRATION = ControllerRegistration(

@@ -60,10 +60,7 @@ class ServiceMembers:
 
     def service_changed(self, view: ClusterView, update: CacheUpdate) -> None:
         """Apply a Service update. A changed selector is matched against the existing pods."""
-        entry = update.new or update.old
-        if entry is None:
-            return
-        service = (entry.key.namespace, entry.key.name)
+        service = (update.entry.key.namespace, update.entry.key.name)
         selector = dict(update.new.message.spec.selector) if update.new else {}
         if selector == self._selectors.get(service, {}):
             return

@@ -462,8 +462,7 @@ def _unbound_claims(view: ClusterView) -> Iterable[ReconcileKey]:
 
 def _pod_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
     """Return the claims of a pod that was added, scheduled or deleted."""
-    entry, old = update.new or update.old, update.old
-    assert entry is not None
+    entry, old = update.entry, update.old
     if not entry.listed[CLAIMS_AT]:
         return ()
     # `indexed[NODE_AT]` is the pod's spec.nodeName, from the cache's index.

@@ -132,8 +132,7 @@ def clones_in_progress(view: ClusterView, namespace: str, name: str) -> Sequence
 
 def affected_copies(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
     """Return the claims that wait for an updated claim, volume, snapshot or snapshot content."""
-    entry = update.new or update.old
-    assert entry is not None
+    entry = update.entry
     resource, namespace, name = entry.key
     kind = claims.FROM_SNAPSHOT
     if resource == claims.CLAIMS:

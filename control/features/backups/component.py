@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.features.backups import backups, standbys
+from holdfast.control.informer import subscribed, wait_until
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRepository, BackupSchedule
@@ -59,12 +59,7 @@ class BackupComponent:
 
     async def run(self, term: int, recorder: EventRecorder) -> None:
         """Run for one leader term, until cancelled."""
-        if not any(map(self.cache.count, _RESOURCES)):
-            created = asyncio.Event()
-            with contextlib.ExitStack() as subscriptions:
-                for resource in _RESOURCES:
-                    subscriptions.callback(self.cache.subscribe(resource, lambda _: created.set()))
-                await created.wait()
+        await wait_until(self.cache, lambda: any(map(self.cache.count, _RESOURCES)), *_RESOURCES)
 
         from holdfast.control.features.backups.dispatcher import BackupDispatcher
         from holdfast.control.features.backups.term import BackupTerm
@@ -79,11 +74,12 @@ class BackupComponent:
             work_dir=self.work_dir,
             clock=self.clock,
         )
-        with contextlib.ExitStack() as subscriptions:
-            for resource in (backups.REPOSITORIES, backups.SCHEDULES, standbys.RESOURCE):
-                subscriptions.callback(self.cache.subscribe(resource, self._take_inventory))
+        reported = backups.REPOSITORIES, backups.SCHEDULES, standbys.RESOURCE
+        with (
+            subscribed(self.cache, self._take_inventory, *reported),
+            subscribed(self.cache, shared.notify, standbys.RESOURCE),
+        ):
             self._take_inventory()
-            subscriptions.callback(self.cache.subscribe(standbys.RESOURCE, shared.notify))
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(BackupDispatcher(shared).run())
                 while not self.cache.count(standbys.RESOURCE):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
@@ -12,12 +11,14 @@ import structlog
 from holdfast.api.features.backups import backups
 from holdfast.api.features.operations import operations
 from holdfast.control.controllers.runner import ControllerRunner
+from holdfast.control.dispatcher import TaskDispatcher
 from holdfast.control.features.backups.lifecycle import (
     BackupObjectController,
     BackupScheduleController,
 )
 from holdfast.control.features.backups.run import BackupRun
 from holdfast.control.features.backups.worker import RepositoryWorker
+from holdfast.control.informer import subscribed
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRepository
@@ -35,8 +36,10 @@ class BackupDispatcher:
 
     def __init__(self, term: BackupTerm) -> None:
         self._term = term
-        self._workers: dict[str, asyncio.Task[None]] = {}  # by the repository's UID
-        self._runs: dict[str, tuple[Backup, BackupRun]] = {}  # by the backup's UID
+        self._tasks = asyncio.TaskGroup()
+        # Both are keyed by UID.
+        self._workers = TaskDispatcher[str, "BackupRepository"](self._tasks, self._keep)
+        self._runs = TaskDispatcher[str, tuple["Backup", BackupRun]](self._tasks, self._take)
         self._secrets: set[tuple[str, str]] = set()
 
     async def run(self) -> None:
@@ -44,40 +47,35 @@ class BackupDispatcher:
         term = self._term
         controllers = (BackupScheduleController(), BackupObjectController())
         runner = ControllerRunner(term.cache, term.registry, controllers, term.clock, term.recorder)
-        with contextlib.ExitStack() as subscriptions:
-            for resource in (backups.REPOSITORIES, backups.BACKUPS, operations.RESOURCE):
-                subscriptions.callback(term.cache.subscribe(resource, term.notify))
-            subscriptions.callback(term.cache.subscribe("secrets", self._secrets_changed))
-            async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(runner.run(term.number))
+        resources = backups.REPOSITORIES, backups.BACKUPS, operations.RESOURCE
+        with (
+            subscribed(term.cache, term.notify, *resources),
+            subscribed(term.cache, self._secrets_changed, "secrets"),
+        ):
+            async with self._tasks:
+                self._tasks.create_task(runner.run(term.number))
                 while True:
-                    self._dispatch_backups(tasks)  # Resumed backups claim their turn first.
-                    self._dispatch_repositories(tasks)
+                    self._dispatch_backups()  # Resumed backups claim their turn first.
+                    self._dispatch_repositories()
                     await term.next_change.wait()
 
     def _secrets_changed(self, updates: Sequence[CacheUpdate]) -> None:
-        entries = (update.new or update.old for update in updates)
-        if any(entry is not None and entry.key[1:] in self._secrets for entry in entries):
+        if any(update.entry.key[1:] in self._secrets for update in updates):
             self._term.notify()
 
-    def _dispatch_repositories(self, tasks: asyncio.TaskGroup) -> None:
+    def _dispatch_repositories(self) -> None:
         entries = self._term.cache.list(backups.REPOSITORIES)
         existing = {entry.message.metadata.uid: entry.message for entry in entries}
         references = (repository.spec.secretRef for repository in existing.values())
         self._secrets = {(reference.namespace, reference.name) for reference in references}
-        for uid in self._workers.keys() - existing.keys():
-            self._workers.pop(uid).cancel()
-        for uid, repository in existing.items():
-            if uid not in self._workers:
-                self._workers[uid] = tasks.create_task(self._keep(repository))
+        self._workers.sync(existing)
 
-    def _dispatch_backups(self, tasks: asyncio.TaskGroup) -> None:
+    def _dispatch_backups(self) -> None:
         term = self._term
         entries = term.cache.by_index(backups.BACKUPS, backups.BY_WORK, backups.UNFINISHED)
         for entry in sorted(entries, key=lambda entry: entry.created):
             if (uid := entry.message.metadata.uid) not in self._runs:
-                self._runs[uid] = entry.message, BackupRun(term, entry.message)
-                tasks.create_task(self._take(uid))
+                self._runs.start(uid, (entry.message, BackupRun(term, entry.message)))
         for backup, run in self._runs.values():
             latest = term.current(backups.BACKUPS, backup)
             if latest is None or backups.is_deleted(latest.message):
@@ -97,12 +95,12 @@ class BackupDispatcher:
                 log.exception("repository worker failed", repository=repository.metadata.name)
                 await asyncio.sleep(CRASH_PAUSE_S)
 
-    async def _take(self, uid: str) -> None:
-        backup, run = self._runs[uid]
+    async def _take(self, started: tuple[Backup, BackupRun]) -> None:
+        backup, run = started
         try:
             await run.run()
         except Exception:
             log.exception("backup run failed", backup=backup.metadata.name)
             await asyncio.sleep(CRASH_PAUSE_S)
-        del self._runs[uid]
+        self._runs.stop(backup.metadata.uid)  # If it is unfinished, it starts again.
         self._term.notify()

@@ -134,15 +134,12 @@ class BackupHookRunner:
     async def _stop_before_command(self, hook: BackupHook) -> None:
         """Hang up a before command that still runs, so that it cannot outlast the after command."""
         key = self._key(hook, BEFORE)
-        while (entry := self._term.cache.get(*key)) and not operations.is_finished(entry.message):
-            cancelled = type(entry.message)(
-                metadata=entry.message.metadata, spec=entry.message.spec
-            )
-            cancelled.spec.cancel = True
-            intent = Intent(IntentVerb.UPDATE, *key, cancelled, expect_revision=entry.revision)
-            error = await self._term.commit(intent)
-            if error is None or error.reason is not Reason.CONFLICT:
-                break
+
+        def cancel(operation: Operation) -> None:
+            if not operations.is_finished(operation):
+                operation.spec.cancel = True
+
+        await self._term.update(lambda: self._term.cache.get(*key), cancel)
         await self._until_finished(key)
 
     async def _remove_operation(self, hook: BackupHook, stage: str) -> None:

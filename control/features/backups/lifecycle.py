@@ -122,8 +122,7 @@ class BackupScheduleController:
 
 
 def _schedule_of_backup(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    entry = update.new or update.old
-    assert entry is not None
+    entry = update.entry
     is_progress = update.old and update.new and not backups.is_finished(entry.message)
     name = entry.message.spec.schedule
     return [ReconcileKey("", name)] if name and not is_progress else []
@@ -243,7 +242,5 @@ class BackupObjectController:
 
 
 def _backups_of_repository(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    entry = update.new or update.old
-    assert entry is not None
-    listed = view.by_index(backups.BACKUPS, backups.BY_REPOSITORY, entry.key.name)
+    listed = view.by_index(backups.BACKUPS, backups.BY_REPOSITORY, update.entry.key.name)
     return [updates.key_of(backup) for backup in listed]

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
+from holdfast.api.backoff import backoff_s
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups, restores
 from holdfast.api.features.backups.restores import RestoreReason
@@ -21,6 +22,7 @@ from holdfast.api.objects.storage import claims
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeRestore, VolumeTask, VolumeTaskUpdate
 from holdfast.control.controllers.reconcile import ClusterView, Decision, EventHandler, ReconcileKey
 from holdfast.control.controllers.runner import ControllerRunner
+from holdfast.control.dispatcher import TaskDispatcher
 from holdfast.control.features.backups import access, populate_helpers, populate_steps
 from holdfast.control.features.backups.populate_steps import FillOrder, FillReport
 
@@ -44,8 +46,8 @@ log = structlog.get_logger()
 class _Fill:
     """The work of a node for one claim."""
 
+    key: ReconcileKey
     report: FillReport
-    task: asyncio.Task[None] | None = None
     reported_at: float = 0.0
     """When progress was last reported, in Unix seconds."""
 
@@ -75,7 +77,7 @@ class BackupPopulator:
         self._clock = clock
         self._runner = ControllerRunner(cache, registry, [self], clock, recorder)
         self._tasks = asyncio.TaskGroup()
-        self._fills: dict[ReconcileKey, _Fill] = {}
+        self._fills = TaskDispatcher[ReconcileKey, _Fill](self._tasks, self._fill)
         self._incomplete: dict[ReconcileKey, str] = {}  # with the name of each claim's backup
 
     async def run(self, term: int) -> None:
@@ -87,20 +89,19 @@ class BackupPopulator:
         """Start or stop the node's work as the next step says, and return that step's writes."""
         fill = self._fills.get(key)
         step = populate_steps.next_step(view, key, fill.report if fill else None, now)
-        if fill is not None and fill.report.order != step.order:
-            del self._fills[key]
-            if fill.task is not None and fill.task.cancel():
-                order = fill.report.order
-                self._tasks.create_task(self._agents.cancel(order.node, order.task_id))
+        if fill is not None and fill.report.order != step.order and self._fills.stop(key):
+            order = fill.report.order
+            self._tasks.create_task(self._agents.cancel(order.node, order.task_id))
         if step.order is not None and key not in self._fills:
             text = f"restoring on the node {step.order.node}"
-            fill = self._fills[key] = _Fill(FillReport(step.order, RestoreReason.RESTORING, text))
-            fill.task = self._tasks.create_task(self._fill(key, fill))
+            self._fills.start(
+                key, _Fill(key, FillReport(step.order, RestoreReason.RESTORING, text))
+            )
         return step.decision
 
-    async def _fill(self, key: ReconcileKey, fill: _Fill) -> None:
+    async def _fill(self, fill: _Fill) -> None:
         """Repeat the node's task until it succeeds."""
-        order, retry_s = fill.report.order, RETRY_S_MIN
+        key, order, retries = fill.key, fill.report.order, 0
 
         def report(reason: RestoreReason, message: str = "") -> None:
             fill.report = FillReport(order, reason, message)
@@ -127,8 +128,8 @@ class BackupPopulator:
             else:
                 report(RestoreReason.RESTORED)
                 return
-            await asyncio.sleep(retry_s)
-            retry_s = min(2 * retry_s, RETRY_S_MAX)
+            await asyncio.sleep(backoff_s(retries, RETRY_S_MIN, RETRY_S_MAX))
+            retries += 1
 
     def _task_for(self, order: FillOrder) -> VolumeTask:
         """Return the task, with the repository's present credentials. Raises ApiError."""
@@ -142,8 +143,7 @@ class BackupPopulator:
         return VolumeTask(id=order.task_id, restore=request)
 
     def _claim_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-        entry = update.new or update.old
-        assert entry is not None
+        entry = update.entry
         if target := populate_helpers.target_of(entry.message.metadata):
             return (target,)
         if not (backup := claims.backup_of(entry.message)):
@@ -156,8 +156,7 @@ class BackupPopulator:
         return (key,)
 
     def _pod_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-        entry = update.new or update.old
-        assert entry is not None
+        entry = update.entry
         if entry.key.name.startswith(populate_helpers.PREFIX):
             return filter(None, [populate_helpers.target_of(entry.message.metadata)])
         if not self._incomplete:
@@ -169,9 +168,7 @@ class BackupPopulator:
         return [key for key in keys if key in self._incomplete]
 
     def _backup_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-        entry = update.new or update.old
-        assert entry is not None
-        return [key for key, backup in self._incomplete.items() if backup == entry.key.name]
+        return [key for key, backup in self._incomplete.items() if backup == update.entry.key.name]
 
 
 def _key_of(claim: core.PersistentVolumeClaim) -> ReconcileKey:
@@ -179,9 +176,7 @@ def _key_of(claim: core.PersistentVolumeClaim) -> ReconcileKey:
 
 
 def _volume_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    entry = update.new or update.old
-    assert entry is not None
-    reference = entry.message.spec.claimRef
+    reference = update.entry.message.spec.claimRef
     claim = view.get(claims.CLAIMS, reference.namespace, reference.name)
     if claim is None:
         return ()

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.features.backups import restores
 from holdfast.api.objects.storage import claims
+from holdfast.control.informer import subscribed
 
 if TYPE_CHECKING:
     from holdfast.control.cache import Cache, CacheEntry, CacheUpdate
@@ -33,11 +34,8 @@ async def run_populator(
 
     # An earlier leader may have left a helper pod whose claim is gone.
     if not _has_work((*cache.list(claims.CLAIMS), *cache.list("pods", restores.HELPER_NAMESPACE))):
-        unsubscribe = cache.subscribe(claims.CLAIMS, on_updates)
-        try:
+        with subscribed(cache, on_updates, claims.CLAIMS):
             await is_needed.wait()
-        finally:
-            unsubscribe()
     from holdfast.control.features.backups.populate import BackupPopulator
 
     await BackupPopulator(cache, registry, agents, clock, recorder).run(term)

@@ -18,6 +18,7 @@ from collections.abc import (
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from holdfast.api.concurrency import in_background
 from holdfast.api.errors import ApiError
 from holdfast.api.features.backups.restic import (
     Restic,
@@ -195,12 +196,8 @@ async def prepared_commit(
         if not await early:
             await repository().commit(backup, completed)
 
-    early = asyncio.create_task(commit_early())
-    try:
+    async with in_background(commit_early()) as early:
         yield commit
-    finally:
-        early.cancel()
-        await asyncio.gather(early, return_exceptions=True)
 
 
 async def _init(restic: Restic) -> None:

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
+from holdfast.api.concurrency import cancel_and_wait, in_background
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backup_damage, backups
 from holdfast.api.features.backups.backups import BackupPhase, BackupSkipReason
@@ -149,12 +150,8 @@ class BackupRun:
         selected = None
         if not backup.status.objectsSnapshot:
             selected = await progress.retrying(self._select_objects)
-        saving_objects = asyncio.create_task(self._save_selected(selected))
-        try:
+        async with in_background(self._save_selected(selected)) as saving_objects:
             return await self._save_and_commit(saving_objects)
-        finally:
-            saving_objects.cancel()
-            await asyncio.gather(saving_objects, return_exceptions=True)
 
     async def _save_and_commit(self, saving_objects: asyncio.Task[None]) -> Backup | None:
         backup, progress = self._backup, self._progress
@@ -360,8 +357,7 @@ class BackupRun:
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
         finally:
-            reporting.cancel()
-            await asyncio.gather(reporting, return_exceptions=True)
+            await cancel_and_wait(reporting)
 
     async def _report_progress(self) -> None:
         while True:

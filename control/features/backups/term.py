@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -77,21 +76,24 @@ class BackupTerm:
                 return result
             await asyncio.sleep(RETRY_S)
 
+    async def update(
+        self,
+        latest: Callable[[], CacheEntry | None],
+        change: Callable[[Any], None],
+        subresource: str = "",
+    ) -> ApiError | None:
+        """Apply `change` to a copy of `latest()`, if any, and store it. Retry after a conflict."""
+        while entry := latest():
+            intents = updates.update_object(entry, change, subresource).intents
+            error = await self.commit(intents[0]) if intents else None
+            if error is None or error.reason not in (Reason.CONFLICT, Reason.NOT_FOUND):
+                return error
+            # A conflict with a newer version is over. Any other, as from admission, may last.
+            await asyncio.sleep(RETRY_S if latest() is entry else 0)
+        return None
+
     async def update_status(
         self, resource: str, message: Any, change: Callable[[Any], None]
     ) -> ApiError | None:
         """Apply `change` to a copy of an object's latest version, if any, and store its status."""
-        while entry := self.current(resource, message):
-            intents = updates.update_object(entry, change, "status").intents
-            error = await self.commit(intents[0]) if intents else None
-            if error is None or error.reason not in (Reason.CONFLICT, Reason.NOT_FOUND):
-                return error
-            await asyncio.sleep(0)
-        return None
-
-
-async def wait(change: asyncio.Event, timeout_s: float | None = None) -> None:
-    """Wait for a change, for at most `timeout_s`."""
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(timeout_s):
-            await change.wait()
+        return await self.update(lambda: self.current(resource, message), change, "status")

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import backup_retention, backups
 from holdfast.api.features.backups.restic import ResticCause, ResticError
@@ -20,7 +21,6 @@ from holdfast.api.objects import conditions
 from holdfast.control.features.backups import catalog
 from holdfast.control.features.backups.lifecycle import IN_USE_RECHECK_S, deletion, event
 from holdfast.control.features.backups.relay import direct_access
-from holdfast.control.features.backups.term import wait
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -75,7 +75,7 @@ class RepositoryWorker:
                 if request:
                     request.set()
                 wake_at = min(self._sync_at, await self._delete() or self._sync_at)
-                await wait(change, wake_at - term.clock())
+                await wait_for_event(change, wake_at - term.clock())
         finally:
             self._announce_deletion(is_due=False)
 

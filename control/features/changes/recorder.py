@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 import structlog
 
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.objects import conditions, rollouts
 from holdfast.api.rpc.v1 import changes_pb2 as wire
 from holdfast.api.side_work import log_failure
@@ -102,9 +103,7 @@ class ChangeRecorder:
                 if self._backlog or self._unsaved or self._size_bytes > self._bytes_max:
                     continue
                 wait_s = self._trim_at - self._clock()
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(None if wait_s == math.inf else wait_s):
-                        await self._has_work.wait()
+                await wait_for_event(self._has_work, None if wait_s == math.inf else wait_s)
         finally:
             self._term = None
             self._tails.clear()

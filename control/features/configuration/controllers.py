@@ -133,8 +133,7 @@ class ConfigurationController:
         return replace(maintenance, requeue_at=min(deadlines, default=None))
 
     def _workload_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-        entry = update.new or update.old
-        assert entry is not None
+        entry = update.entry
         key = ReconcileKey(entry.key.namespace, entry.key.name, resource=entry.key.resource)
         workload = entry.message
         is_involved = update.new is not None and (
@@ -162,9 +161,7 @@ class ConfigurationController:
         return (key,)
 
     def _source_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-        entry = update.new or update.old
-        assert entry is not None
-        resource, namespace, name = entry.key
+        resource, namespace, name = update.entry.key
         keys = sorted(self._readers.get((namespace, (resource, name)), ()))
         if update.old is not None and (owner := _workload_of_copy(update.old)):
             _discard(self._copies, owner, (resource, name))

@@ -87,8 +87,7 @@ class DependencyController:
             yield from self._dependants.get(key, ())
 
     def _pod_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-        entry = update.new or update.old
-        assert entry is not None
+        entry = update.entry
         pod = entry.message
         is_gated = dependencies.is_gated(pod)
         if not is_gated and not self._needs_pods:

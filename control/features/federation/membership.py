@@ -21,6 +21,7 @@ from holdfast.control.features.federation import reports, writes
 from holdfast.control.features.federation.federation_tokens import verify_join
 from holdfast.control.features.federation.links import SERVICE, endpoint_of, printable
 from holdfast.control.features.federation.runner import MembershipRunner
+from holdfast.control.informer import wait_until
 from holdfast.control.store import formats
 
 if TYPE_CHECKING:
@@ -300,14 +301,7 @@ class Membership:
 
     async def _wait_for_other_than(self, uid: str) -> None:
         """Wait until this cluster's own object has another UID. "" stands for no object."""
-        changed = asyncio.Event()
-        unsubscribe = self.cluster.cache.subscribe(federation.RESOURCE, lambda _: changed.set())
-        try:
-            while self._local_uid() == uid:
-                changed.clear()
-                await changed.wait()
-        finally:
-            unsubscribe()
+        await wait_until(self.cluster.cache, lambda: self._local_uid() != uid, federation.RESOURCE)
 
 
 async def _probe(member: FederationMember) -> None:

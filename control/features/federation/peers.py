@@ -6,9 +6,12 @@ The features that build on the federation receive a `Peers` in their `Federation
 from __future__ import annotations
 
 import asyncio
+import operator
 from collections.abc import Callable, Coroutine
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from holdfast.control.dispatcher import TaskDispatcher
 from holdfast.control.features.federation.members import FederationView
 
 if TYPE_CHECKING:
@@ -47,28 +50,31 @@ class Peers:
             for listener in list(self._listeners):
                 listener(view)
 
+    async def wait_until(self, holds: Callable[[FederationView], bool]) -> None:
+        """Return once a condition holds for the view, or has held for one since the call."""
+        has_held = asyncio.Event()
+        unsubscribe = self.subscribe(lambda view: has_held.set() if holds(view) else None)
+        try:
+            if not holds(self.view):
+                await has_held.wait()
+        finally:
+            unsubscribe()
+
     async def for_each_peer(self, work: Callable[[str, Client], Coroutine[Any, Any, None]]) -> None:
         """Run `work(name, client)` for each other member, until cancelled or until one raises.
 
         The work is cancelled when its member is removed, but not when it is silent. If the member's
         cluster ID changes, its revisions start over, so the work is cancelled and started again.
         """
-        changed = asyncio.Event()
-        unsubscribe = self.subscribe(lambda _: changed.set())
-        tasks: dict[tuple[str, str], asyncio.Task[None]] = {}
-        try:
-            async with asyncio.TaskGroup() as group:
-                while True:
-                    changed.clear()
-                    wanted = [(peer.name, peer.cluster_id) for peer in self.view.peers]
-                    if outdated := [tasks.pop(key) for key in list(tasks) if key not in wanted]:
-                        for task in outdated:
-                            task.cancel()
-                        await asyncio.gather(*outdated, return_exceptions=True)
-                        continue
-                    for key in wanted:
-                        if key not in tasks:
-                            tasks[key] = group.create_task(work(key[0], self.client(key[0])))
-                    await changed.wait()
-        finally:
-            unsubscribe()
+        async with asyncio.TaskGroup() as group:
+            tasks = TaskDispatcher[tuple[str, str], tuple[str, "Client"]](
+                group, lambda peer: work(*peer)
+            )
+            while True:
+                wanted = [(peer.name, peer.cluster_id) for peer in self.view.peers]
+                if outdated := [key for key in tasks if key not in wanted]:
+                    await tasks.stop_and_wait(*outdated)
+                    continue
+                for name, cluster_id in wanted:
+                    tasks.start((name, cluster_id), (name, self.client(name)))
+                await self.wait_until(partial(operator.is_not, self.view))

@@ -9,26 +9,27 @@ finishes what this one began.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
 import structlog
 
 from holdfast.api import kinds
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.federation import federation
 from holdfast.api.objects import conditions
 from holdfast.api.objects.events import EventInfo, EventSeverity, EventSource, object_reference
+from holdfast.control.dispatcher import TaskDispatcher
 from holdfast.control.features.federation import reports, writes
 from holdfast.control.features.federation.context import FederationContext, FederationFeature
 from holdfast.control.features.federation.links import PeerLink, printable
 from holdfast.control.features.federation.liveness import TICK_S
 from holdfast.control.features.federation.members import FederationView, MemberCluster, PeerState
 from holdfast.control.features.federation.peers import Peers
+from holdfast.control.informer import subscribed
 from holdfast.control.store.engine import StoreError
 
 if TYPE_CHECKING:
@@ -50,12 +51,6 @@ SOURCE = EventSource("federation")
 log = structlog.get_logger()
 
 
-@dataclass(slots=True)
-class _RunningLink:
-    link: PeerLink
-    task: asyncio.Task[None]
-
-
 class MembershipRunner:
     """Keeps this cluster in its federation, until it leaves or is removed."""
 
@@ -70,12 +65,12 @@ class MembershipRunner:
         self._features = features
         self._recorder = recorder
         self._term = term
-        self._links: dict[str, _RunningLink] = {}
         self._link_tasks = asyncio.TaskGroup()
+        self._links = TaskDispatcher[str, PeerLink](self._link_tasks, self._send_heartbeats)
         self._view_outdated = asyncio.Event()
         self._store_outdated = asyncio.Event()
         self._validated: tuple[FederationReport | None, str] = (None, "")
-        self._peers = Peers(self._view(None), lambda name: self._links[name].link.client)
+        self._peers = Peers(self._view(None), lambda name: self._links[name].client)
         self._context = FederationContext(
             cluster.cache, cluster.registry, recorder, cluster.clock, term, self._peers
         )
@@ -83,16 +78,12 @@ class MembershipRunner:
     @property
     def received(self) -> dict[str, FederationReport]:
         """The latest report of each member that is not silent."""
-        return {
-            name: running.link.report
-            for name, running in self._links.items()
-            if running.link.report is not None
-        }
+        return {name: link.report for name, link in self._links.items() if link.report is not None}
 
     def on_announced(self, name: str, endpoints: tuple[str, ...]) -> None:
         """Record the endpoints that a member named in its heartbeat."""
         if name in self._links:
-            self._links[name].link.announced = endpoints
+            self._links[name].announced = endpoints
 
     def wake(self) -> None:
         """Bring the view and the stored members up to date soon."""
@@ -110,8 +101,7 @@ class MembershipRunner:
         log.info("left the federation")
 
     async def _participate(self) -> None:
-        unsubscribe = self._cluster.cache.subscribe(federation.RESOURCE, lambda _: self.wake())
-        try:
+        with subscribed(self._cluster.cache, lambda _: self.wake(), federation.RESOURCE):
             # The features end before the links, whose clients they use.
             async with self._link_tasks:
                 self._update_view()
@@ -124,10 +114,7 @@ class MembershipRunner:
                         await self._view_outdated.wait()
                     for task in tasks:
                         task.cancel()
-                for running in self._links.values():
-                    running.task.cancel()
-        finally:
-            unsubscribe()
+                self._links.sync({})
 
     def _is_leaving(self) -> bool:
         local = self._cluster.local_entry()
@@ -143,8 +130,8 @@ class MembershipRunner:
         while True:
             started_at = time()
             await asyncio.sleep(TICK_S)
-            for running in self._links.values():
-                running.link.tick(time() - started_at)
+            for link in self._links.values():
+                link.tick(time() - started_at)
 
     def _update_view(self) -> None:
         """Keep one link for each other member, and publish the view."""
@@ -153,20 +140,22 @@ class MembershipRunner:
             for member in self._cluster.members()
             if not federation.is_local(member)
         }
-        for name, running in list(self._links.items()):
+        for name, link in list(self._links.items()):
             if name in peers:
-                if peers[name].spec.publicKey != running.link.member.spec.publicKey:
-                    running.link.forget()
-                running.link.member = peers[name]
+                if peers[name].spec.publicKey != link.member.spec.publicKey:
+                    link.forget()
+                link.member = peers[name]
             else:
-                self._links.pop(name).task.cancel()
+                self._links.stop(name)
         for name, member in peers.items():
             if name not in self._links:
                 link = PeerLink(member, self._cluster.authorization_for(name), self.wake)
-                heartbeats = partial(link.run, self._cluster.published_endpoints)
-                task = self._link_tasks.create_task(_until_done(f"link to {name}", heartbeats))
-                self._links[name] = _RunningLink(link, task)
+                self._links.start(name, link)
         self._peers.publish(self._view(self._peers.view))
+
+    async def _send_heartbeats(self, link: PeerLink) -> None:
+        heartbeats = partial(link.run, self._cluster.published_endpoints)
+        await _until_done(f"link to {link.member.metadata.name}", heartbeats)
 
     def _view(self, previous: FederationView | None) -> FederationView:
         stored = self._cluster.members()
@@ -195,10 +184,10 @@ class MembershipRunner:
     def _state_of(self, member: FederationMember) -> tuple[PeerState, str]:
         if federation.is_local(member):
             return PeerState.REACHABLE, ""
-        running = self._links.get(member.metadata.name)
-        if running is None:
+        link = self._links.get(member.metadata.name)
+        if link is None:
             return PeerState.UNKNOWN, ""
-        return running.link.liveness.state, running.link.liveness.message
+        return link.liveness.state, link.liveness.message
 
     async def _store(self) -> None:
         """Keep the stored members and their statuses up to date."""
@@ -206,9 +195,7 @@ class MembershipRunner:
             self._store_outdated.clear()
             await _until_done("members", self._sync)
             await asyncio.sleep(SYNC_PAUSE_S)
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(REFRESH_S):
-                    await self._store_outdated.wait()
+            await wait_for_event(self._store_outdated, REFRESH_S)
 
     async def _sync(self) -> None:
         try:

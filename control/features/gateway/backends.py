@@ -190,8 +190,7 @@ class BackendResolver:
     def observe(self, resource: str, updates: Sequence[CacheUpdate]) -> None:
         """Mark what the updates of one of `RESOURCES` make stale."""
         for update in updates if self._namespaces else ():
-            entry = update.new or update.old
-            assert entry is not None, "an update must have an old or a new object"
+            entry = update.entry
             if resource in _ADDRESS_RESOURCES:
                 if self._access.has_read_gateways and changes_gateways(resource, update):
                     for name in self._access.reset():

@@ -13,6 +13,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from holdfast.api.concurrency import cancel_and_wait, wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.routing.keys import STANDBY_KEY
@@ -177,9 +178,7 @@ class RoutingTerm:
         finally:
             if self._streams.get(node) is stream:
                 self._disconnect(node)
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            await cancel_and_wait(*tasks)
         if error is not None:
             raise error
 
@@ -332,9 +331,7 @@ class RoutingDistributor:
             raise ApiError(Reason.TIMEOUT, f"no report within {HELLO_TIMEOUT_S:g} s") from None
         if not isinstance(report, GatewayReport):
             return
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(BEGIN_S):
-                await self._term_started.wait()
+        await wait_for_event(self._term_started, BEGIN_S)
         if self.term is None or not self._term_started.is_set():
             raise self._not_leader_error()
         await self.term.serve(identity.gateway, call, report)

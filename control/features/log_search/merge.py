@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import bisect
-import contextlib
 import heapq
 import math
 from collections import deque
@@ -16,6 +15,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator
 from operator import attrgetter
 from typing import Protocol
 
+from holdfast.api.concurrency import cancel_and_wait, wait_for_event
 from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1 import log_search_pb2 as wire
 from holdfast.api.rpc.v1 import sessions_pb2
@@ -91,9 +91,7 @@ class LogMerge:
                 async for reply in self._new_lines():
                     yield reply
         finally:
-            for task in self._tasks:
-                task.cancel()
-            await asyncio.gather(*self._tasks, return_exceptions=True)
+            await cancel_and_wait(*self._tasks)
 
     async def _add_nodes(self) -> None:
         for node in self._nodes.names():
@@ -172,9 +170,7 @@ class LogMerge:
                 listed_at = clock()
 
     async def _wait(self) -> None:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(TICK_S):
-                await self._changed.wait()
+        await wait_for_event(self._changed, TICK_S)
         await self._slices.pause()
 
     async def _release(self, bound_ns: float) -> AsyncIterator[wire.LogSearchReply]:

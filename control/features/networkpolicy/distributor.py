@@ -8,13 +8,13 @@ has to survive a leader change.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 import structlog
 
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity, for_controller
 from holdfast.api.rpc.v1 import policies_pb2 as wire
@@ -164,9 +164,7 @@ class PolicyDistributor:
 
     async def _current_term(self) -> _Term | None:
         """Return the term, waiting briefly for a new leader to begin it."""
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(BEGIN_S):
-                await self._term_started.wait()
+        await wait_for_event(self._term_started, BEGIN_S)
         return self._term
 
     def _on_report(self, term: _Term, node: str, report: wire.PolicyReport) -> None:

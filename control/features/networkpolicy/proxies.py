@@ -13,6 +13,7 @@ import math
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.rpc.v1 import policies_pb2 as wire
 from holdfast.control.features.networkpolicy.denials import DenialLimiter
 
@@ -73,9 +74,7 @@ class ProxyStream:
         try:
             await self._ended.wait()
         finally:
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            await cancel_and_wait(*tasks)
         if self._error is not None:
             raise self._error
 

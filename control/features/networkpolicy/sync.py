@@ -221,9 +221,7 @@ class PolicySync:
 
     def _enqueue(self, updates: Sequence[CacheUpdate]) -> None:
         for update in updates:
-            entry = update.new or update.old
-            assert entry is not None, "an update must have an old or a new object"
-            self._changed[entry.key.resource][entry.key] = update.new
+            self._changed[update.entry.key.resource][update.entry.key] = update.new
         self._wake.set()
 
     def _require_update(self, node: str, revision: int, *, restart: bool) -> None:

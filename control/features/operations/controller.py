@@ -113,9 +113,7 @@ class OperationController:
 
 def _disrupting_operations(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
     """Return the Operations that may be waiting for a pod or a budget in this namespace."""
-    entry = update.new or update.old
-    assert entry is not None
-    waiting = view.by_index(operations.RESOURCE, operations.DISRUPTING, entry.key.namespace)
+    waiting = view.by_index(operations.RESOURCE, operations.DISRUPTING, update.entry.key.namespace)
     return [ReconcileKey(operation.key.namespace, operation.key.name) for operation in waiting]
 
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
@@ -25,9 +25,10 @@ from holdfast.control.access import authorize
 from holdfast.control.audit import recording
 from holdfast.control.controllers.reconcile import ReconcileKey
 from holdfast.control.controllers.runner import ControllerRunner
+from holdfast.control.dispatcher import TaskDispatcher
 from holdfast.control.features.operations.agents import RESULT_ANNOTATION, OperationAgents
 from holdfast.control.features.operations.controller import OperationController, ReceivedReply
-from holdfast.control.informer import Informer
+from holdfast.control.informer import Informer, wait_until
 from holdfast.control.verbs.streams import connect_request
 
 if TYPE_CHECKING:
@@ -56,8 +57,6 @@ class _Execution:
     target: OperationPodStatus
     may_have_arrived: bool
     """Whether the agent may have received a request, from this leader or an earlier one."""
-    tasks: dict[asyncio.Task[None], None] = field(default_factory=dict)
-    """Its task, until that has ended."""
     interrupt: asyncio.Timeout | None = None
     """The timeout of the call in progress, unless that already tells the agent to hang up."""
 
@@ -85,51 +84,39 @@ class OperationDispatcher:
         self._controller = OperationController()
         self._runner = ControllerRunner(cache, registry, [self._controller], clock, recorder)
         self._informer = Informer(cache, [operations.RESOURCE], self._operations_changed)
-        self._executions: dict[str, dict[str, _Execution]] = {}  # by Operation UID and pod UID
+        self._tasks = asyncio.TaskGroup()
+        self._executions: dict[str, TaskDispatcher[str, _Execution]] = {}
+        """By Operation UID and pod UID."""
         self._node_slots: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()
 
     async def run(self, term: int) -> None:
         """Run until cancelled. Nothing watches pods until the first Operation exists."""
-        if not self._cache.list(operations.RESOURCE):
-            created = asyncio.Event()
-            unsubscribe = self._cache.subscribe(operations.RESOURCE, lambda _: created.set())
-            try:
-                await created.wait()
-            finally:
-                unsubscribe()
-
-        async def idle() -> bool:
-            return False
-
-        async with asyncio.TaskGroup() as group:
-            group.create_task(self._informer.run(idle))
-            group.create_task(self._runner.run(term))
+        cache = self._cache
+        await wait_until(cache, lambda: cache.count(operations.RESOURCE), operations.RESOURCE)
+        async with self._tasks:
+            self._tasks.create_task(self._informer.run())
+            self._tasks.create_task(self._runner.run(term))
 
     def _operations_changed(self, _resource: str, updates: Sequence[CacheUpdate]) -> None:
         """Keep one execution for each pod whose result is Running."""
         for update in updates:
-            entry = update.new or update.old
-            assert entry is not None
-            operation: Operation = entry.message
-            earlier = self._executions.pop(operation.metadata.uid, {})
-            current = {}
-            for target in operation.status.pods if update.new else ():
-                if target.result != PodResult.RUNNING:
-                    continue
-                execution = earlier.pop(target.uid, None)
-                if execution is None:
-                    execution = _Execution(operation, target, may_have_arrived=update.old is None)
-                    self._informer.spawn(execution.tasks, self._execute(execution))
+            operation: Operation = update.entry.message
+            wanted = {
+                target.uid: _Execution(operation, target, may_have_arrived=update.old is None)
+                for target in operation.status.pods
+                if update.new and target.result == PodResult.RUNNING
+            }
+            executions = self._executions.pop(operation.metadata.uid, None)
+            if executions is None:
+                executions = TaskDispatcher(self._tasks, self._execute, contains_errors=True)
+            executions.sync(wanted)
+            for uid, execution in executions.items():
                 # Replacing both releases the memory of the previous version.
-                execution.operation, execution.target = operation, target
+                execution.operation, execution.target = operation, wanted[uid].target
                 if operations.is_cancelled(operation):
                     execution.cancel_call()
-                current[target.uid] = execution
-            if current:
-                self._executions[operation.metadata.uid] = current
-            for execution in earlier.values():
-                for task in execution.tasks:
-                    task.cancel()
+            if executions:
+                self._executions[operation.metadata.uid] = executions
 
     async def _execute(self, execution: _Execution) -> None:
         slots = self._node_slots.setdefault(

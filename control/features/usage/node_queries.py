@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping
 
 from google.protobuf.message import DecodeError
 
+from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1.sessions_pb2 import Ticket
 from holdfast.api.rpc.v1.usage_history_pb2 import NodeHistoryReply, NodeHistoryRequest
@@ -74,9 +75,7 @@ async def ask_nodes(
     except TimeoutError:
         pass
     finally:
-        for worker in workers:
-            worker.cancel()
-        await asyncio.gather(*workers, return_exceptions=True)
+        await cancel_and_wait(*workers)
     return _warnings(problems)
 
 

@@ -16,6 +16,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.storage import claims
 from holdfast.control.cache import served_kinds
+from holdfast.control.informer import wait_until
 from holdfast.control.registry.bootstrap import IDENTITY, STORAGE_CLASS
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.store import formats
@@ -32,23 +33,14 @@ log = structlog.get_logger()
 
 async def create_default_class(registry: Registry, cache: Cache) -> None:
     """Wait until the class can be created, and create it unless that was done before."""
-    changed = asyncio.Event()
     resources = (definitions.CRD_RESOURCE, formats.KEY.resource)
-    unsubscribes = [cache.subscribe(resource, lambda _: changed.set()) for resource in resources]
-    try:
-        while True:
-            changed.clear()
-            if not _is_possible(cache):
-                await changed.wait()
-                continue
-            try:
-                return await registry.create_once(_creation(cache), IDENTITY)
-            except (ApiError, StoreError) as error:
-                log.warning("the default VolumeSnapshotClass was not created", error=str(error))
-                await asyncio.sleep(RETRY_S)
-    finally:
-        for unsubscribe in unsubscribes:
-            unsubscribe()
+    while True:
+        await wait_until(cache, lambda: _is_possible(cache), *resources)
+        try:
+            return await registry.create_once(_creation(cache), IDENTITY)
+        except (ApiError, StoreError) as error:
+            log.warning("the default VolumeSnapshotClass was not created", error=str(error))
+            await asyncio.sleep(RETRY_S)
 
 
 async def run(registry: Registry, cache: Cache, _term: int) -> None:

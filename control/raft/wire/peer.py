@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from collections.abc import Callable, Coroutine
-from typing import Any
+from collections.abc import Callable
 
 import grpc
 import structlog
 
+from holdfast.api.concurrency import TaskSet, cancel_and_wait
 from holdfast.api.transport.channel import GrpcChannel
 from holdfast.api.transport.clientcall import BidirectionalCall
 from holdfast.api.transport.link import PING_AFTER_S
@@ -76,10 +76,10 @@ class RaftPeer:
         )
         self._last_error = ""
         self._probing = False
-        self._tasks: dict[asyncio.Task[None], None] = {}
-        self._closing: dict[asyncio.Task[None], None] = {}  # tasks that close broken connections
+        self._tasks = TaskSet()
+        self._closing = TaskSet()  # tasks that close broken connections
         for stream in (self._heartbeats, self._appends):
-            self._spawn(stream.run())
+            self._tasks.spawn(stream.run())
 
     def put(self, message: RaftMessage) -> None:
         """Send a message, or drop it if the queue is full."""
@@ -90,20 +90,14 @@ class RaftPeer:
 
     def put_snapshot(self, message: RaftMessage) -> None:
         """Send a snapshot in the background, and report the result to the local member."""
-        self._spawn(self._send_snapshot(message))
+        self._tasks.spawn(self._send_snapshot(message))
 
     async def close(self) -> None:
         """End the streams, and wait until all connections are closed."""
-        tasks = list(self._tasks)
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*self._tasks)
         for name in list(self._channels):
             self._reset_channel(name)
         await asyncio.gather(*self._closing, return_exceptions=True)
-
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        _track_task(self._tasks, asyncio.create_task(work))
 
     def _open(self, method: str) -> BidirectionalCall:
         """Open a call. Heartbeats use their own connection."""
@@ -126,13 +120,13 @@ class RaftPeer:
         self._local_member.unreachable(self._member)
         if not self._probing:
             self._probing = True
-            self._spawn(self._probe())
+            self._tasks.spawn(self._probe())
 
     def _reset_channel(self, name: str) -> None:
         """Close a connection, so that the next call opens a new one with fresh credentials."""
         channel = self._channels.pop(name, None)
         if channel is not None:
-            _track_task(self._closing, asyncio.create_task(channel.close()))
+            self._closing.spawn(channel.close())
 
     async def _probe(self) -> None:
         """Check whether the peer's process has exited.
@@ -170,9 +164,3 @@ class RaftPeer:
         finally:
             call.cancel()
             self._local_member.snapshot_sent(self._member, succeeded)
-
-
-def _track_task(tasks: dict[asyncio.Task[None], None], task: asyncio.Task[None]) -> None:
-    """Hold a reference to `task` in `tasks` until it is done."""
-    tasks[task] = None
-    task.add_done_callback(lambda done: tasks.pop(done, None))

@@ -17,6 +17,7 @@ import grpc
 import structlog
 
 from holdfast.api import release
+from holdfast.api.concurrency import TaskSet
 from holdfast.api.release import Release
 from holdfast.control.raft.messages import MessageType, RaftMessage
 from holdfast.control.raft.shell.interfaces import LocalMember, SnapshotLostError
@@ -64,7 +65,7 @@ class GrpcRaftTransport:
         self._configured_addresses: Mapping[int, str] = {}  # the addresses that `peers` set
         self._advertised_addresses: dict[int, str] = {}  # the addresses that callers advertised
         self._peers: dict[int, RaftPeer] = {}
-        self._closing: dict[asyncio.Task[None], None] = {}  # tasks that close obsolete peers
+        self._closing = TaskSet()  # tasks that close obsolete peers
 
     async def attach(self, local_member: LocalMember) -> None:
         """See RaftTransport."""
@@ -86,9 +87,7 @@ class GrpcRaftTransport:
                 self._close_peer(self._peers.pop(member))
 
     def _close_peer(self, peer: RaftPeer) -> None:
-        task = asyncio.create_task(peer.close())
-        self._closing[task] = None
-        task.add_done_callback(lambda done: self._closing.pop(done, None))
+        self._closing.spawn(peer.close())
 
     def send(self, messages: Sequence[RaftMessage]) -> None:
         """See RaftTransport."""

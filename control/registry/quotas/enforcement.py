@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import structlog
 
+from holdfast.api.concurrency import TaskSet
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.quotas.names import QUOTAS
 from holdfast.control.registry.drafts import IMPOSSIBLE_REVISION, Draft, probe
@@ -82,7 +83,7 @@ class QuotaEnforcer:
         self._stale: dict[str, None] = {}  # namespaces whose quota status may be stale
         self._writing: dict[str, asyncio.Event] = {}  # set once the status has been written
         self._wake = asyncio.Event()  # set when a status becomes stale; `run` waits
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = TaskSet()
         self._ledger = QuotaLedger(cache, self._mark_stale)
 
     @property
@@ -141,9 +142,7 @@ class QuotaEnforcer:
         the abandoned one is decided.
         """
         if ticket.flights or ticket.changing:
-            task = asyncio.create_task(self._finish_later(ticket))
-            self._tasks.add(task)
-            task.add_done_callback(self._tasks.discard)
+            self._tasks.spawn(self._finish_later(ticket))
 
     async def sync_status(self, namespaces: Iterable[str]) -> None:
         """Wait until the quota status in these namespaces reflects the usage as of now or later."""

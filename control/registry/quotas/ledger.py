@@ -124,10 +124,7 @@ class QuotaLedger:
         if not self._usages:
             return
         for update in updates:
-            entry = update.new or update.old
-            if entry is None:
-                continue
-            key = entry.key
+            key = update.entry.key
             usage = self._usages.get(key.namespace)
             if usage is not None and key.resource in usage.resources:
                 new = update.new

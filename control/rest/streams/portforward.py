@@ -13,6 +13,7 @@ import struct
 from collections.abc import Awaitable, Callable
 from functools import partial
 
+from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.transport import spdy
@@ -90,9 +91,7 @@ class _PortForwardSession:
                 for connection in self._connections.values()
                 if connection.task is not None
             ]
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            await cancel_and_wait(*tasks)
 
     async def _serve_channels(self, ports: list[int], socket: UpgradedSocket) -> None:
         """Serve the WebSocket channel protocol, with one connection for each listed port."""

@@ -5,7 +5,6 @@ After status 101, bytes are copied in both directions, so the two sides can use 
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Callable, Iterable
 from functools import partial
@@ -14,6 +13,7 @@ from urllib.parse import quote, urlencode
 
 from multidict import CIMultiDict
 
+from holdfast.api.concurrency import in_background
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.http.connection import HttpRequest
 from holdfast.control.access import impersonation
@@ -119,14 +119,10 @@ async def _copy_both_ways(connection: BackendConnection, socket: UpgradedSocket)
                 await connection.write(data)
             connection.close()
 
-    sending = asyncio.create_task(copy_to_backend())
-    try:
+    async with in_background(copy_to_backend()):
         with contextlib.suppress(*connections.FAILURES):
             while data := await connection.read():
                 await socket.send(data)
-    finally:
-        sending.cancel()
-        await asyncio.gather(sending, return_exceptions=True)
 
 
 def _forwardable_headers(headers: Iterable[tuple[str, str]]) -> CIMultiDict[str]:

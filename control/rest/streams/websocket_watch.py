@@ -10,6 +10,7 @@ import contextlib
 from collections.abc import AsyncGenerator
 from functools import partial
 
+from holdfast.api.concurrency import in_background
 from holdfast.control.rest.messages import (
     RestRequest,
     RestResponse,
@@ -40,12 +41,11 @@ async def _serve(
             limit.reschedule(0)  # expire the timeout now, which ends the watch
 
     with contextlib.suppress(TimeoutError):
-        async with contextlib.aclosing(lines), asyncio.timeout(duration_s) as limit:
-            listening = asyncio.create_task(listen())
-            try:
-                async for part in lines:
-                    for line in part.splitlines(keepends=True):
-                        await socket.send(line)
-            finally:
-                listening.cancel()
-                await asyncio.gather(listening, return_exceptions=True)
+        async with (
+            contextlib.aclosing(lines),
+            asyncio.timeout(duration_s) as limit,
+            in_background(listen()),
+        ):
+            async for part in lines:
+                for line in part.splitlines(keepends=True):
+                    await socket.send(line)

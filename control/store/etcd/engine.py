@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 import structlog
 
+from holdfast.api.concurrency import cancel_and_wait
 from holdfast.control.store import formats
 from holdfast.control.store.commands import (
     Change,
@@ -199,9 +200,7 @@ class EtcdEngine:
             await changed
         finally:
             self._leadership_callbacks.remove(wake)
-            for task in (leader_changed, failed):
-                task.cancel()
-            await asyncio.gather(leader_changed, failed, return_exceptions=True)
+            await cancel_and_wait(leader_changed, failed)
 
     def _on_membership_change(self) -> None:
         """Handle a change of the leader or of the list of control nodes."""
@@ -278,9 +277,7 @@ class EtcdEngine:
         await self._close()
 
     async def _close(self) -> None:
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_and_wait(*self._tasks)
         connection, self._connection = self._connection, None
         if connection:
             if self._tasks:

@@ -18,6 +18,7 @@ from contextlib import aclosing
 
 import structlog
 
+from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.etcd.v1 import etcd_pb2 as etcd
 from holdfast.control.store.commands import Change, Key, StoreRow
 from holdfast.control.store.engine import FatalStoreError, Reset, StoreError
@@ -207,9 +208,7 @@ class EtcdReplica:
                 await asyncio.sleep(pause)
         finally:
             tasks = [task for task in (poll_task, self._stream) if task]
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            await cancel_and_wait(*tasks)
 
     def _raise_if_fatal(self, outcome: object) -> None:
         """Raise the error that ended the watch if it is fatal. Otherwise the watch is reopened."""

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import NamedTuple, Protocol
 
+from holdfast.api.concurrency import TaskSet
 from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.control.raft.errors import ProposalDroppedError
 from holdfast.control.raft.messages import HardState, RaftSnapshot
@@ -97,16 +98,14 @@ class EngineComponents:
             store, self.driver, self.membership, self.begin, owner.failed
         )
         store.log.use_snapshots(self.local_member.sender.offer)
-        self._other_tasks: dict[asyncio.Task[None], None] = {}
+        self._other_tasks = TaskSet()
         self._driver_tasks = [asyncio.create_task(owner.guard(job)) for job in self.driver.jobs]
         for job in (self.proposals.run, self.maintenance.run):
             self.begin(job)
 
     def begin(self, job: Callable[[], Awaitable[None]]) -> None:
         """Spawn a background task that runs `job`. An error in it fails the engine."""
-        task = asyncio.create_task(self._owner.guard(job))
-        self._other_tasks[task] = None
-        task.add_done_callback(lambda done: self._other_tasks.pop(done, None))
+        self._other_tasks.spawn(self._owner.guard(job))
 
     @property
     def alone(self) -> bool:

@@ -11,8 +11,8 @@ from __future__ import annotations
 import asyncio
 from asyncio import Future
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 
+from holdfast.api.concurrency import wait_for_event
 from holdfast.control.raft.errors import ProposalDroppedError
 from holdfast.control.store import records
 from holdfast.control.store.commands import CommitResult
@@ -157,9 +157,7 @@ class ProposalQueue:
 
     async def _pause(self) -> None:
         self._wake.clear()
-        with suppress(TimeoutError):
-            async with asyncio.timeout(DROPPED_RETRY_S):
-                await self._wake.wait()
+        await wait_for_event(self._wake, DROPPED_RETRY_S)
 
     def _try_propose(self, group: list[PendingCommand], data: bytes) -> bool:
         """Propose a group. Return False if it was dropped and must be retried."""

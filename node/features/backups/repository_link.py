@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 
+from holdfast.api.concurrency import in_background
 from holdfast.api.features.backups.restic import framing
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1.repository_relay_pb2 import RepositoryReply, RepositoryRequest
@@ -34,12 +35,8 @@ class RepositoryLink:
     @contextlib.asynccontextmanager
     async def attached(self, read: _Read, write: _Write) -> AsyncIterator[None]:
         """Send the requests on a stream, starting with one that is still unanswered."""
-        carrying = asyncio.create_task(self._carry(read, write))
-        try:
+        async with in_background(self._carry(read, write)):  # It fails with its stream.
             yield
-        finally:
-            carrying.cancel()
-            await asyncio.gather(carrying, return_exceptions=True)  # It fails with its stream.
 
     async def _carry(self, read: _Read, write: _Write) -> None:
         while True:

@@ -19,6 +19,7 @@ import structlog
 from holdfast.api import gateway_files
 from holdfast.api.client import Client, Event, EventType, Reflector
 from holdfast.api.client.backoff import JitteredBackoff
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError
 from holdfast.api.features.gateway.gateway import SERVICE_LABEL
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
@@ -95,9 +96,7 @@ class GatewayCredentialsKeeper:
                         backoff.reset()
                     else:
                         wait_s = backoff.next_s(random.random())  # noqa: S311
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(wait_s):
-                        await self._changed.wait()
+                await wait_for_event(self._changed, wait_s)
             watch.cancel()
 
     async def _write(self) -> bool:

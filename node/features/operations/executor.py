@@ -14,6 +14,7 @@ from typing import NamedTuple
 import structlog
 
 from holdfast.api import names
+from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.operations.operations import (
     MESSAGE_BYTES_MAX,
@@ -99,9 +100,7 @@ class OperationExecutor:
     async def stop(self) -> None:
         """Hang up all commands. Their results become Unknown."""
         tasks = [work.task for work in self._work.values()]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*tasks)
 
     async def _run_once(self, request: OperationRequest, hang_up: asyncio.Event) -> OperationReply:
         uid, directory = (

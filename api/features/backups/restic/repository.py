@@ -15,6 +15,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
+from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.features.backups.restic import failures, process
 from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
 from holdfast.api.features.backups.restic.process import ResticProcess
@@ -130,8 +131,7 @@ class Restic:
                 restic.stdin.close()
                 summary = await reading
             finally:
-                reading.cancel()
-                await asyncio.gather(reading, return_exceptions=True)
+                await cancel_and_wait(reading)
             return await self._saved(restic, summary)
 
     async def backup_directory(

@@ -24,7 +24,6 @@ from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects import conditions, readiness
 from holdfast.api.objects.storage import claims, matching
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeLocation, VolumeRestore, VolumeTask
-from holdfast.control.controllers import updates
 from holdfast.control.controllers.persistentvolume import local_provisioner
 from holdfast.control.features.backups import access, populate_steps
 from holdfast.control.features.backups.standby import decisions, placement
@@ -36,6 +35,7 @@ from holdfast.control.timeslice import Slices
 
 if TYPE_CHECKING:
     from holdfast.api.features.backups.restore.plan import RestoreItem
+    from holdfast.control.cache import CacheEntry
     from holdfast.control.features.backups.standby.decisions import StandbyTarget, VolumeSource
     from holdfast.control.features.backups.term import BackupTerm
 
@@ -314,17 +314,14 @@ class StandbyVolumes:
         await self._change(key, change)
 
     async def _change(self, key: BulkKey, change: Callable[[Any], None]) -> None:
-        while True:
+        def owned() -> CacheEntry:
             entry = self._cache.get(*key)
             if entry is None or not decisions.owns(self._uid, key, entry.message):
                 raise _failure(key, "it has been deleted or replaced")
-            intents = updates.update_object(entry, change).intents
-            error = await self._term.commit(intents[0]) if intents else None
-            if error is None:
-                return
-            if error.reason is not Reason.CONFLICT:
-                raise _failure(key, error.message)
-            await asyncio.sleep(POLL_S)
+            return entry
+
+        if error := await self._term.update(owned, change):
+            raise _failure(key, error.message)
 
 
 def _task_id(claim: core.PersistentVolumeClaim, source: VolumeSource) -> str:

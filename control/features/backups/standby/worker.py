@@ -15,12 +15,15 @@ from typing import TYPE_CHECKING
 
 import structlog
 
+from holdfast.api.backoff import backoff_s
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups, standbys
 from holdfast.api.features.backups.restic import ResticError
 from holdfast.api.features.backups.standbys import StandbyPhase, StandbyReason
 from holdfast.api.objects import conditions
 from holdfast.api.standbys.v1.standbys_pb2 import Standby, StandbyBackup, StandbyStatus
+from holdfast.control.dispatcher import TaskDispatcher
 from holdfast.control.features.backups import catalog
 from holdfast.control.features.backups.lifecycle import event
 from holdfast.control.features.backups.standby import decisions
@@ -28,7 +31,6 @@ from holdfast.control.features.backups.standby.decisions import StandbyTarget
 from holdfast.control.features.backups.standby.objects import StandbyObjects
 from holdfast.control.features.backups.standby.stash import ObjectStash, StashedBackup
 from holdfast.control.features.backups.standby.volumes import StandbyVolumes
-from holdfast.control.features.backups.term import wait
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup
@@ -55,8 +57,8 @@ async def run_standbys(term: BackupTerm, endpoint: Callable[[], Endpoint]) -> No
 
     `endpoint` returns the way to this cluster's API, with all permissions.
     """
-    workers: dict[tuple[str, int], asyncio.Task[None]] = {}
     async with asyncio.TaskGroup() as tasks:
+        workers = TaskDispatcher[tuple[str, int], StandbyWorker](tasks, StandbyWorker.run)
         while True:
             change = term.next_change
             listed = (entry.message for entry in term.cache.list(standbys.RESOURCE))
@@ -66,13 +68,11 @@ async def run_standbys(term: BackupTerm, endpoint: Callable[[], Endpoint]) -> No
                 if not standby.metadata.HasField("deletionTimestamp")
             }
             for key in workers.keys() - wanted.keys():
-                worker = workers.pop(key)
-                worker.cancel()
-                await asyncio.gather(worker, return_exceptions=True)
+                await workers.stop_and_wait(key)
                 if all(uid != key[0] for uid, _ in wanted):
                     tasks.create_task(StandbyVolumes(term, key[0]).cancel_replacements())
             for key in wanted.keys() - workers.keys():
-                workers[key] = tasks.create_task(StandbyWorker(term, wanted[key], endpoint).run())
+                workers.start(key, StandbyWorker(term, wanted[key], endpoint))
             await change.wait()
 
 
@@ -99,14 +99,14 @@ class StandbyWorker:
 
     async def run(self) -> None:
         """Run until the standby is promoted, or until cancelled."""
-        retry_s, promotes = RETRY_S_MIN, self._initial.spec.promote
+        retries, promotes = 0, self._initial.spec.promote
         while True:
             try:
                 if promotes:
                     await self._promote()
                     return
                 await self._follow()
-                retry_s = RETRY_S_MIN
+                retries = 0
                 continue
             except (ApiError, ResticError) as error:
                 message = error.message
@@ -116,8 +116,8 @@ class StandbyWorker:
             with contextlib.suppress(ApiError):
                 reason = StandbyReason.BLOCKED if promotes else StandbyReason.FAILED
                 await self._report(reason, message)
-            await asyncio.sleep(retry_s)
-            retry_s = min(2 * retry_s, RETRY_S_MAX)
+            await asyncio.sleep(backoff_s(retries, RETRY_S_MIN, RETRY_S_MAX))
+            retries += 1
 
     async def _follow(self) -> None:
         """Restore the newest backup if that is needed, and wait for a change."""
@@ -144,7 +144,9 @@ class StandbyWorker:
             await self._report(StandbyReason.TOO_OLD, f"{text}: check the other cluster's schedule")
         else:
             await self._report(StandbyReason.UP_TO_DATE, "")
-        await wait(change, min(too_old_at - now, RECHECK_S) if now < too_old_at else RECHECK_S)
+        await wait_for_event(
+            change, min(too_old_at - now, RECHECK_S) if now < too_old_at else RECHECK_S
+        )
 
     def _newest(self) -> Backup:
         standby, cache = self._standby, self._term.cache
@@ -258,7 +260,7 @@ class StandbyWorker:
         if self._term.cache.get(backups.REPOSITORIES, "", name):
             listed = self._term.sync_requests.setdefault(name, listed)
             self._term.notify()
-            await wait(listed, ANSWER_S)
+            await wait_for_event(listed, ANSWER_S)
             if not listed.is_set():
                 return f"the repository did not answer in {ANSWER_S:g} s"
         obstacle = self._repository_problem()

@@ -7,7 +7,7 @@ while it is reachable, and start with a complete list, so nothing from before an
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -61,21 +61,9 @@ async def _run_epoch(context: FederationContext) -> None:
                 group.create_task(runner.run(context.term)),
                 group.create_task(peers.for_each_peer(follow)),
             ]
-            await _until(peers, has_ended)
+            await peers.wait_until(has_ended)
             for task in tasks:
                 task.cancel()
-    finally:
-        unsubscribe()
-
-
-async def _until(peers: Peers, holds: Callable[[FederationView], bool]) -> None:
-    """Return once a condition holds, or has held, for a view of the federation."""
-    if holds(peers.view):
-        return
-    has_held = asyncio.Event()
-    unsubscribe = peers.subscribe(lambda view: has_held.set() if holds(view) else None)
-    try:
-        await has_held.wait()
     finally:
         unsubscribe()
 
@@ -94,12 +82,12 @@ async def _follow(
 
     labels = "" if first.coordinates else placements.AVAILABLE
     while True:
-        await _until(peers, is_reachable)
+        await peers.wait_until(is_reachable)
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(_watch_reports(controllers, member, client, labels))]
             if member == first.coordinator:
                 tasks.append(group.create_task(_watch_records(controllers, first.name, client)))
-            await _until(peers, lambda view: not is_reachable(view))
+            await peers.wait_until(lambda view: not is_reachable(view))
             for task in tasks:
                 task.cancel()
 

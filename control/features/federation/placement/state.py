@@ -75,9 +75,7 @@ def record_of(view: ClusterView, key: ReconcileKey) -> CacheEntry | None:
 
 def changed_entry(update: CacheUpdate) -> CacheEntry:
     """Return the updated object, or its last state if it was deleted."""
-    entry = update.new or update.old
-    assert entry is not None, "an update has an old or a new object"
-    return entry
+    return update.entry
 
 
 def handlers_for_templates(handler: EventHandler) -> dict[str, EventHandler]:

@@ -17,7 +17,7 @@ from holdfast.control.store import formats
 from holdfast.control.taskgroup import run_together
 
 if TYPE_CHECKING:
-    from holdfast.control.features.federation.members import FederationView
+    pass
 
 MCS_API = CrdBundle(multicluster.GROUP, "mcs_api", formats.DATA_PROTECTION)
 
@@ -81,18 +81,9 @@ class ExportWatcher:
             self._controller.forget(cluster)
 
     async def _wait_for_state(self, cluster: str, state: PeerState) -> None:
-        peers, reached = self._context.peers, asyncio.Event()
-
-        def check(view: FederationView) -> None:
-            if cluster in view.members and view.members[cluster].state is state:
-                reached.set()
-
-        unsubscribe = peers.subscribe(check)
-        try:
-            check(peers.view)
-            await reached.wait()
-        finally:
-            unsubscribe()
+        await self._context.peers.wait_until(
+            lambda view: cluster in view.members and view.members[cluster].state is state
+        )
 
 
 FEATURE = FederationFeature("multicluster-services", lambda context: ExportWatcher(context).run())

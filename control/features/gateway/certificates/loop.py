@@ -112,8 +112,7 @@ class CertificateLoop:
                 log.exception("event handler failed", controller=CONTROLLER)
 
     def _affected(self, update: CacheUpdate) -> Sequence[ReconcileKey]:
-        entry = update.new or update.old
-        assert entry is not None, "an update must have an old or a new object"
+        entry = update.entry
         resource, namespace, name = entry.key
         if template_namespaces.is_template(self._cache, resource, namespace, name):
             return ()

@@ -88,9 +88,7 @@ class RequesterIndex:
 
     def update(self, update: CacheUpdate) -> list[ReconcileKey]:
         """Apply the update of an Ingress or Gateway, and return the Secrets that it affects."""
-        entry = update.new or update.old
-        assert entry is not None, "an update must have an old or a new object"
-        key = object_key(entry)
+        key = object_key(update.entry)
         affected = []
         if old := self._by_object.pop(key, None):
             for secret in (affected := old.secret_keys):

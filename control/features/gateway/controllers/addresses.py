@@ -105,8 +105,7 @@ class HostPortsController:
         return (HOST_PORTS,) if self._inventory.update_node(update) else ()
 
     def _service_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-        entry = update.new or update.old
-        assert entry is not None, "an update must have an old or a new object"
+        entry = update.entry
         key = ReconcileKey(entry.key.namespace, entry.key.name)
         matters = self._inventory.update_service(update) is not None or key in self._holders
         self._holders.discard(key)

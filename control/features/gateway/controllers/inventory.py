@@ -45,9 +45,7 @@ class GatewayInventory:
 
     def update_node(self, update: CacheUpdate) -> bool:
         """Apply the update of a node, and return whether `nodes` has changed."""
-        entry = update.new or update.old
-        assert entry is not None, "an update must have an old or a new object"
-        name, node = entry.key.name, entry.message
+        name, node = update.entry.key.name, update.entry.message
         old = self.nodes.pop(name, None)
         if is_gateway_node(update.new):
             self.nodes[name] = GatewayNode(
@@ -60,8 +58,7 @@ class GatewayInventory:
 
     def update_service(self, update: CacheUpdate) -> ReconcileKey | None:
         """Apply the update of a Service, and return its key if it has or had the label."""
-        entry = update.new or update.old
-        assert entry is not None, "an update must have an old or a new object"
+        entry = update.entry
         key = ReconcileKey(entry.key.namespace, entry.key.name)
         if update.new is not None and gateway.SERVICE_LABEL in entry.message.metadata.labels:
             self.services[key] = None

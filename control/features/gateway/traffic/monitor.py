@@ -11,6 +11,7 @@ import contextlib
 import itertools
 from typing import TYPE_CHECKING
 
+from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import readiness
 from holdfast.api.rpc.v1.traffic_pb2 import (
@@ -158,8 +159,7 @@ class TrafficMonitor:
             if self._streams.get(node) is stream:
                 del self._streams[node]
                 self.table.clear_gauges(node)
-            reader.cancel()
-            await asyncio.gather(reader, return_exceptions=True)
+            await cancel_and_wait(reader)
         if error is not None:
             raise error
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.features.volumes import moves
 from holdfast.api.objects.storage import claims
+from holdfast.control.informer import wait_until
 from holdfast.control.timeslice import Slices
 
 if TYPE_CHECKING:
@@ -37,13 +37,8 @@ class MoveDependencies(NamedTuple):
 async def run_moves(dependencies: MoveDependencies, term: int) -> None:
     """Carry out all moves until cancelled."""
     cache = dependencies.cache
-    if not await _has_held_volume(cache) and not cache.list(moves.RESOURCE):
-        created = asyncio.Event()
-        unsubscribe = cache.subscribe(moves.RESOURCE, lambda _: created.set())
-        try:
-            await created.wait()
-        finally:
-            unsubscribe()
+    if not await _has_held_volume(cache):
+        await wait_until(cache, lambda: cache.count(moves.RESOURCE), moves.RESOURCE)
     from holdfast.control.features.volumes.moves.dispatcher import MoveDispatcher
 
     await MoveDispatcher(dependencies).run(term)

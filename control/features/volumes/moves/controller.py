@@ -98,9 +98,7 @@ class VolumeMoveController:
         self._reports[move_uid] = report
 
     def _move_changed(self, _: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-        entry = update.new or update.old
-        assert entry is not None
-        move, key = entry.message, updates.key_of(entry)
+        move, key = update.entry.message, updates.key_of(update.entry)
         active = self._active.setdefault(key.namespace, {})
         if update.new is not None and (move.status.step or not moves.is_finished(move)):
             active[key] = None
@@ -113,18 +111,14 @@ class VolumeMoveController:
         return [key, *active, *volume_keys]
 
     def _moves_in_namespace(self, _: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-        entry = update.new or update.old
-        assert entry is not None
-        return list(self._active.get(entry.key.namespace, ()))
+        return list(self._active.get(update.entry.key.namespace, ()))
 
     def _pod_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-        entry, keys = update.new or update.old, self._moves_in_namespace(view, update)
-        assert entry is not None
+        entry, keys = update.entry, self._moves_in_namespace(view, update)
         return keys if keys and any(claims.used_by(entry.message)) else ()
 
     def _volume_changed(self, _: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-        entry = update.new or update.old
-        assert entry is not None
+        entry = update.entry
         if claims.holding_move(entry.message):
             yield _volume_key(entry.key.name)
         yield from self._active.get(entry.message.spec.claimRef.namespace, ())

@@ -7,6 +7,7 @@ until it has a result, and reports to the controller. It is cancelled when the s
 from __future__ import annotations
 
 import asyncio
+import itertools
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -14,6 +15,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
+from holdfast.api.backoff import backoff_s
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.volumes import moves
 from holdfast.api.features.volumes.moves import MovePhase, MoveStep
@@ -21,6 +23,7 @@ from holdfast.api.rpc.v1.volume_moves_pb2 import VolumeMoveRequest
 from holdfast.control.controllers.persistentvolume.move_rules import UnmovableError
 from holdfast.control.controllers.reconcile import ReconcileKey
 from holdfast.control.controllers.runner import ControllerRunner
+from holdfast.control.dispatcher import TaskDispatcher
 from holdfast.control.features.volumes.moves import targets
 from holdfast.control.features.volumes.moves.controller import StepReport, VolumeMoveController
 from holdfast.control.features.volumes.moves.relay import CopyCounters, MoveRelay
@@ -45,8 +48,6 @@ class _RunningStep:
     move: VolumeMove
     """The move as it was when the step began."""
     counters: CopyCounters
-    tasks: dict[asyncio.Task[None], None]
-    """Its task, until that has ended."""
 
 
 class MoveDispatcher:
@@ -60,34 +61,28 @@ class MoveDispatcher:
             deps.cache, deps.registry, [self._controller], deps.clock, deps.recorder
         )
         self._informer = Informer(deps.cache, [moves.RESOURCE], self._moves_changed)
-        self._steps: dict[str, _RunningStep] = {}  # by the move's UID
+        self._tasks = asyncio.TaskGroup()
+        self._steps = TaskDispatcher[str, _RunningStep](
+            self._tasks, self._perform_until_done, contains_errors=True
+        )  # by the move's UID
         self._copy_slots = asyncio.Semaphore(COPIES_MAX)
 
     async def run(self, term: int) -> None:
         """Run until cancelled."""
-
-        async def idle() -> bool:
-            return False
-
-        async with asyncio.TaskGroup() as group:
-            group.create_task(self._informer.run(idle))
-            group.create_task(self._runner.run(term))
+        async with self._tasks:
+            self._tasks.create_task(self._informer.run())
+            self._tasks.create_task(self._runner.run(term))
 
     def _moves_changed(self, _resource: str, updates: Sequence[CacheUpdate]) -> None:
         for update in updates:
-            entry = update.new or update.old
-            assert entry is not None
-            move: VolumeMove = entry.message
+            move: VolumeMove = update.entry.message
             uid, has_step = move.metadata.uid, update.new is not None and bool(move.status.step)
             if (running := self._steps.get(uid)) is not None:
                 if has_step and running.move.status.stepNumber == move.status.stepNumber:
                     continue
-                for task in self._steps.pop(uid).tasks:
-                    task.cancel()
+                self._steps.stop(uid)
             if has_step:
-                step = _RunningStep(move, CopyCounters({}, move.status.sentBytes), {})
-                self._steps[uid] = step
-                self._informer.spawn(step.tasks, self._perform_until_done(step))
+                self._steps.start(uid, _RunningStep(move, CopyCounters({}, move.status.sentBytes)))
 
     def _report(self, step: _RunningStep, report: StepReport) -> None:
         meta, counters = step.move.metadata, step.counters
@@ -99,8 +94,8 @@ class MoveDispatcher:
 
     async def _perform_until_done(self, step: _RunningStep) -> None:
         """Repeat a step until it succeeds or fails. A cleanup never fails."""
-        progress, delay_s = StepReport(step.move.status.stepNumber), RETRY_S_FIRST
-        while True:
+        progress = StepReport(step.move.status.stepNumber)
+        for retries in itertools.count():
             try:
                 self._report(step, await self._perform(step, progress._replace(is_done=True)))
                 return
@@ -115,8 +110,7 @@ class MoveDispatcher:
             self._report(step, progress._replace(is_done=is_done, problem=problem))
             if is_done:
                 return
-            await asyncio.sleep(delay_s)
-            delay_s = min(2 * delay_s, RETRY_S_MAX)
+            await asyncio.sleep(backoff_s(retries, RETRY_S_FIRST, RETRY_S_MAX))
 
     async def _perform(self, step: _RunningStep, success: StepReport) -> StepReport:
         """Try a step once, and return its report. Raises ApiError or UnmovableError."""

@@ -92,8 +92,7 @@ class SnapshotBinder:
     def _custom_object_changed(
         self, _view: ClusterView, update: CacheUpdate
     ) -> Iterable[ReconcileKey]:
-        entry = update.new or update.old
-        assert entry is not None
+        entry = update.entry
         if entry.key.resource == snapshots.CLASSES:
             return [key for keys in self._unready.values() for key in keys]
         if entry.key.resource == CONTENTS:
@@ -113,8 +112,7 @@ class SnapshotBinder:
         return [key, claim]
 
     def _claim_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-        entry = update.new or update.old
-        assert entry is not None
+        entry = update.entry
         key = ReconcileKey(entry.key.namespace, entry.key.name, resource=CLAIMS)
         yield from self._unready.get(key, ())
         if snapshots.CLAIM_FINALIZER in entry.message.metadata.finalizers:

@@ -153,8 +153,7 @@ def _abandon(entry: CacheEntry) -> Decision:
 
 
 def _claim_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    entry = update.new or update.old
-    assert entry is not None
+    entry = update.entry
     if claims.CLONE_SOURCE in entry.message.metadata.finalizers:
         yield ReconcileKey(entry.key.namespace, entry.key.name, resource=CLAIMS)
     if claims.is_copy(entry.message):

@@ -272,8 +272,7 @@ def _on_error(method: str, entry: CacheEntry, error: CsiDriverError, now: float)
 
 def _custom_object_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
     """Return an updated content, or that of a snapshot that is gone."""
-    entry = update.new or update.old
-    assert entry is not None
+    entry = update.entry
     if entry.key.resource == CONTENTS:
         return [updates.key_of(entry)]
     if entry.key.resource == snapshots.SNAPSHOTS and update.new is None:

@@ -31,8 +31,7 @@ class BackendTlsIndex:
 
     def update(self, update: CacheUpdate) -> list[Source]:
         """Apply a change of a policy, and return the targets that it gains or loses."""
-        entry = update.new or update.old
-        assert entry is not None, "an update must have an old or a new object"
+        entry = update.entry
         old, new = _targets(update.old), _targets(update.new)
         for target in new - old:
             self._policies.setdefault(target, set()).add(entry.key.name)

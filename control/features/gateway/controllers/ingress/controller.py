@@ -108,17 +108,14 @@ class IngressController:
         return keys if bool(self._index) == was_needed else [_FRONTENDS, *keys]
 
     def _on_dependency(self, _view: ClusterView, update: CacheUpdate) -> Collection[ReconcileKey]:
-        entry = update.new or update.old
-        assert entry is not None
-        return self._index.readers(entry.key)
+        return self._index.readers(update.entry.key)
 
     def _on_network_change(self, _view: ClusterView, update: CacheUpdate) -> list[ReconcileKey]:
         inputs = reachability.changed_inputs(update) if self._index else ()
         return [key for changed in inputs for key in self._index.readers(changed)]
 
     def _on_service(self, view: ClusterView, update: CacheUpdate) -> Collection[ReconcileKey]:
-        entry = update.new or update.old
-        assert entry is not None
+        entry = update.entry
         readers = self._index.readers(entry.key)
         if entry.key != frontends.SERVICE_KEY:
             return readers

@@ -1,0 +1,42 @@
+"""The helpers for background tasks leave no task running, and keep its errors from its owner."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from holdfast.api.concurrency import TaskSet, cancel_and_wait, in_background, wait_for_event
+
+
+async def fail_slowly_when_cancelled() -> None:
+    try:
+        await asyncio.Event().wait()
+    finally:
+        await asyncio.sleep(0)
+        raise OSError
+
+
+async def test_a_set_holds_its_tasks_in_order_until_they_end() -> None:
+    tasks = TaskSet()
+    started = [tasks.spawn(fail_slowly_when_cancelled()) for _ in range(20)]
+    await asyncio.sleep(0)
+    assert list(tasks) == started
+    await cancel_and_wait(*tasks)
+    assert all(task.done() for task in started) and not tasks
+
+
+async def test_background_work_does_not_replace_the_error_of_its_block() -> None:
+    with pytest.raises(KeyError):
+        async with in_background(fail_slowly_when_cancelled()) as task:
+            await asyncio.sleep(0)
+            raise KeyError
+    assert task.done()
+
+
+async def test_a_wait_ends_with_its_timeout_or_its_event() -> None:
+    event = asyncio.Event()
+    await wait_for_event(event, 0)
+    asyncio.get_running_loop().call_soon(event.set)
+    await wait_for_event(event)
+    assert event.is_set()
