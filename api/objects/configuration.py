@@ -305,3 +305,11 @@ def is_current(workload: Any, get: Callable[[str, str], Any]) -> bool:
     `outdated_sources`.
     """
     return not record_of(workload).pending and not outdated_sources(workload, get)
+
+
+def starts_revision(new: Any, old: Any) -> bool:
+    """Return whether an update of a workload's record must increment its generation."""
+    if new.metadata.annotations.get(RECORD) == old.metadata.annotations.get(RECORD):
+        return False
+    before, after = record_of(old), record_of(new)
+    return not before.pending and bool(after.pending or after.renames != before.renames)

@@ -57,6 +57,7 @@ _REVISION_LABELS = {
 
 ObjectGetter = Callable[[str, str], Any]
 """Takes a resource and a name, and returns that object of one namespace, or None."""
+CONTROLLER = "dependency-controller"
 
 
 class DependencyCondition(StrEnum):

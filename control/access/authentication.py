@@ -2,7 +2,7 @@
 
 On the mutual TLS listener, the identity comes from the connection's certificate, whose chain TLS
 has verified. On the token listener, it comes from the call's metadata: a certificate assertion, a
-service account token, a dashboard session, a federation member's token, or a token from a trusted
+service account token, a dashboard session, a token of a feature's own, or a token from a trusted
 OIDC issuer. A certificate assertion is a client certificate sent in a header, with a short-lived
 signature that proves possession of its key.
 
@@ -21,7 +21,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity, for_node, with_authenticated_group
 from holdfast.api.tls import assertion, certificates
 from holdfast.api.tls.certificates import Certificate
-from holdfast.control.access import long_running
+from holdfast.control.access import long_running, plugins
 from holdfast.control.access.attributes import AuthorizerCache
 from holdfast.control.access.dashboard_sessions import (
     TOKEN_PREFIX,
@@ -35,7 +35,6 @@ from holdfast.control.access.revocations import RESOURCE as REVOCATIONS
 from holdfast.control.access.revocations import Revocations
 from holdfast.control.access.service_accounts import ServiceAccountTokens
 from holdfast.control.audit import recording
-from holdfast.control.features.federation import federation_tokens
 from holdfast.control.store import formats
 
 CACHE_SIZE = 16_384
@@ -53,7 +52,6 @@ SHORT_LIVED_S = 30 * 86400
 BEARER = "Bearer "
 """The prefix of a token in the `authorization` header."""
 _SESSION = BEARER + TOKEN_PREFIX
-_FEDERATION = BEARER + federation_tokens.TOKEN_PREFIX
 
 
 class Authenticator:
@@ -78,7 +76,10 @@ class Authenticator:
         self._oidc = oidc
         self._sessions = sessions
         self._accounts = accounts
-        self._members = federation_tokens.MemberTokenVerifier(view, clock)
+        self._feature_tokens = {
+            BEARER + prefix: create(view, clock)
+            for prefix, create in plugins.registered().tokens.items()
+        }
         self._ca_certificate = ca_certificate
         self._revocations = revocations
         self._clock = clock
@@ -124,10 +125,16 @@ class Authenticator:
             )
         elif credential.startswith(_SESSION):
             request.require("session", partial(self._check_session, token))
-        elif credential.startswith(_FEDERATION):
-            request.require("member", partial(self._members.check_membership, token))
+        elif issuer := self._feature_authenticator(credential):
+            request.require("token", partial(issuer.check_revocation, token))
         elif not (self._oidc and _is_from(self._oidc, credential)):
             request.require("token", partial(self._accounts.check_bound_objects, token))
+
+    def _feature_authenticator(self, header: str) -> plugins.TokenAuthenticator | None:
+        for prefix, authenticator in self._feature_tokens.items():
+            if header.startswith(prefix):
+                return authenticator
+        return None
 
     def _check_certificate(self, caller: CertifiedUser, view: AuthorizerCache) -> None:
         name, node = caller.identity.name, caller.identity.gateway
@@ -150,8 +157,8 @@ class Authenticator:
 
     def _identify(self, credential: bytes | str) -> Identity:
         if isinstance(credential, str) and credential.startswith(BEARER):
-            if credential.startswith(_FEDERATION):
-                return self._members.identify(credential.removeprefix(BEARER))
+            if issuer := self._feature_authenticator(credential):
+                return issuer.identify(credential.removeprefix(BEARER))
             if not credential.startswith(_SESSION):
                 # Not cached here, because the token is invalid once its bound object is deleted.
                 return self._accounts.identify(credential.removeprefix(BEARER)).identity
@@ -169,12 +176,13 @@ class Authenticator:
         """Return an error if the certificate of a call in progress has been revoked, or else None.
 
         A call whose certificate has merely expired may finish. A session that has ended counts as
-        revoked, because its certificate is no longer known. So does the token of a cluster that is
-        no longer a member of the federation.
+        revoked, because its certificate is no longer known. So does a feature's token that is no
+        longer valid.
         """
-        if (token := bearer_token(credentials)).startswith(federation_tokens.TOKEN_PREFIX):
+        token = bearer_token(credentials)
+        if issuer := self._feature_authenticator(BEARER + token):
             try:
-                self._members.identify(token)
+                issuer.identify(token)
             except ApiError as error:
                 return error
             return None

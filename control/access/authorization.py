@@ -2,7 +2,7 @@
 
 Members of the administrators' group may do anything. A node may do what its agents need and change
 only its own objects, regardless of RBAC; `node_authorizer` has those rules. A gateway may use no
-resource at all. A member of the federation may read the PlacedObjects that are labelled for it.
+resource at all. A feature may allow requests for its own resources (see `plugins`).
 Everything else is authorized by `rbac`.
 
 The API handlers call this before doing anything else. A node's write is authorized against the
@@ -19,8 +19,8 @@ from dataclasses import dataclass
 from typing import Any, TypedDict, Unpack
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.federation import placements
-from holdfast.api.identity import ADMINS, Identity, federation_member_name
+from holdfast.api.identity import ADMINS, Identity
+from holdfast.control.access import plugins
 from holdfast.control.access.attributes import AccessAttributes, AuthorizerCache
 from holdfast.control.access.node_authorizer import denial_reason
 from holdfast.control.access.rbac.authorizer import allowed_by, allows_any_name
@@ -78,7 +78,8 @@ def decide(
                 False, _forbidden_message(identity, request, cause), why=cause
             )
         )
-    if resource == placements.PLACED and _selects_own_records(identity, request):
+    allows = plugins.registered().authorizers.get(resource)
+    if allows is not None and allows(identity, request):
         return ALLOWED
     grant, cause = allowed_by(identity, request)
     if grant is None:
@@ -98,13 +99,6 @@ def authorize(
     if not decision.allowed:
         raise ApiError(Reason.FORBIDDEN, decision.reason, resource, details.get("name", ""))
     return decision
-
-
-def _selects_own_records(identity: Identity, request: AccessAttributes) -> bool:
-    """Return whether a member of the federation reads only the PlacedObjects that are for it."""
-    member = federation_member_name(identity)
-    is_read = bool(member) and request.verb in ("list", "watch")
-    return is_read and placements.READER_PREFIX + member in request.labels_required
 
 
 def _forbidden_message(identity: Identity, request: AccessAttributes, cause: str) -> str:

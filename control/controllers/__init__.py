@@ -5,8 +5,8 @@ and `runner` performs the effects for all of them. Controllers run in the leader
 write through the registry, which validates their writes like any client's. Pod placement (the
 scheduler) and communication with nodes (sessions) do not belong here.
 
-A controller declares itself with a `ControllerRegistration`. Importing this package imports every
-module below it and collects the declarations, so that a new leader has nothing left to import.
+A controller declares itself with a `ControllerRegistration`. `registrations` collects those below
+this package and those of the features. Call it at start-up, so that a new leader imports nothing.
 Their order depends only on the source code, which makes seeded simulation tests reproducible.
 """
 
@@ -15,13 +15,13 @@ import pkgutil
 from collections.abc import Iterable
 from functools import cache
 
-from holdfast.api.feature_table import register_features
 from holdfast.control.controllers.pod_tally import PodTally
 from holdfast.control.controllers.reconcile import Controller
 from holdfast.control.controllers.registration import (
     ControllerContext,
     ControllerCredentials,
     ControllerRegistration,
+    registered,
 )
 from holdfast.control.controllers.tainteviction import DEFAULTS, DefaultTolerations
 from holdfast.control.sessions.pod_metrics import PodMetricsLookup, no_metrics
@@ -52,7 +52,7 @@ def _sort_by_order(
 @cache
 def registrations() -> tuple[ControllerRegistration, ...]:
     """Import the controllers of the core and of all features, and return them in running order."""
-    return _sort_by_order(register_features("control", "controllers", list(discover(__name__))))
+    return _sort_by_order((*discover(__name__), *registered().registrations))
 
 
 def create_controllers(

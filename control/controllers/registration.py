@@ -1,7 +1,7 @@
 """How a controller declares itself, so that it runs without being listed anywhere.
 
 A module under `control.controllers` assigns a `ControllerRegistration` to a top-level name. The
-package finds all of them when it is imported.
+package finds all of them. A feature adds its own to the `ControllerRegistry`.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -9,15 +9,21 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from functools import cache
+from typing import TYPE_CHECKING, NamedTuple, Protocol
+
+from holdfast.api.feature_table import register_features
 
 if TYPE_CHECKING:
     from holdfast.api.certificates.v1.certificates_pb2 import CertificateSigningRequestSpec
-    from holdfast.api.core.v1.core_pb2 import ServiceAccount
+    from holdfast.api.core.v1.core_pb2 import PersistentVolumeClaim, Pod, ServiceAccount
+    from holdfast.api.objects.events import EventSource
+    from holdfast.control.cache import CacheEntry
     from holdfast.control.controllers.pod_tally import PodTally
-    from holdfast.control.controllers.reconcile import Controller
+    from holdfast.control.controllers.reconcile import ClusterView, Controller
+    from holdfast.control.controllers.supervision import WorkloadSupervisor
     from holdfast.control.controllers.tainteviction import DefaultTolerations
     from holdfast.control.sessions.pod_metrics import PodMetricsLookup
     from holdfast.control.sessions.request_metrics import RequestMetrics
@@ -78,6 +84,51 @@ class ControllerRegistration:
     order: int = sys.maxsize
     """The controller's position in each round of the runner; lower numbers run first.
 
-    Controllers with the same number run in the order of their module names. A controller without a
-    number runs after all that have one. Set it only if the controller must react sooner.
+    Among those with the same number, the core's run first, by module name, and then the features'.
+    A controller without a number runs last. Set it only if the controller must react sooner.
     """
+
+
+class DisruptionSource(NamedTuple):
+    """A kind whose objects use up disruption budgets without evicting the pods."""
+
+    pods: Callable[[ClusterView, str], Iterable[Pod]]
+    """Returns the pods of a namespace that are being disrupted, each once."""
+    disrupts: Callable[[CacheEntry], bool]
+    """Says whether an object may be disrupting pods, so that its next change concerns budgets."""
+
+
+class SnapshotLookup(Protocol):
+    """Finds the snapshots from which the volume controllers fill new volumes."""
+
+    def snapshot_handle(self, view: ClusterView, claim: PersistentVolumeClaim, driver: str) -> str:
+        """Return the driver's ID of a claim's source. Raises DataSourceError."""
+
+    def node_of(self, handle: str) -> str:
+        """Return the node that has a built-in snapshot. Raises DataSourceError."""
+
+    def snapshot_of(self, entry: CacheEntry) -> tuple[str, str] | None:
+        """Return the namespace and name of the snapshot that an object describes, if any."""
+
+
+class ControllerRegistry:
+    """The argument of `register` in a feature's module `controllers`."""
+
+    create_supervisor: Callable[[EventSource], WorkloadSupervisor]
+    """Returns a workload controller's supervisor. One feature must set it."""
+    snapshots: SnapshotLookup
+    """The snapshots that claims can name as their data source. One feature must set it."""
+
+    def __init__(self) -> None:
+        self.registrations: list[ControllerRegistration] = []
+        self.disruptions: dict[str, DisruptionSource] = {}  # by resource
+
+    def add(self, *registrations: ControllerRegistration) -> None:
+        """Run these controllers beside the core's."""
+        self.registrations += registrations
+
+
+@cache
+def registered() -> ControllerRegistry:
+    """Return what the features have registered."""
+    return register_features("control", "controllers", ControllerRegistry())

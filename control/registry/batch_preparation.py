@@ -19,7 +19,6 @@ from dataclasses import replace
 from holdfast.api.crd import definitions
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.errors import ApiError
-from holdfast.api.features.gateway import gateway
 from holdfast.api.kinds import is_custom
 from holdfast.control import offload
 from holdfast.control.cache.served_kinds import by_resource
@@ -37,6 +36,7 @@ from holdfast.control.timeslice import SLICE_S
 
 SLOW_RESOURCES = frozenset((CRD_RESOURCE, MUTATING_POLICIES, VALIDATING_POLICIES))
 """The resources that can take seconds to validate, because of large schemas or CEL expressions."""
+_GATEWAY_API = "gateway.networking.k8s.io"
 
 
 async def prepare(
@@ -104,7 +104,7 @@ def _prepare_in_thread(position: int, request: WriteBatch) -> Draft:
     """
     preparer = Preparer(replace(request.context, draft_reserved=[]))
     draft = _prepare_one(position, request, preparer)
-    is_crd = draft.key.resource == CRD_RESOURCE and not draft.key.name.endswith(gateway.GROUP)
+    is_crd = draft.key.resource == CRD_RESOURCE and not draft.key.name.endswith(_GATEWAY_API)
     if is_crd and draft.data and not request.dry_run:
         for kind in definitions.read(draft.data).kinds.values():
             offload.compile_schema(kind)

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 import holdfast.control.registry.metadata as metadata
+import holdfast.control.registry.plugins as plugins
 import holdfast.control.registry.strategies as strategies
 import holdfast.control.registry.strategies.limit_ranges as limit_ranges
 import holdfast.control.registry.strategies.service_accounts as service_accounts
@@ -25,8 +26,6 @@ from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.metadata import validate as validate_metadata
 from holdfast.api.objects.pods import security
 from holdfast.api.protowire import first_field_end
-from holdfast.control.features.dependencies.admission import validation as dependency_admission
-from holdfast.control.features.dependencies.admission.gates import PodGates
 from holdfast.control.registry.drafts import Draft, RequestContext
 from holdfast.control.registry.intents import Intent
 from holdfast.control.registry.reference_warnings import WriteWarner
@@ -51,13 +50,13 @@ class CreatePreparer:
 
     __slots__ = (
         "_context",
-        "_gates",
         "_in_place",
         "_is_pod",
         "_is_volume_due",
         "_kind",
         "_message",
         "_open_namespaces",
+        "_pod_mutators",
         "_stamp",
         "_strategy",
         "_warner",
@@ -70,8 +69,9 @@ class CreatePreparer:
         self._message: type[Message] = kind.message  # the kind's protobuf class
         self._strategy = strategies.for_kind(kind)
         self._warner = WriteWarner(kind, context)
-        self._gates = PodGates(context.view)
         self._is_pod = kind.resource == "pods"
+        mutators = plugins.registered().pod_mutators if self._is_pod else ()
+        self._pod_mutators = [create(context.view) for create in mutators]
         # Whether new pods get the service account token volume in their spec.
         self._is_volume_due = self._is_pod and service_accounts.needs_token_volume(context)
         # Whether a sent message may be modified in place. It must be copied if the original is
@@ -95,10 +95,7 @@ class CreatePreparer:
         sent = self._sent_object(intent)
         ranges: Sequence[core.LimitRange] = ()
         if self._is_pod:
-            sent = _with_apparmor_fields(sent)
-            sent = self._gates.apply(sent, key[1])
-            sent = service_accounts.apply_account(sent, key[1], context.view)
-            sent = service_accounts.with_token_volume(sent, is_due=self._is_volume_due)
+            sent = self._mutate_pod(sent, key[1])
             ranges = limit_ranges.in_namespace(key[1], context.view)
             sent = limit_ranges.apply_defaults(sent, ranges) if ranges else sent
         # The serialized pod without its metadata, if an equal spec has already been validated.
@@ -123,7 +120,7 @@ class CreatePreparer:
         allocation_writes = (
             self._check_metadata(meta) if cached_body else self._default_and_validate(new)
         )
-        warnings = dependency_admission.admit(kind.resource, new, None, context)
+        warnings = plugins.annotate(kind.resource, new, None, context)
         meta.uid = meta.uid or context.ids.uid()  # a Job already has one
         meta.MergeFromString(self._stamp)
         if intent.applied is not None:
@@ -140,6 +137,7 @@ class CreatePreparer:
             key = Key(kind.resource, namespace, meta.name)
         write = StoreWrite(key, data, ABSENT)
         warnings += self._strategy.warnings + self._strategy.content_warnings(new, context)
+        warnings += plugins.warnings(kind.resource, new)
         return Draft(
             key,
             (write, *allocation_writes),
@@ -177,6 +175,14 @@ class CreatePreparer:
         data = serialize(new, kind)
         return Draft(key, (StoreWrite(key, data, ABSENT),), data)
 
+    def _mutate_pod(self, pod: core.Pod, namespace: str) -> core.Pod:
+        """Return the pod with what its annotations, the features and its account add to it."""
+        pod = _with_apparmor_fields(pod)
+        for mutator in self._pod_mutators:
+            pod = mutator.apply(pod, namespace)
+        pod = service_accounts.apply_account(pod, namespace, self._context.view)
+        return service_accounts.with_token_volume(pod, is_due=self._is_volume_due)
+
     def _sent_object(self, intent: Intent) -> Any:
         """Return the object that the client sent. Raises ApiError if it cannot be created as is."""
         sent, kind = intent.message, self._kind.kind
@@ -208,6 +214,7 @@ class CreatePreparer:
         )
         if causes := objects.check(self._kind, new):
             raise invalid(self._kind.kind, new.metadata.name, causes)
+        plugins.validate(self._kind.resource, new, None, self._context)
         self._strategy.admit(new, None, self._context)
         return allocation_writes
 

@@ -14,12 +14,11 @@ from functools import lru_cache, partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Protocol
 
+import holdfast.control.registry.plugins as plugins
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.features.gateway.ingress import classes
 from holdfast.api.objects import owners, references
 from holdfast.api.objects.references import COMPARED_MAX, ObjectDependency
 from holdfast.control.access.authorization import decide
-from holdfast.control.features.configuration import admission as configuration
 
 if TYPE_CHECKING:
     from holdfast.api.kinds import Kind
@@ -101,10 +100,8 @@ class ReferenceChecker:
         return problem + references.suggestion(name, (entry.key.name for entry in nearby))
 
     def _has_stand_in(self, dependency: ObjectDependency) -> bool:
-        if (dependency.resource, dependency.name) != (classes.INGRESS_CLASSES, classes.NGINX_CLASS):
-            return False
-        stored = (entry.message for entry in self._view.list(classes.INGRESS_CLASSES))
-        return classes.served_classes(stored).stands_in_for_nginx
+        admission = plugins.for_resource(dependency.resource)
+        return any(plugin.has_stand_in(self._view, dependency.name) for plugin in admission)
 
     def _may_suggest(self) -> bool:
         self._suggestions += 1
@@ -180,8 +177,9 @@ class WriteWarner:
             problems = [*checker.check(namespace, dependencies), *probe_problems]
         else:
             problems = checker.problems(self._kind.resource, namespace, new, old)
-            before = () if old is None else [*configuration.warnings(old)]
-            problems += [text for text in configuration.warnings(new) if text not in before]
+            for plugin in plugins.for_resource(self._kind.resource):
+                before = () if old is None else [*plugin.mistakes(old)]
+                problems += [text for text in plugin.mistakes(new) if text not in before]
         subject = references.subject(self._kind.singular, new) if problems else ""
         return tuple(subject + text for text in problems[:WARNINGS_MAX])
 

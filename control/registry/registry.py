@@ -25,8 +25,7 @@ from holdfast.api.kinds import is_custom
 from holdfast.api.objects.quotas.names import QUOTAS
 from holdfast.api.side_work import log_failure
 from holdfast.control.cache import Cache, CacheEntry
-from holdfast.control.features.gateway.admission.gateway_warnings import GatewayWarner
-from holdfast.control.registry import batch_preparation, batches, outcomes, prepared
+from holdfast.control.registry import batch_preparation, batches, outcomes, plugins, prepared
 from holdfast.control.registry.addresses.ranges import AddressRanges
 from holdfast.control.registry.addresses.services import ip_pool
 from holdfast.control.registry.admission import AdmissionChain
@@ -132,9 +131,10 @@ class Registry:
         context = self._new_context(request_id, manager, identity)
         keys = [key_of(intent) for intent in intents]
         request = WriteBatch(intents, keys, context, term, request_id, dry_run, atomic)
-        warner = GatewayWarner(request)
+        warners = [create(request) for create in plugins.registered().request_warners]
         results = await (self._commit_atomic(request) if atomic else self._commit_waves(request))
-        warner.add_warnings(results)
+        for warner in warners:
+            warner.add_warnings(results)
         if (
             self.quotas.has_stale_status
             and any(isinstance(result, WriteResult) for result in results)

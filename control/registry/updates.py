@@ -15,13 +15,13 @@ from typing import TYPE_CHECKING, Any
 
 import holdfast.control.registry.deletion as deletion
 import holdfast.control.registry.metadata as metadata
+import holdfast.control.registry.plugins as plugins
 import holdfast.control.registry.strategies as strategies
 import holdfast.control.registry.templates as templates
 from holdfast.api import codec
 from holdfast.api.crd.kind import CustomKind
 from holdfast.api.errors import ApiError, Reason, conflict, invalid, not_found
 from holdfast.api.kinds import Kind
-from holdfast.control.features.dependencies.admission import validation as dependency_admission
 from holdfast.control.registry.drafts import Draft, RequestContext, unchanged
 from holdfast.control.registry.intents import Intent
 from holdfast.control.registry.ownership import managed_fields
@@ -116,6 +116,8 @@ def update(intent: Intent, kind: Kind, context: RequestContext) -> Draft:
     strategy = strategies.for_kind(kind)
     strategy.before_update(new, target.old)
     strategy.keep_autoscaled_replicas(new, target.old, context)
+    for plugin in plugins.for_resource(kind.resource):
+        plugin.before_update(new, target.old, context)
     if not intent.owns_message:
         codec.normalize(new)
     # A pod's spec was validated on create. If only the metadata has changed, only that is validated
@@ -128,7 +130,7 @@ def update(intent: Intent, kind: Kind, context: RequestContext) -> Draft:
     if context.for_mutation:  # Mutating admission gets the object before it is validated.
         return target.draft(new, kind, [])
     allocation_writes = templates.allocate(strategy, kind.resource, new, target.old, context)
-    warnings = dependency_admission.admit(kind.resource, new, target.old, context)
+    warnings = plugins.annotate(kind.resource, new, target.old, context)
     is_same = new.SerializeToString(deterministic=True) == target.entry.data
     if is_same and not managed_fields.changes_owners(intent, target.old, kind):
         return unchanged(target.entry)
@@ -142,6 +144,7 @@ def update(intent: Intent, kind: Kind, context: RequestContext) -> Draft:
     if causes:
         raise invalid(kind.kind, target.key.name, causes)
     if strategy.checks_permissions or not new.metadata.HasField("deletionTimestamp"):
+        plugins.validate(kind.resource, new, target.old, context)
         strategy.admit(new, target.old, context)
     if new.metadata.HasField("generation") and strategy.spec_changed(new, target.old):
         new.metadata.generation += 1
@@ -149,7 +152,8 @@ def update(intent: Intent, kind: Kind, context: RequestContext) -> Draft:
     if new.metadata.HasField("deletionTimestamp") and deletion.can_remove(new, strategy):
         return deletion.remove(target, kind, context)
     draft = target.draft(new, kind, allocation_writes)
-    draft.warnings = strategy.content_warnings(new, context) + warnings
+    draft.warnings = strategy.content_warnings(new, context) + plugins.warnings(kind.resource, new)
+    draft.warnings += warnings
     if content_changed:
         draft.warnings += WriteWarner(kind, context).warnings(new, target.old)
     return draft

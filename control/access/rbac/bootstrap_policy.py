@@ -2,7 +2,7 @@
 
 They mirror Kubernetes' plugin/pkg/auth/authorizer/rbac/bootstrappolicy. They also cover PodGroups,
 which Kubernetes disables by default, and the metrics API, whose role normally comes with
-metrics-server, because Holdfast supports both.
+metrics-server, because Holdfast supports both. Features add their roles through `access.plugins`.
 
 An unindented line names a role. After the name, `> other` adds the role's rules to the aggregated
 role `other`, and `<` marks the role itself as aggregated. Each indented line below it is one rule:
@@ -22,9 +22,6 @@ cluster-admin
     * *: *
     * *
 edit > admin <
-holdfast:federation-member
-    read holdfast.dev: exportedservices federationmembers placementreports
-    list,watch core: nodes
 system:aggregate-to-admin > admin
     create authorization.k8s.io: localsubjectaccessreviews
     read,write rbac.authorization.k8s.io: rolebindings roles
@@ -69,24 +66,8 @@ system:aggregate-to-view > view
     read networking.k8s.io: ingresses ingresses/status networkpolicies
     read resource.k8s.io: resourceclaims resourceclaims/status resourceclaimtemplates
     read scheduling.k8s.io: podgroups podgroups/status workloads
-system:aggregated-gateway-api-reader > view
-    read gateway.networking.k8s.io: gateways gateways/status grpcroutes grpcroutes/status
-        httproutes httproutes/status listenersets listenersets/status referencegrants tlsroutes
-        tlsroutes/status
-system:aggregated-gateway-api-writer > edit
-    write gateway.networking.k8s.io: gateways grpcroutes httproutes listenersets referencegrants
-        tlsroutes
-system:aggregated-mcs-api-reader > view
-    read multicluster.x-k8s.io: serviceexports serviceexports/status serviceimports
-        serviceimports/status
-system:aggregated-mcs-api-writer > edit
-    write multicluster.x-k8s.io: serviceexports
 system:aggregated-metrics-reader > view
     read metrics.k8s.io: nodes pods
-system:aggregated-snapshot-reader > view
-    read snapshot.storage.k8s.io: volumesnapshots volumesnapshots/status
-system:aggregated-snapshot-writer > edit
-    write snapshot.storage.k8s.io: volumesnapshots
 system:auth-delegator
     create authentication.k8s.io: tokenreviews
     create authorization.k8s.io: subjectaccessreviews
@@ -222,7 +203,6 @@ view > edit <
 
 BINDINGS = """
 cluster-admin group system:masters
-holdfast:federation-member group holdfast:federation-members
 system:basic-user group system:authenticated
 system:discovery group system:authenticated
 system:kube-controller-manager user system:kube-controller-manager

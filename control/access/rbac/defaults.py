@@ -16,6 +16,7 @@ from holdfast.api.kinds.table import declarations
 from holdfast.api.meta.v1 import meta_pb2 as meta
 from holdfast.api.objects.rbac_subjects import GROUP
 from holdfast.api.rbac.v1 import rbac_pb2 as rbac
+from holdfast.control.access import plugins
 from holdfast.control.access.rbac.aggregation import aggregate
 from holdfast.control.access.rbac.bootstrap_policy import (
     BINDINGS,
@@ -37,17 +38,18 @@ _SUBJECT_KINDS = {"user": "User", "group": "Group", "account": "ServiceAccount"}
 
 @cache
 def cluster_roles() -> tuple[rbac.ClusterRole, ...]:
-    """Return the default ClusterRoles, in table order.
+    """Return the default ClusterRoles, sorted by name.
 
     Aggregated roles come with their rules filled in. If such a role were created empty, the
     escalation check would let any user bind it until its rules were aggregated.
     """
     parsed_roles: list[rbac.ClusterRole] = []
-    for line in _lines(ROLES):
+    for line in _lines(ROLES, *plugins.registered().roles):
         if line.startswith(" "):
             parsed_roles[-1].rules.append(_rule(line.strip()))
         else:
             parsed_roles.append(_role(line))
+    parsed_roles.sort(key=lambda role: role.metadata.name)
     add_declared_rules(parsed_roles, declarations())
     while (aggregated := [aggregate(role, parsed_roles) for role in parsed_roles]) != parsed_roles:
         parsed_roles = aggregated
@@ -87,7 +89,7 @@ def add_declared_rules(roles: list[rbac.ClusterRole], kinds: Iterable[BuiltinKin
 @cache
 def cluster_bindings() -> tuple[rbac.ClusterRoleBinding, ...]:
     """Return the default ClusterRoleBindings."""
-    return tuple(map(_parse_binding, _lines(BINDINGS)))
+    return tuple(map(_parse_binding, sorted(_lines(BINDINGS, *plugins.registered().bindings))))
 
 
 @cache
@@ -117,17 +119,10 @@ def bindings() -> tuple[rbac.RoleBinding, ...]:
     return tuple(all_bindings)
 
 
-def _lines(text: str) -> Iterator[str]:
-    """Yield the lines of a table, with continuation lines joined."""
-    joined = ""
-    for line in text.strip("\n").splitlines():
-        if line.startswith(" " * 8):
-            joined += " " + line.strip()
-            continue
-        if joined:
-            yield joined
-        joined = line
-    yield joined
+def _lines(*tables: str) -> Iterator[str]:
+    """Yield the lines of tables, with continuation lines joined."""
+    for table in tables:
+        yield from table.strip("\n").replace("\n" + " " * 8, " ").splitlines()
 
 
 def _metadata(name: str) -> meta.ObjectMeta:

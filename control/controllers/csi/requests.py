@@ -15,6 +15,7 @@ from holdfast.api import quantity
 from holdfast.api.csi.v1 import csi_pb2 as wire
 from holdfast.api.objects.storage import claims, csi, csi_migration, matching
 from holdfast.control.controllers.persistentvolume import data_sources, local_provisioner
+from holdfast.control.controllers.registration import registered
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -143,7 +144,7 @@ def _content_source(
         source.volume.volume_id = _source_volume_handle(view, claim, driver)
         return source
     try:
-        source.snapshot.snapshot_id = data_sources.snapshot_handle(view, claim, driver)
+        source.snapshot.snapshot_id = registered().snapshots.snapshot_handle(view, claim, driver)
     except data_sources.DataSourceError as error:
         raise MissingReferenceError(str(error)) from None
     return source

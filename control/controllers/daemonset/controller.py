@@ -32,11 +32,13 @@ from holdfast.control.controllers.reconcile import (
     own_key,
     set_count,
 )
-from holdfast.control.controllers.registration import ControllerRegistration
-from holdfast.control.features.rollouts import reports
-from holdfast.control.features.rollouts.effective import effective_workload
-from holdfast.control.features.rollouts.revisions import RevisionedWorkload
-from holdfast.control.features.rollouts.supervisor import RolloutSupervisor, Supervision
+from holdfast.control.controllers.registration import ControllerRegistration, registered
+from holdfast.control.controllers.supervision import (
+    RevisionedWorkload,
+    Supervision,
+    effective_workload,
+    set_rollout_condition,
+)
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -77,7 +79,7 @@ class DaemonSetController:
         self._failures: dict[tuple[str, str], int] = {}
         self._fits: dict[str, CachedNodeFits] = {}  # by the DaemonSet's uid and a role
         self._revisions = history.RevisionAdopter(KIND, RESOURCE)
-        self._supervisor = RolloutSupervisor(SOURCE)
+        self._supervisor = registered().create_supervisor(SOURCE)
         self.event_handlers: Mapping[str, EventHandler] = {
             RESOURCE: own_key,
             history.RESOURCE: self._revisions.changed,
@@ -167,7 +169,7 @@ class DaemonSetController:
         actions += history.prune(revisions, used_hashes, daemon_set.spec.revisionHistoryLimit)
         has_more = len(actions) >= WRITES_MAX or len(steps.create) > CREATIONS_MAX
         status, available_at = compute_status(snapshot)
-        reports.set_condition(status, supervision.condition, now)
+        set_rollout_condition(status, supervision.condition, now)
         due = [deadline for deadline in (requeue_at, available_at) if deadline is not None]
         return Decision(
             [*actions[: WRITES_MAX - 1], *_update_status(daemon_set, status)],

@@ -31,13 +31,12 @@ from holdfast.control.controllers.reconcile import (
     own_key,
     set_count,
 )
-from holdfast.control.controllers.registration import ControllerRegistration
-from holdfast.control.features.rollouts.effective import effective_workload
-from holdfast.control.features.rollouts.revisions import RevisionedWorkload
-from holdfast.control.features.rollouts.supervisor import (
+from holdfast.control.controllers.registration import ControllerRegistration, registered
+from holdfast.control.controllers.supervision import (
     UNSUPERVISED,
-    RolloutSupervisor,
+    RevisionedWorkload,
     Supervision,
+    effective_workload,
 )
 from holdfast.control.registry.intents import Intent, IntentVerb
 
@@ -79,7 +78,7 @@ class DeploymentController:
         self._rejections: dict[
             ReconcileKey, str
         ] = {}  # why the last ReplicaSet creation failed, for the next reconcile
-        self._supervisor = RolloutSupervisor(SOURCE)
+        self._supervisor = registered().create_supervisor(SOURCE)
         self._orphans = OrphanIndex(SETS)
         self.event_handlers: Mapping[str, EventHandler] = {
             RESOURCE: own_key,

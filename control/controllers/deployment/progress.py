@@ -25,8 +25,12 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.objects import readiness, rollouts
 from holdfast.control.controllers.reconcile import set_count
-from holdfast.control.features.rollouts import reports
-from holdfast.control.features.rollouts.supervisor import UNSUPERVISED, Supervision
+from holdfast.control.controllers.supervision import (
+    CANARY_STARTING,
+    UNSUPERVISED,
+    Supervision,
+    set_rollout_condition,
+)
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
@@ -88,7 +92,7 @@ def compute_status(
         and not any(old.message.spec.replicas for old in old_sets)
     )
     _copy_failure_condition(status, [*([new] if new else []), *old_sets], now)
-    reports.set_condition(status, supervision.condition, now)
+    set_rollout_condition(status, supervision.condition, now)
     if held := _held_progressing(deployment, supervision, complete):
         readiness.set_condition(status.conditions, PROGRESSING, held.status, now, *held[1:])
         return DeploymentProgress(status, None, complete)
@@ -109,7 +113,7 @@ def _held_progressing(
         return None
     if not complete and supervision.is_waiting:
         return ProgressingCondition("Unknown", WAITING, "Deployment waits for its dependencies")
-    if supervised and supervised.status == "True" and supervised.reason != reports.CANARY_STARTING:
+    if supervised and supervised.status == "True" and supervised.reason != CANARY_STARTING:
         return ProgressingCondition("True", ANALYZING, "The new revision is being analyzed")
     return None
 

@@ -2,8 +2,8 @@
 
 An eviction decrements `disruptionsAllowed` in the same commit that deletes the pod. A status
 computed before that commit is rejected as a conflict, and one computed after it sees the
-terminating pod, so a budget is never exceeded. An Operation does the same in the commit that marks
-a pod as Running, and that pod counts as unhealthy until it has a result.
+terminating pod, so a budget is never exceeded. A `DisruptionSource` does the same in the commit
+that begins a disruption, and the pod counts as unhealthy until that has ended.
 
 The tally (`PodTally`) counts each owner's pods incrementally, in groups of pods with the same
 state, ready time and labels. A slot identifies one owner in it, and has an empty `kind` for pods
@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import kinds
 from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.features.operations import operations
 from holdfast.api.objects import events, eviction, intorstring, readiness
 from holdfast.control.controllers.disruption import expected_scale
 from holdfast.control.controllers.disruption.expected_scale import UnknownScaleError
@@ -34,7 +33,7 @@ from holdfast.control.controllers.reconcile import (
     own_key,
     set_count,
 )
-from holdfast.control.controllers.registration import ControllerRegistration
+from holdfast.control.controllers.registration import ControllerRegistration, registered
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -76,7 +75,7 @@ class DisruptionController:
             **dict.fromkeys(
                 (expected_scale.DEPLOYMENTS, *expected_scale.REPLICATED.values()), _on_scale_change
             ),
-            operations.RESOURCE: _operation_changed,
+            **dict.fromkeys(registered().disruptions, _disruption_changed),
             kinds.CUSTOM: _custom_changed,
         }
 
@@ -117,9 +116,10 @@ class DisruptionController:
             if pods > pods_before_slot and slot.kind:
                 owners.append(slot)
             has_unmanaged = has_unmanaged or (pods > pods_before_slot and not slot.kind)
-        for pod in operations.disrupted_pods(view, namespace):
-            is_covered = selector.matches(pod.metadata.labels)
-            healthy -= is_covered and _is_healthy(view, namespace, pod.metadata.name)
+        for source in registered().disruptions.values():
+            for pod in source.pods(view, namespace):
+                is_covered = selector.matches(pod.metadata.labels)
+                healthy -= is_covered and _is_healthy(view, namespace, pod.metadata.name)
         return CoveredPods(pods, healthy, tuple(owners), has_unmanaged)
 
     def _pod_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
@@ -211,10 +211,11 @@ def _custom_changed(view: ClusterView, update: CacheUpdate) -> Iterable[Reconcil
     return _budgets_in_namespace(view, new or old)
 
 
-def _operation_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    """Return the budgets of a namespace in which an Operation may have released a pod."""
+def _disruption_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+    """Return the budgets of a namespace in which a pod's disruption may have ended."""
     old = update.old
-    return _budgets_in_namespace(view, old) if old and operations.disrupts(old.message.spec) else ()
+    disrupts = old and registered().disruptions[old.key.resource].disrupts(old)
+    return _budgets_in_namespace(view, old) if disrupts else ()
 
 
 def _budgets_in_namespace(view: ClusterView, entry: CacheEntry | None) -> Iterable[ReconcileKey]:

@@ -36,7 +36,6 @@ from holdfast.control.controllers.reconcile import (
     set_count,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
-from holdfast.control.features.dependencies.admission.lookup import is_awaited
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -382,6 +381,13 @@ def _write_status(
     message = batch.Job(status=status)
     key = (RESOURCE, meta.namespace, meta.name)
     return WriteAction(Intent(IntentVerb.UPDATE, *key, message, "status", uid=meta.uid), event)
+
+
+def is_awaited(view: ClusterView, job: batch.Job) -> bool:
+    """Return whether a workload that depends on the Job has yet to record its completion."""
+    value = dependencies.job_index_value(job.metadata.namespace, job.metadata.name)
+    resources = dependencies.WORKLOADS.values()
+    return any(view.by_index(resource, dependencies.INDEX, value) for resource in resources)
 
 
 REGISTRATION = ControllerRegistration(

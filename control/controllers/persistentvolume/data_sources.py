@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.features.volumes import snapshots
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.kinds.indexes import DATA_SOURCE
 from holdfast.api.objects.storage import claims, directories, matching
 from holdfast.control.controllers import updates
+from holdfast.control.controllers.registration import registered
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -35,42 +35,12 @@ class LocalDataSource(NamedTuple):
     snapshot_handle: str = ""
 
 
-def snapshot_handle(view: ClusterView, claim: core.PersistentVolumeClaim, driver: str) -> str:
-    """Return the driver's ID of the claim's source snapshot. Raises DataSourceError."""
-    name = claims.source_name(claim, claims.FROM_SNAPSHOT)
-    subject = f'the VolumeSnapshot "{name}" (spec.dataSource)'
-    entry = view.get(snapshots.SNAPSHOTS, claim.metadata.namespace, name)
-    if entry is None:
-        raise DataSourceError(f"{subject} does not exist")
-    snapshot = snapshots.read_snapshot(entry.message)
-    is_protected = snapshots.SOURCE_FINALIZER in snapshot.metadata.finalizers
-    if snapshot.metadata.HasField("deletionTimestamp") and not is_protected:
-        raise DataSourceError(f"{subject} is being deleted")
-    content_entry = view.get(snapshots.CONTENTS, "", snapshot.content)
-    content = snapshots.read_content(content_entry.message) if content_entry else None
-    # Only the content proves who owns the data, because it is not in the user's namespace.
-    if content is None or not (content.is_ready and content.is_bound_to(snapshot.metadata)):
-        raise DataSourceError(f"{subject} is not ready to use")
-    if snapshots.BEING_DELETED in content.metadata.annotations and content.deletes_data:
-        raise DataSourceError(f"{subject} is being deleted")
-    if content.driver != driver:
-        raise DataSourceError(f'{subject} belongs to the driver "{content.driver}", not "{driver}"')
-    may_change_mode = content.metadata.annotations.get(snapshots.ALLOW_MODE_CHANGE) == "true"
-    if content.volume_mode not in ("", claim.spec.volumeMode) and not may_change_mode:
-        raise DataSourceError(f"{subject} has another volumeMode")
-    if matching.requested_bytes(claim) < content.status.get("restoreSize", 0):
-        raise DataSourceError(f"{subject} is larger than the claim's request")
-    return content.handle
-
-
 def find_local(view: ClusterView, claim: core.PersistentVolumeClaim) -> LocalDataSource:
     """Return the source of a claim of the built-in class that is a copy. Raises DataSourceError."""
     if claims.source_kind(claim) == claims.FROM_SNAPSHOT:
-        handle = snapshot_handle(view, claim, claims.LOCAL)
-        place = snapshots.parse_local_handle(handle)
-        if place is None:
-            raise DataSourceError(f'"{handle}" is not the handle of a built-in snapshot')
-        return LocalDataSource(place.node, snapshot_handle=handle)
+        snapshots = registered().snapshots
+        handle = snapshots.snapshot_handle(view, claim, claims.LOCAL)
+        return LocalDataSource(snapshots.node_of(handle), snapshot_handle=handle)
     name = claims.clone_source(claim)
     subject = f'the claim "{name}" (spec.dataSource)'
     source = view.get(claims.CLAIMS, claim.metadata.namespace, name)
@@ -134,15 +104,13 @@ def affected_copies(view: ClusterView, update: CacheUpdate) -> Iterable[Reconcil
     """Return the claims that wait for an updated claim, volume, snapshot or snapshot content."""
     entry = update.entry
     resource, namespace, name = entry.key
-    kind = claims.FROM_SNAPSHOT
     if resource == claims.CLAIMS:
         kind = claims.FROM_CLAIM
     elif resource == claims.VOLUMES:
         reference = entry.message.spec.claimRef
         kind, namespace, name = claims.FROM_CLAIM, reference.namespace, reference.name
-    elif resource == snapshots.CONTENTS:
-        content = snapshots.read_content(entry.message)
-        namespace, name = content.snapshot_namespace, content.snapshot_name
-    elif resource != snapshots.SNAPSHOTS:
+    elif snapshot := registered().snapshots.snapshot_of(entry):
+        kind, namespace, name = claims.FROM_SNAPSHOT, *snapshot
+    else:
         return ()
     return map(updates.key_of, copies_of(view, kind, namespace, name))

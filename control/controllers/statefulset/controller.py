@@ -32,13 +32,15 @@ from holdfast.control.controllers.reconcile import (
     own_key,
     set_count,
 )
-from holdfast.control.controllers.registration import ControllerRegistration
+from holdfast.control.controllers.registration import ControllerRegistration, registered
 from holdfast.control.controllers.statefulset import members, rollout
 from holdfast.control.controllers.statefulset.rollout import StatefulSetSnapshot
-from holdfast.control.features.rollouts import reports
-from holdfast.control.features.rollouts.effective import effective_workload
-from holdfast.control.features.rollouts.revisions import RevisionedWorkload
-from holdfast.control.features.rollouts.supervisor import RolloutSupervisor, Supervision
+from holdfast.control.controllers.supervision import (
+    RevisionedWorkload,
+    Supervision,
+    effective_workload,
+    set_rollout_condition,
+)
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -66,7 +68,7 @@ class StatefulSetController:
         """Create the controller. `tally` may be shared with other controllers."""
         self._tally = tally or PodTally()
         self._revisions = history.RevisionAdopter(KIND, RESOURCE)
-        self._supervisor = RolloutSupervisor(SOURCE)
+        self._supervisor = registered().create_supervisor(SOURCE)
         self.event_handlers: Mapping[str, EventHandler] = {
             RESOURCE: own_key,
             history.RESOURCE: self._revisions.changed,
@@ -139,7 +141,7 @@ def _sync_members(
             actions += _missing_claims(view, owner, snapshot)
     used = {pod.metadata.labels.get(history.LABEL) or "" for pod in snapshot.pods.values()}
     status = compute_status(snapshot)
-    reports.set_condition(status, supervision.condition, now)
+    set_rollout_condition(status, supervision.condition, now)
     live_revisions = used | {status.currentRevision}
     unused = [
         old

@@ -19,9 +19,12 @@ from holdfast.api.features.backups.backups import BackupPhase
 from holdfast.api.identity import ADMINS, Identity
 from holdfast.api.objects import conditions
 from holdfast.api.objects.field_errors import FieldErrors
+from holdfast.api.objects.storage import claims
 from holdfast.control.access.authorization import decide
+from holdfast.control.features.backups import restore_admission
 from holdfast.control.features.backups.standby import admission as standby
 from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store import formats
 from holdfast.control.store.commands import StoreWrite
@@ -179,7 +182,10 @@ STRATEGIES = {
 }
 
 
-def register(strategies: dict[str, Strategy]) -> None:
-    """Add the strategies of this feature's kinds."""
-    strategies.update(STRATEGIES)
-    strategies.update(standby.STRATEGIES)
+def register(admission: AdmissionRegistry) -> None:
+    """Add the strategies of this feature's kinds, and check the claims that restore a backup."""
+    admission.add_strategies({**STRATEGIES, **standby.STRATEGIES})
+    plugin = AdmissionPlugin(
+        validate=restore_admission.admit, validate_status=restore_admission.source_changes
+    )
+    admission.add_plugin([claims.CLAIMS], plugin)

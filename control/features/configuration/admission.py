@@ -19,7 +19,9 @@ from holdfast.api.objects import configuration, last_good, reloader
 from holdfast.api.objects.configuration import COPY_OF, RECORD, ROLL_ON_CHANGE, PendingChange
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
+from holdfast.control.registry.strategies.secrets import SecretStrategy
 from holdfast.control.store import formats
 from holdfast.control.store.commands import StoreWrite
 
@@ -41,6 +43,10 @@ class SourceStrategy(Strategy):
         return []
 
 
+class _SecretSourceStrategy(SourceStrategy, SecretStrategy):
+    """The strategy of Secrets."""
+
+
 def prepare_workload(new: Any, old: Any, context: RequestContext) -> None:
     """Validate a workload's opt-in and keep its record. Raises ApiError Invalid.
 
@@ -60,14 +66,6 @@ def prepare_workload(new: Any, old: Any, context: RequestContext) -> None:
     is_new_template = old is None or new.spec.template != old.spec.template
     if is_new_template and (record.bindings or configuration.used_keys(new.spec.template)):
         new.metadata.annotations[RECORD] = record._replace(pending=PendingChange.TEMPLATE).encode()
-
-
-def starts_revision(new: Any, old: Any) -> bool:
-    """Return whether an update of a workload's record must increment its generation."""
-    if new.metadata.annotations.get(RECORD) == old.metadata.annotations.get(RECORD):
-        return False
-    before, after = configuration.record_of(old), configuration.record_of(new)
-    return not before.pending and bool(after.pending or after.renames != before.renames)
 
 
 def warnings(workload: Any) -> Iterator[str]:
@@ -133,9 +131,11 @@ def _keep_annotation(new: Any, old: Any, key: str) -> None:
         del new.metadata.annotations[key]
 
 
-STRATEGIES = {"configmaps": SourceStrategy()}
+STRATEGIES = {"configmaps": SourceStrategy(), "secrets": _SecretSourceStrategy()}
 
 
-def register(strategies: dict[str, Strategy]) -> None:
-    """Add the strategies of this feature's kinds."""
-    strategies.update(STRATEGIES)
+def register(admission: AdmissionRegistry) -> None:
+    """Guard the marks of copies, and the records of workloads."""
+    admission.add_strategies(STRATEGIES)
+    plugin = AdmissionPlugin(mutate=prepare_workload, mistakes=warnings)
+    admission.add_plugin(("daemonsets.apps", "deployments.apps", "statefulsets.apps"), plugin)

@@ -37,7 +37,7 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
     accepts_new_objects,
 )
-from holdfast.control.controllers.registration import ControllerRegistration
+from holdfast.control.controllers.registration import ControllerRegistration, ControllerRegistry
 from holdfast.control.features.configuration import bindings, pins
 from holdfast.control.features.configuration.bindings import REPLICA_SETS
 from holdfast.control.features.configuration.copies import CopySet, origin_of
@@ -413,6 +413,6 @@ REGISTRATION = ControllerRegistration(
 """`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""
 
 
-def register(controllers: list[ControllerRegistration]) -> None:
+def register(controllers: ControllerRegistry) -> None:
     """Add the controllers of this feature."""
-    controllers.append(REGISTRATION)
+    controllers.add(REGISTRATION)

@@ -21,10 +21,9 @@ from holdfast.api.objects.last_good import LastGoodRecord
 from holdfast.api.objects.rollouts import RevisionPhase
 from holdfast.control.controllers import history
 from holdfast.control.controllers.deployment import revisions
+from holdfast.control.controllers.supervision import RevisionedWorkload, effective_workload
 from holdfast.control.features.configuration.bindings import REPLICA_SETS
 from holdfast.control.features.rollouts import pod_checks as health
-from holdfast.control.features.rollouts.effective import effective_workload
-from holdfast.control.features.rollouts.revisions import RevisionedWorkload
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry

@@ -20,6 +20,7 @@ from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.kinds.indexes import SERVICE_LABEL
 from holdfast.api.objects import dependencies, dependency_states, events
 from holdfast.api.objects.dependencies import (
+    CONTROLLER,
     JOBS,
     PODS,
     SERVICES,
@@ -37,10 +38,9 @@ from holdfast.control.controllers.reconcile import (
     ReconcileKey,
     WriteAction,
 )
-from holdfast.control.controllers.registration import ControllerRegistration
+from holdfast.control.controllers.registration import ControllerRegistration, ControllerRegistry
 from holdfast.control.controllers.updates import update_object
-from holdfast.control.features.dependencies.admission.lookup import CachedNamespace
-from holdfast.control.features.dependencies.admission.validation import CONTROLLER
+from holdfast.control.features.dependencies.lookup import CachedNamespace
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -235,6 +235,6 @@ REGISTRATION = ControllerRegistration(create=lambda _: DependencyController(), r
 """The simulation of `holdfast plan` runs a subclass instead."""
 
 
-def register(controllers: list[ControllerRegistration]) -> None:
+def register(controllers: ControllerRegistry) -> None:
     """Add the controllers of this feature."""
-    controllers.append(REGISTRATION)
+    controllers.add(REGISTRATION)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api.objects import dependencies, dependency_states
 from holdfast.api.objects.dependencies import PODS, SERVICES, Dependency, DependencyNode
 from holdfast.api.rollout import status as rollout_status
-from holdfast.control.features.dependencies.admission.lookup import CachedNamespace
+from holdfast.control.features.dependencies.lookup import CachedNamespace
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry

@@ -8,7 +8,7 @@ from holdfast.api.rpc.v1.sessions_pb2 import PolicyCheck
 from holdfast.control.cluster.manager import (
     ControlManager,
 )
-from holdfast.control.features.dependencies.admission import restarts
+from holdfast.control.features.dependencies import restarts
 
 REPORT_S = 3.0
 """How long an agent that has just connected may take to correct the statuses of its pods."""

@@ -1,23 +1,30 @@
-"""Restricts what users may do to FederationMembers.
+"""Admits the objects of a federation, and the Service ranges of its members.
 
-Only the leader creates them. Labels and permissions are changed in the coordinator, and endpoints
-in the member itself, because a change made elsewhere would be overwritten at once.
+Only the leader creates FederationMembers. Labels and permissions are changed in the coordinator,
+and endpoints in the member itself, because a change made elsewhere would be overwritten at once.
 
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
+from ipaddress import ip_network
 from typing import Any
 
 from holdfast.api.errors import ApiError, Cause, Reason, invalid
-from holdfast.api.features.federation import federation
+from holdfast.api.features.federation import federation, peer_nodes
+from holdfast.api.features.federation.multicluster import EXPORTED_SERVICES
+from holdfast.api.ip_families import IpRange
+from holdfast.api.objects import template_namespaces
 from holdfast.api.objects.field_errors import IMMUTABLE, FieldErrors
-from holdfast.control.features.federation.multicluster import admission as multicluster
+from holdfast.api.objects.rules.addresses import CIDRS
 from holdfast.control.features.federation.placement import admission as placement
-from holdfast.control.features.federation.routes import admission as routes
+from holdfast.control.registry.addresses.ranges import is_within
 from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
+from holdfast.control.registry.strategies.addresses import ServiceCidrStrategy
 from holdfast.control.registry.strategies.generic import Strategy
+from holdfast.control.store import formats
 
 _COORDINATOR_FIELDS = ("mayCoordinate", "gracePeriodSeconds")
 _OWN_FIELDS = ("endpoints", "fixedEndpoints")
@@ -34,7 +41,7 @@ class FederationMemberStrategy(Strategy):
         if old is None:
             message = "a FederationMember is created by `holdfast federation init` or `join`"
             raise ApiError(Reason.FORBIDDEN, message, federation.RESOURCE, new.metadata.name)
-        errors, elsewhere = FieldErrors(), _other_coordinator(context)
+        errors, elsewhere = FieldErrors(), placement.other_coordinator(context)
         in_coordinator = f'can be changed only in the coordinator, "{elsewhere}"'
         if new.metadata.finalizers != old.metadata.finalizers:
             errors.forbidden("metadata.finalizers", IMMUTABLE)
@@ -57,7 +64,7 @@ class FederationMemberStrategy(Strategy):
             return
         if federation.is_local(old):
             message = "Holdfast removes this cluster's own member when it has left the federation"
-        elif coordinator := _other_coordinator(context):
+        elif coordinator := placement.other_coordinator(context):
             message = f'a member can be removed only in the coordinator, "{coordinator}"'
         else:
             return
@@ -82,21 +89,57 @@ def _check_spec(new: Any, old: Any, not_coordinator: str, errors: FieldErrors) -
             errors.forbidden(path, "set spec.fixedEndpoints to choose them")
 
 
-def _other_coordinator(context: RequestContext) -> str:
-    """Return the name of the coordinator, or "" if that is this cluster."""
-    members = (entry.message for entry in context.view.list(federation.RESOURCE))
-    local = federation.local_member(members)
-    if local is None or local.spec.membership.coordinator == local.metadata.name:
+class ExportedServiceStrategy(Strategy):
+    """Lets only controllers create ExportedServices, which they do only in a federation."""
+
+    checks_permissions = True
+
+    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+        if old is None and not context.caller.is_controller:
+            message = "Holdfast creates ExportedServices; create a ServiceExport instead"
+            raise ApiError(Reason.FORBIDDEN, message, EXPORTED_SERVICES, new.metadata.name)
+
+
+class PeerNodeStrategy(Strategy):
+    """Keeps PeerNodes out of a store that older control nodes still read."""
+
+    def admit(self, _new: Any, old: Any, context: RequestContext) -> None:
+        if old is None and formats.in_view(context.view) < formats.DATA_PROTECTION:
+            message = f"PeerNodes are unavailable {formats.until(formats.DATA_PROTECTION)}"
+            raise ApiError(Reason.FORBIDDEN, message, peer_nodes.RESOURCE)
+
+
+class _MemberCidrStrategy(ServiceCidrStrategy):
+    """Keeps a member within its ranges, because only a join checks them against the others'."""
+
+    def rejection(self, name: str, network: IpRange, context: RequestContext) -> str:
+        rejection = super().rejection(name, network, context)
+        if rejection or is_within(network, context.ranges.service_ranges):
+            return rejection
+        for entry in context.view.by_index(federation.RESOURCE, federation.LOCAL_INDEX, "true"):
+            published = entry.message.spec.serviceCIDRs
+            if not is_within(network, tuple(map(ip_network, published))):
+                return (
+                    f"must be within the ranges with which this cluster joined its federation "
+                    f"({', '.join(published)}): leave the federation, add the range, and join again"
+                )
         return ""
-    return local.spec.membership.coordinator
 
 
-STRATEGIES = {federation.RESOURCE: FederationMemberStrategy()}
+STRATEGIES = {
+    federation.RESOURCE: FederationMemberStrategy(),
+    peer_nodes.RESOURCE: PeerNodeStrategy(),
+    EXPORTED_SERVICES: ExportedServiceStrategy(),
+    CIDRS: _MemberCidrStrategy(),
+}
 
 
-def register(strategies: dict[str, Strategy]) -> None:
-    """Add the strategies of this feature's kinds."""
-    strategies.update(STRATEGIES)
-    strategies.update(multicluster.STRATEGIES)
-    strategies.update(placement.STRATEGIES)
-    strategies.update(routes.STRATEGIES)
+def register(admission: AdmissionRegistry) -> None:
+    """Add the strategies, and guard template namespaces and their templates."""
+    admission.add_strategies(STRATEGIES | placement.STRATEGIES)
+    plugin = AdmissionPlugin(
+        validate=placement.admit_namespace, validate_status=placement.label_changes
+    )
+    admission.add_plugin(["namespaces"], plugin)
+    plugin = AdmissionPlugin(admit_template=placement.require_coordinator)
+    admission.add_plugin(template_namespaces.KINDS, plugin)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from holdfast.control.controllers.registration import ControllerRegistration
+from holdfast.control.controllers.registration import ControllerRegistry
 from holdfast.control.features.federation.multicluster import controller
 
 
-def register(controllers: list[ControllerRegistration]) -> None:
+def register(controllers: ControllerRegistry) -> None:
     """Add the controllers of this feature."""
-    controllers.append(controller.REGISTRATION)
+    controllers.add(controller.REGISTRATION)

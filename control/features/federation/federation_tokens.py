@@ -97,7 +97,7 @@ class MemberTokenVerifier:
             return federation.identity_of(name)
         raise _unauthorized_error(_NOT_LISTED)
 
-    def check_membership(self, token: str, view: AuthorizerCache) -> None:
+    def check_revocation(self, token: str, view: AuthorizerCache) -> None:
         """Raise ApiError if the sender of a token that was once valid is no longer a member."""
         if not self._listed_member(token, view, may_be_expired=True):
             raise _unauthorized_error(_NOT_LISTED)

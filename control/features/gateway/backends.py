@@ -29,12 +29,12 @@ from holdfast.control.controllers.endpointslice.controller import (
 from holdfast.control.controllers.endpointslice.controller import RESOURCE as SLICES
 from holdfast.control.controllers.hpa.targets import selects
 from holdfast.control.features.gateway import canaries, destinations, scale_to_zero
-from holdfast.control.features.gateway.admission.gateway_access import (
+from holdfast.control.features.gateway.controllers.inventory import SOURCE
+from holdfast.control.features.gateway.destinations import ClusterAddresses, pod_addresses
+from holdfast.control.features.gateway.gateway_access import (
     GatewayAccessChecker,
     changes_gateways,
 )
-from holdfast.control.features.gateway.controllers.inventory import SOURCE
-from holdfast.control.features.gateway.destinations import ClusterAddresses, pod_addresses
 from holdfast.control.features.gateway.scale_to_zero import ZeroScaledWorkloads
 
 if TYPE_CHECKING:

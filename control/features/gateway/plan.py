@@ -22,7 +22,6 @@ from holdfast.api.features.gateway.routing.keys import backend_references
 from holdfast.api.objects import network_policy, template_namespaces
 from holdfast.api.rpc.v1.gateways_pb2 import RouteRule, RoutingItem
 from holdfast.control.cache import CacheEventType, CacheUpdate
-from holdfast.control.features.gateway.admission.ingress_claims import stored_classes
 from holdfast.control.features.gateway.controllers.gateway_api.dependencies import RecordingView
 from holdfast.control.features.gateway.controllers.gateway_api.objects import (
     KIND_NAMES,
@@ -38,6 +37,7 @@ from holdfast.control.features.gateway.controllers.ingress.inputs import Ingress
 from holdfast.control.features.gateway.controllers.ingress.translation import translate
 from holdfast.control.features.gateway.health import entrances, ingresses, wording
 from holdfast.control.features.gateway.health.requests import item_owner
+from holdfast.control.features.gateway.ingress_claims import stored_classes
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count
 from holdfast.control.planning.simulation.hooks import PlanHooks, SimulatedChange
 from holdfast.control.store.commands import Key

@@ -15,6 +15,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import network_policy
 from holdfast.api.objects.rules import addresses, network_policies
 from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.registry.plugins import AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store import formats
 
@@ -44,6 +45,6 @@ class NetworkPolicyStrategy(Strategy):
 STRATEGIES = {network_policy.RESOURCE: NetworkPolicyStrategy()}
 
 
-def register(strategies: dict[str, Strategy]) -> None:
-    """Add the strategies of this feature's kinds."""
-    strategies.update(STRATEGIES)
+def register(admission: AdmissionRegistry) -> None:
+    """Add the strategy of NetworkPolicies."""
+    admission.add_strategies(STRATEGIES)

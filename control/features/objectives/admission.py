@@ -10,11 +10,13 @@ from __future__ import annotations
 
 from typing import Any
 
+from holdfast.api.apps.v1.apps_pb2 import Deployment, StatefulSet
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.objectives import slo
 from holdfast.api.identity import ADMINS
 from holdfast.control.access.authorization import decide
 from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store import formats
 
@@ -53,9 +55,17 @@ def _may_scale(context: RequestContext, resource: str, namespace: str) -> bool:
     )
 
 
+def _keep_replicas(
+    new: Deployment | StatefulSet, old: Deployment | StatefulSet, context: RequestContext
+) -> None:
+    if not new.spec.HasField("replicas") and slo.scaling(context.view, old) is not None:
+        new.spec.replicas = old.spec.replicas
+
+
 STRATEGIES = {slo.RESOURCE: ObjectiveStrategy()}
 
 
-def register(strategies: dict[str, Strategy]) -> None:
-    """Add the strategies of this feature's kinds."""
-    strategies.update(STRATEGIES)
+def register(admission: AdmissionRegistry) -> None:
+    """Add the strategy of objectives, and protect the replica counts that they set."""
+    admission.add_strategies(STRATEGIES)
+    admission.add_plugin(slo.SCALABLE, AdmissionPlugin(before_update=_keep_replicas))

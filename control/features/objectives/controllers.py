@@ -34,7 +34,7 @@ from holdfast.control.controllers.reconcile import (
     ReconcileKey,
     WriteAction,
 )
-from holdfast.control.controllers.registration import ControllerRegistration
+from holdfast.control.controllers.registration import ControllerRegistration, ControllerRegistry
 from holdfast.control.features.objectives import inventory, scaling, spending, status
 from holdfast.control.features.objectives.ledger import (
     RecentLatencies,
@@ -343,6 +343,6 @@ REGISTRATION = ControllerRegistration(
 )
 
 
-def register(controllers: list[ControllerRegistration]) -> None:
+def register(controllers: ControllerRegistry) -> None:
     """Add the controllers of this feature."""
-    controllers.append(REGISTRATION)
+    controllers.add(REGISTRATION)

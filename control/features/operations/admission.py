@@ -18,6 +18,7 @@ from holdfast.api.objects import conditions
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.access.authorization import AuthorizationDecision, decide
 from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.registry.plugins import AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store import formats
 
@@ -83,6 +84,6 @@ class OperationStrategy(Strategy):
 STRATEGIES = {operations.RESOURCE: OperationStrategy()}
 
 
-def register(strategies: dict[str, Strategy]) -> None:
-    """Add the strategies of this feature's kinds."""
-    strategies.update(STRATEGIES)
+def register(admission: AdmissionRegistry) -> None:
+    """Add the strategy of Operations."""
+    admission.add_strategies(STRATEGIES)

@@ -1,4 +1,4 @@
-"""Admits the annotations of automatic rollbacks and canary steps, for `WorkloadStrategy`.
+"""Admits the annotations of automatic rollbacks and canary steps.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api.errors import ApiError, Reason, invalid
 from holdfast.api.objects import rollouts
+from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.store import formats
 
 if TYPE_CHECKING:
@@ -39,5 +40,7 @@ def warnings(new: Any) -> tuple[str, ...]:
     return tuple(islice(rollouts.warnings(new), WARNINGS_MAX))
 
 
-def register(_strategies: object) -> None:
-    """Add no strategy, because the feature has no kind of its own."""
+def register(admission: AdmissionRegistry) -> None:
+    """Check the annotations of the workloads that have revisions."""
+    plugin = AdmissionPlugin(validate=admit, warnings=warnings)
+    admission.add_plugin(("daemonsets.apps", "deployments.apps", "statefulsets.apps"), plugin)

@@ -23,7 +23,7 @@ from holdfast.control.features.rollouts.hangs import AnswerTally, HangAnalysis, 
 if TYPE_CHECKING:
     from holdfast.api.objects.rollouts import RevisionRecord
     from holdfast.control.controllers.reconcile import ClusterView
-    from holdfast.control.features.rollouts.revisions import RevisionedWorkload, SeriesKey
+    from holdfast.control.controllers.supervision import RevisionedWorkload, SeriesKey
     from holdfast.control.sessions.request_metrics import FinishedRequests
 
 OBJECTIVES_MAX = 8

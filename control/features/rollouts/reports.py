@@ -6,37 +6,16 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Any, NamedTuple
 
-from holdfast.api.objects import conditions, configuration, last_good, rollouts
+from holdfast.api.objects import configuration, last_good, rollouts
 from holdfast.api.objects.events import EventInfo, EventSeverity
 from holdfast.api.objects.rollouts import RevisionPhase, RevisionRecord, RolloutPolicy
+from holdfast.control.controllers.supervision import CANARY_STARTING, RolloutCondition
 from holdfast.control.features.rollouts import phases
 from holdfast.control.features.rollouts.phases import RolloutFacts
 
-CANARY_STARTING = "CanaryStarting"
-"""The reason of a canary step whose pods are not ready yet."""
 CANARY_PAUSED = "CanaryPaused"
 """The reason of a canary step that lasts until it is promoted."""
-
-
-class RolloutCondition(NamedTuple):
-    """The one condition, `ROLLED_BACK` or `ANALYSIS`, that a supervised workload has."""
-
-    type: str
-    status: str
-    reason: str
-    message: str
-
-
-def set_condition(status: Any, condition: RolloutCondition | None, now: float) -> None:
-    """Put the condition into a workload's status, in place of the previous one."""
-    for existing in list(status.conditions):
-        is_ours = existing.type in (rollouts.ROLLED_BACK, rollouts.ANALYSIS)
-        if is_ours and (condition is None or condition.type != existing.type):
-            status.conditions.remove(existing)
-    if condition is not None:
-        conditions.set_condition(status.conditions, *condition[:2], now, *condition[2:])
 
 
 def result_condition(record: RevisionRecord | None) -> RolloutCondition | None:

@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from holdfast.api import kinds
 from holdfast.api.event_correlator import RecordedEvent
@@ -30,8 +30,8 @@ from holdfast.control.controllers.reconcile import (
     ReconcileKey,
     WriteAction,
 )
-from holdfast.control.features.rollouts import phases, reports, revisions
-from holdfast.control.features.rollouts import pod_checks as health
+from holdfast.control.controllers.supervision import UNSUPERVISED, Supervision
+from holdfast.control.features.rollouts import phases, pod_checks, reports, revisions
 from holdfast.control.features.rollouts.observation import WorkloadObservation
 from holdfast.control.features.rollouts.phases import RolloutFacts
 from holdfast.control.store import formats
@@ -39,7 +39,7 @@ from holdfast.control.store import formats
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.control.cache import CacheEntry, CacheUpdate
-    from holdfast.control.features.rollouts.revisions import RevisionedWorkload, SeriesKey
+    from holdfast.control.controllers.supervision import RevisionedWorkload, SeriesKey
     from holdfast.control.sessions.request_metrics import FinishedRequests
 
 ATOMIC_WRITES_MAX = 100
@@ -48,34 +48,6 @@ NODE_LOSS_S = 15.0
 """How long before a failed analysis the loss or return of a node still explains the errors."""
 
 
-class Supervision(NamedTuple):
-    """What a workload controller must observe. The defaults describe an ordinary rollout."""
-
-    decision: Decision | None = None
-    """If set, the controller must return it and do nothing else."""
-    stable: CacheEntry | None = None
-    """The last good revision, which must not be pruned."""
-    new_pods: int | None = None
-    """How many pods get the new revision, while the others must have the stable one.
-
-    It is 0 while only the stable one may run, and None if all pods are to be replaced.
-    """
-    condition: reports.RolloutCondition | None = None
-    requeue_at: float | None = None
-    is_waiting: bool = False
-    """Whether the workload waits for its dependencies, so that its old pods must stay."""
-    outdated: frozenset[str] = frozenset()
-    """The names of pods that have the right revision, but must be replaced because a source has
-    been pinned or unpinned since they were created."""
-
-    def earliest(self, requeue_at: float | None) -> float | None:
-        """Return the earlier of the controller's own deadline and the supervisor's."""
-        if requeue_at is None or self.requeue_at is None:
-            return self.requeue_at if requeue_at is None else requeue_at
-        return min(requeue_at, self.requeue_at)
-
-
-UNSUPERVISED = Supervision()
 _WAITING = Supervision(is_waiting=True)
 
 
@@ -227,8 +199,8 @@ class _Review:
         return self._workload.pods(self._view)
 
     @cached_property
-    def _placed(self) -> Mapping[str, Sequence[health.PlacedPod]]:
-        return {name: health.placed_pods(self._view, pods) for name, pods in self._pods.items()}
+    def _placed(self) -> Mapping[str, Sequence[pod_checks.PlacedPod]]:
+        return {name: pod_checks.placed_pods(self._view, pods) for name, pods in self._pods.items()}
 
     def _ready(self, revision: CacheEntry | None) -> list[core.Pod]:
         pods = self._placed[revision.key.name] if revision else ()
@@ -346,15 +318,15 @@ class _Review:
         # If the stable revision's pods fail too, the cause is elsewhere and a rollback cannot help.
         # That does not follow from pods that read the release's configuration.
         stable_pods = self._placed[self._stable.key.name]
-        is_excused = health.is_failing(
+        is_excused = pod_checks.is_failing(
             [placed for placed in stable_pods if placed.pod.metadata.name not in self._outdated]
         )
         if is_excused:
             rollout.excused_at = now
         pods = () if is_excused else self._placed[new.key.name]
-        restarts = health.excused_restarts(self._placed[new.key.name], rollout.excused_restarts)
+        restarts = pod_checks.excused_restarts(self._placed[new.key.name], rollout.excused_restarts)
         rollout.excused_restarts = restarts
-        examined = health.examine(
+        examined = pod_checks.examine(
             pods, rollout.start_errors, self._policy.deadline_s, rollout.excused_at, now, restarts
         )
         rollout.start_errors = examined.start_errors
@@ -367,7 +339,7 @@ class _Review:
             awaits_answers=hangs.must_wait,
             is_doubtful=rollout.analysis.is_doubtful,
             is_node_lost=bool(record.suspected_at)
-            and health.has_node_changed(self._view, nodes, record.suspected_at - NODE_LOSS_S),
+            and pod_checks.has_node_changed(self._view, nodes, record.suspected_at - NODE_LOSS_S),
         )
         after = phases.advance(record, facts) if may_advance else record
         if after.phase is RevisionPhase.STABLE:

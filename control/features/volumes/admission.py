@@ -17,6 +17,7 @@ from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.storage import claims
 from holdfast.control.access.authorization import decide
 from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.registry.plugins import AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store import formats
 
@@ -71,6 +72,6 @@ class VolumeMoveStrategy(Strategy):
 STRATEGIES = {moves.RESOURCE: VolumeMoveStrategy()}
 
 
-def register(strategies: dict[str, Strategy]) -> None:
-    """Add the strategies of this feature's kinds."""
-    strategies.update(STRATEGIES)
+def register(admission: AdmissionRegistry) -> None:
+    """Add the strategy of VolumeMoves."""
+    admission.add_strategies(STRATEGIES)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from holdfast.control.controllers.registration import ControllerRegistration
-from holdfast.control.features.volumes.snapshots import binder, populator, snapshotter
+from holdfast.control.controllers.registration import ControllerRegistry
+from holdfast.control.features.volumes.snapshots import binder, populator, snapshotter, source
 
 
-def register(controllers: list[ControllerRegistration]) -> None:
+def register(controllers: ControllerRegistry) -> None:
     """Add the controllers of this feature."""
-    controllers += (binder.REGISTRATION, populator.REGISTRATION, snapshotter.REGISTRATION)
+    controllers.add(binder.REGISTRATION, populator.REGISTRATION, snapshotter.REGISTRATION)
+    controllers.snapshots = source

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.features.volumes import moves
 from holdfast.api.objects import readiness
-from holdfast.control.controllers.persistentvolume import move_rules
+from holdfast.control.features.volumes.moves import move_rules
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.simulation.hooks import PlanHooks
 

@@ -4,7 +4,8 @@ A strategy holds what needs the cluster's state or the caller's identity. Defaul
 that need only the object belong to the kind's declaration in `holdfast.api.builtin`.
 
 Every module of this package is imported here. A module registers its strategies in a dictionary
-`STRATEGIES`, keyed by resource. Kinds without an entry use the generic `Strategy`.
+`STRATEGIES`, keyed by resource. Features add theirs through `plugins`. All other kinds use the
+generic `Strategy`.
 
 Pure package: no I/O, clock or randomness.
 """
@@ -15,8 +16,8 @@ import pkgutil
 from functools import cache
 from importlib import import_module
 
+import holdfast.control.registry.plugins as plugins
 from holdfast.api.crd.kind import CustomKind
-from holdfast.api.feature_table import register_features
 from holdfast.api.kinds import Kind
 from holdfast.api.kinds.table import declaration_of
 from holdfast.control.registry.strategies.crds import CustomResourceStrategy
@@ -33,7 +34,12 @@ def _strategies() -> dict[str, Strategy]:
             assert declaration_of(resource), f"{module.name}: {resource} is not a built-in resource"
             assert resource not in strategies, f"{module.name}: {resource} already has a strategy"
             strategies[resource] = strategy
-    return register_features("control", "admission", strategies)
+    for resource, strategy in plugins.registered().strategies.items():
+        base = type(strategies.get(resource, _GENERIC))
+        assert declaration_of(resource), f"{resource} is not a built-in resource"
+        assert isinstance(strategy, base), f"the strategy of {resource} must extend {base.__name__}"
+        strategies[resource] = strategy
+    return strategies
 
 
 _GENERIC = Strategy()

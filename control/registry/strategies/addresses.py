@@ -9,7 +9,6 @@ from ipaddress import ip_network
 from typing import Any
 
 from holdfast.api.errors import invalid
-from holdfast.api.features.federation import federation
 from holdfast.api.ip_families import SPECIAL_IPV6, IpRange, family_of
 from holdfast.api.objects.conditions import set_condition
 from holdfast.api.objects.field_errors import FieldErrors
@@ -46,41 +45,25 @@ class ServiceCidrStrategy(Strategy):
             errors.rule(
                 f"spec.cidrs[{index}]",
                 str(network),
-                _rejection(new.metadata.name, network, context),
+                self.rejection(new.metadata.name, network, context),
             )
         if errors:
             raise invalid("ServiceCIDR", new.metadata.name, errors)
 
-
-def _rejection(name: str, network: IpRange, context: RequestContext) -> str:
-    """Return why the ServiceCIDR `name` may not have a range, or "" if it may."""
-    configured = context.ranges.service_ranges
-    if family_of(network) not in context.ranges.families:
-        return f"{family_of(network)} is not configured on this cluster"
-    if network.prefixlen > prefix_max(network):
-        return f"is too small: /{prefix_max(network)} at least"
-    if is_within(network, configured):
+    def rejection(self, name: str, network: IpRange, context: RequestContext) -> str:
+        """Return why the ServiceCIDR `name` may not have a range, or "" if it may."""
+        configured = context.ranges.service_ranges
+        if family_of(network) not in context.ranges.families:
+            return f"{family_of(network)} is not configured on this cluster"
+        if network.prefixlen > prefix_max(network):
+            return f"is too small: /{prefix_max(network)} at least"
+        if is_within(network, configured):
+            return ""
+        if name == DEFAULT_NAME:
+            return f'"{DEFAULT_NAME}" must be within {" or ".join(map(str, configured))}'
+        if overlap := _find_overlap(network, context):
+            return f"overlaps {overlap}"
         return ""
-    if name == DEFAULT_NAME:
-        return f'"{DEFAULT_NAME}" must be within {" or ".join(map(str, configured))}'
-    if overlap := _find_overlap(network, context):
-        return f"overlaps {overlap}"
-    return _federation_rejection(network, context)
-
-
-def _federation_rejection(network: IpRange, context: RequestContext) -> str:
-    """Return why a member of a federation may not add a range, or "" if it may.
-
-    Only a join checks a cluster's ranges against the other members', and tells them.
-    """
-    for entry in context.view.by_index(federation.RESOURCE, federation.LOCAL_INDEX, "true"):
-        published = entry.message.spec.serviceCIDRs
-        if not is_within(network, tuple(map(ip_network, published))):
-            return (
-                f"must be within the ranges with which this cluster joined its federation "
-                f"({', '.join(published)}): leave the federation, add the range, and join again"
-            )
-    return ""
 
 
 def _find_overlap(network: IpRange, context: RequestContext) -> str:

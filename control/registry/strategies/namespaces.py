@@ -12,7 +12,6 @@ from __future__ import annotations
 from typing import Any
 
 import holdfast.control.cache.served_kinds as served_kinds
-import holdfast.control.registry.templates as templates
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, conflict
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.strategies.generic import Strategy
@@ -25,7 +24,7 @@ PROTECTED = ("default", "kube-node-lease", "kube-public", "kube-system")
 class NamespaceStrategy(Strategy):
     """Manages a Namespace's phase and finalizers, and protects the system namespaces."""
 
-    checks_permissions = True
+    checks_permissions = True  # Plugins must also guard the labels of a terminating namespace.
 
     def before_create(self, new: Any, _context: RequestContext) -> None:
         new.status.Clear()
@@ -36,12 +35,6 @@ class NamespaceStrategy(Strategy):
     def before_update(self, new: Any, old: Any) -> None:
         super().before_update(new, old)
         new.spec.finalizers[:] = old.spec.finalizers
-
-    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
-        templates.admit_namespace(new, old, context)
-
-    def validate_status(self, new: Any, old: Any, _context: RequestContext) -> list[Cause]:
-        return templates.label_changes(new, old)
 
     def check_delete(self, old: Any, _context: RequestContext) -> None:
         name = old.metadata.name

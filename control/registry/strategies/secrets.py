@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from holdfast.control.features.configuration.admission import SourceStrategy
 from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.registry.strategies.generic import Strategy
 
 
-class SecretStrategy(SourceStrategy):
+class SecretStrategy(Strategy):
     """Moves `stringData` into `data`. If both have a key, `stringData` wins, as in Kubernetes."""
 
     def before_create(self, new: Any, context: RequestContext) -> None:

@@ -10,10 +10,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from holdfast.api.errors import ApiError, Cause, Reason
+from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects.storage import claims, matching
-from holdfast.control.features.backups import restore_admission as restores
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.strategies import limit_ranges
 from holdfast.control.registry.strategies.generic import Strategy
@@ -47,14 +46,10 @@ class ClaimStrategy(Strategy):
             _check_expansion(old, context)
         return []
 
-    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
-        restores.admit(new, old, context)
+    def admit(self, new: Any, _old: Any, context: RequestContext) -> None:
         limit_ranges.check_claim(
             new, limit_ranges.in_namespace(new.metadata.namespace, context.view)
         )
-
-    def validate_status(self, new: Any, old: Any, _context: RequestContext) -> list[Cause]:
-        return restores.source_changes(new, old)
 
 
 def _check_source_format(claim: Any, context: RequestContext) -> None:

@@ -23,11 +23,9 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import codec
 from holdfast.api.errors import ApiError
-from holdfast.api.features.objectives import slo
+from holdfast.api.objects.configuration import starts_revision
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.api.objects.pods import defaults
-from holdfast.control.features.configuration.admission import prepare_workload, starts_revision
-from holdfast.control.features.rollouts import admission as rollouts
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store import formats
@@ -59,34 +57,25 @@ class WorkloadStrategy(Strategy):
         return super().spec_changed(new, old) or starts_revision(new, old)
 
     def keep_autoscaled_replicas(self, new: Any, old: Any, context: RequestContext) -> None:
-        """Keep the replica count if an update omits it and an HPA or an objective scales it.
+        """Keep the replica count if an update omits it and an HPA scales it.
 
         Kubernetes would reset it to one.
         """
         if "replicas" not in new.spec.DESCRIPTOR.fields_by_name or new.spec.HasField("replicas"):
             return
-        if slo.scaling(context.view, old) is not None:
-            new.spec.replicas = old.spec.replicas
         for entry in context.view.list(AUTOSCALERS, old.metadata.namespace):
             target = entry.message.spec.scaleTargetRef
             if (target.kind, target.name) == (old.DESCRIPTOR.name, old.metadata.name):
                 new.spec.replicas = old.spec.replicas
 
-    def allocate(self, new: Any, old: Any, context: RequestContext) -> list[StoreWrite]:
-        """Add the legacy template defaults in storage format 1, and keep the configuration record.
+    def allocate(self, new: Any, _old: Any, context: RequestContext) -> list[StoreWrite]:
+        """Add the legacy template defaults in storage format 1.
 
         Workloads have nothing to allocate, so the returned list of store writes is always empty.
         """
         if formats.in_view(context.view) < LEAN_TEMPLATES:
             defaults.set_derived_fields(new.spec.template.spec)
-        prepare_workload(new, old, context)
         return []
-
-    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
-        rollouts.admit(new, old, context)
-
-    def content_warnings(self, new: Any, _context: RequestContext) -> tuple[str, ...]:
-        return rollouts.warnings(new)
 
 
 class PodTemplateStrategy(Strategy):

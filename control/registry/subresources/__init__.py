@@ -16,6 +16,7 @@ from functools import lru_cache
 from typing import Any
 
 import holdfast.control.registry.deletion as deletion
+import holdfast.control.registry.plugins as plugins
 import holdfast.control.registry.strategies as strategies
 from holdfast.api import codec, selectors
 from holdfast.api.autoscaling.v1 import autoscaling_pb2
@@ -26,7 +27,6 @@ from holdfast.api.kinds import Kind
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.pods import ephemeral, features, mirrors, resize
 from holdfast.api.objects.rules.certificate_requests import RESOURCE
-from holdfast.control.features.dependencies.admission import validation as dependency_admission
 from holdfast.control.registry.drafts import Draft, RequestContext, unchanged
 from holdfast.control.registry.intents import Intent
 from holdfast.control.registry.ownership import managed_fields
@@ -62,7 +62,7 @@ def _update_status(intent: Intent, kind: Kind, context: RequestContext) -> Draft
     if context.caller.node:
         strategy.keep_external_status(new, target.old)
     metadata_changed = not is_system and status_metadata.copy_metadata(new, intent.message, kind)
-    metadata_changed |= dependency_admission.copy_status(new, intent.message, context)
+    metadata_changed |= status_metadata.copy_dependency_status(new, intent.message, context)
     if (
         not metadata_changed
         and status == target.old.status
@@ -70,6 +70,8 @@ def _update_status(intent: Intent, kind: Kind, context: RequestContext) -> Draft
     ):
         return unchanged(target.entry)
     causes = strategy.validate_status(new, target.old, context)
+    for plugin in plugins.for_resource(kind.resource):
+        causes += plugin.validate_status(new, target.old)
     if metadata_changed:
         causes = [*objects.validate_metadata(kind, target.old, new), *causes]
     if causes:

@@ -7,15 +7,18 @@ from __future__ import annotations
 
 from typing import Any
 
+from holdfast.api import identity
 from holdfast.api.kinds import Kind
 from holdfast.api.kinds.table import declarations
 from holdfast.api.objects import configuration, dependencies, last_good
+from holdfast.control.registry.drafts import RequestContext
 
 _IGNORES_METADATA = frozenset(
     kind.resource for kind in declarations() if kind.status_ignores_metadata
 )
 _CONTROLLER_OWNED = (configuration.RECORD, last_good.RECORD, dependencies.STATUS)
 """The annotations that decide which Secrets a workload's pods read, and when they start."""
+_DEPENDENCY_CONTROLLER = identity.for_controller(dependencies.CONTROLLER).name
 
 
 def copy_metadata(new: Any, status_update: Any, kind: Kind) -> bool:
@@ -43,3 +46,14 @@ def copy_metadata(new: Any, status_update: Any, kind: Kind) -> bool:
             getattr(new.metadata, field).update(sent_values)
             changed = True
     return changed
+
+
+def copy_dependency_status(new: Any, status_update: Any, context: RequestContext) -> bool:
+    """Take the dependency status from its controller's update, and return whether it changed."""
+    if context.caller.name != _DEPENDENCY_CONTROLLER:
+        return False
+    text = status_update.metadata.annotations.get(dependencies.STATUS)
+    if text is None or text == new.metadata.annotations.get(dependencies.STATUS):
+        return False
+    new.metadata.annotations[dependencies.STATUS] = text
+    return True

@@ -66,6 +66,6 @@ def test_an_open_stream_depends_on_the_membership_and_not_on_the_expiry() -> Non
     expired = _token(now=NOW - 3600)
     world.add(federation.RESOURCE, local)
     with pytest.raises(ApiError, match="not in this cluster's list"):
-        _verifier().check_membership(expired, world)
+        _verifier().check_revocation(expired, world)
     world.add(federation.RESOURCE, caller)
-    _verifier().check_membership(expired, world)
+    _verifier().check_revocation(expired, world)

@@ -16,12 +16,12 @@ from holdfast.api.objects import eviction
 from holdfast.api.objects.storage import claims, directories, size_limits
 from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
 from holdfast.control.controllers.persistentvolume.binder import ClaimBinder
-from holdfast.control.controllers.persistentvolume.move_rules import UnmovableError
 from holdfast.control.controllers.reconcile import ReconcileKey
 from holdfast.control.features.volumes import plan
 from holdfast.control.features.volumes.moves import health as diagnosis
 from holdfast.control.features.volumes.moves import targets
 from holdfast.control.features.volumes.moves.controller import StepReport, VolumeMoveController
+from holdfast.control.features.volumes.moves.move_rules import UnmovableError
 from holdfast.control.features.volumes.snapshots.populator import VolumePopulator
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, permit_all
 from holdfast.control.registry import Intent, IntentVerb

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import names
 from holdfast.api.features.gateway.gateway import GATEWAYS
-from holdfast.control.features.gateway.admission.ingress_claims import covered_hosts
 from holdfast.control.features.gateway.certificates import service_names
 from holdfast.control.features.gateway.certificates.requesters import (
     CertificateRequester,
@@ -22,6 +21,7 @@ from holdfast.control.features.gateway.certificates.requesters import (
 from holdfast.control.features.gateway.controllers.gateway_api.hostnames import covers
 from holdfast.control.features.gateway.controllers.gateway_api.objects import spec_of
 from holdfast.control.features.gateway.controllers.ingress.queries import may_use_host
+from holdfast.control.features.gateway.ingress_claims import covered_hosts
 
 if TYPE_CHECKING:
     from holdfast.control.controllers.reconcile import ClusterView

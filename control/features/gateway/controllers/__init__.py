@@ -7,9 +7,9 @@ objects' statuses, and keep the Services through which clients reach the gateway
 from __future__ import annotations
 
 from holdfast.control.controllers import discover
-from holdfast.control.controllers.registration import ControllerRegistration
+from holdfast.control.controllers.registration import ControllerRegistry
 
 
-def register(controllers: list[ControllerRegistration]) -> None:
+def register(controllers: ControllerRegistry) -> None:
     """Add the controllers of this feature."""
-    controllers.extend(discover(__name__))
+    controllers.add(*discover(__name__))

@@ -14,13 +14,13 @@ from holdfast.api.features.gateway.ingress import claims
 from holdfast.api.features.gateway.ingress.annotations import SHARE_ANNOTATION, parse_options
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES, class_name
 from holdfast.api.features.gateway.ingress.problems import IngressProblem, IngressReason
-from holdfast.control.features.gateway.admission.ingress_claims import (
-    stored_claimants,
-    stored_classes,
-)
 from holdfast.control.features.gateway.controllers import certificates
 from holdfast.control.features.gateway.controllers.ingress import frontends, queries
 from holdfast.control.features.gateway.health import entrances, issuance, policies
+from holdfast.control.features.gateway.ingress_claims import (
+    stored_claimants,
+    stored_classes,
+)
 from holdfast.control.planning.diagnosis import generic, services
 from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext, format_names
 

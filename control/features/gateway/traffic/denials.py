@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects import connectivity, network_policy
-from holdfast.control.features.gateway.admission.gateway_access import (
+from holdfast.control.features.gateway.gateway_access import (
     ClusterGateways,
     NamespaceAccess,
 )

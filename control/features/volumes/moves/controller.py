@@ -30,8 +30,6 @@ from holdfast.api.objects import conditions, eviction, readiness
 from holdfast.api.objects.storage import claims, size_limits
 from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
 from holdfast.control.controllers import updates
-from holdfast.control.controllers.persistentvolume import move_rules
-from holdfast.control.controllers.persistentvolume.move_rules import MoveGroup, UnmovableError
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     ClusterView,
@@ -40,7 +38,8 @@ from holdfast.control.controllers.reconcile import (
     ReconcileKey,
     WriteAction,
 )
-from holdfast.control.features.volumes.moves import readers
+from holdfast.control.features.volumes.moves import move_rules, readers
+from holdfast.control.features.volumes.moves.move_rules import MoveGroup, UnmovableError
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:

@@ -20,12 +20,12 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.volumes import moves
 from holdfast.api.features.volumes.moves import MovePhase, MoveStep
 from holdfast.api.rpc.v1.volume_moves_pb2 import VolumeMoveRequest
-from holdfast.control.controllers.persistentvolume.move_rules import UnmovableError
 from holdfast.control.controllers.reconcile import ReconcileKey
 from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.dispatcher import TaskDispatcher
 from holdfast.control.features.volumes.moves import targets
 from holdfast.control.features.volumes.moves.controller import StepReport, VolumeMoveController
+from holdfast.control.features.volumes.moves.move_rules import UnmovableError
 from holdfast.control.features.volumes.moves.relay import CopyCounters, MoveRelay
 from holdfast.control.informer import Informer
 

@@ -14,8 +14,8 @@ from holdfast.api.objects.storage import claims
 from holdfast.control.controllers.persistentvolume import data_sources
 
 if TYPE_CHECKING:
-    from holdfast.control.controllers.persistentvolume.move_rules import MoveGroup
     from holdfast.control.controllers.reconcile import ClusterView
+    from holdfast.control.features.volumes.moves.move_rules import MoveGroup
 
 
 def copy_obstacle(view: ClusterView, namespace: str, group: MoveGroup) -> str:

@@ -8,8 +8,8 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims
-from holdfast.control.controllers.persistentvolume import move_rules
-from holdfast.control.controllers.persistentvolume.move_rules import MoveGroup, UnmovableError
+from holdfast.control.features.volumes.moves import move_rules
+from holdfast.control.features.volumes.moves.move_rules import MoveGroup, UnmovableError
 from holdfast.control.scheduler.affinity_terms import traits_of
 from holdfast.control.scheduler.placement import (
     PendingPod,

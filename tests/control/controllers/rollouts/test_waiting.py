@@ -9,7 +9,7 @@ from holdfast.control.controllers.daemonset import rollout as daemon_rollout
 from holdfast.control.controllers.daemonset.nodes import DaemonFit
 from holdfast.control.controllers.deployment import progress, sizes
 from holdfast.control.controllers.statefulset import rollout as member_rollout
-from holdfast.control.features.rollouts.supervisor import Supervision
+from holdfast.control.controllers.supervision import Supervision
 from tests.control.controllers.rollouts.releases import (
     DAEMON_SETS,
     DEPLOYMENTS,

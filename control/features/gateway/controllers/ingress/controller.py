@@ -33,11 +33,11 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
-from holdfast.control.features.gateway.admission.ingress_claims import stored_classes
 from holdfast.control.features.gateway.controllers.ingress import frontends, reachability, status
 from holdfast.control.features.gateway.controllers.ingress.index import Dependency, IngressIndex
 from holdfast.control.features.gateway.controllers.ingress.inputs import IngressInputs
 from holdfast.control.features.gateway.controllers.ingress.translation import translate
+from holdfast.control.features.gateway.ingress_claims import stored_classes
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:

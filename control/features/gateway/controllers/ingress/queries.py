@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.control.features.gateway.admission.ingress_claims import (
+from holdfast.control.features.gateway.controllers.ingress.inputs import IngressInputs
+from holdfast.control.features.gateway.controllers.ingress.translation import translate
+from holdfast.control.features.gateway.ingress_claims import (
     stored_claimants,
     stored_classes,
 )
-from holdfast.control.features.gateway.controllers.ingress.inputs import IngressInputs
-from holdfast.control.features.gateway.controllers.ingress.translation import translate
 
 if TYPE_CHECKING:
     from holdfast.api.features.gateway.ingress.problems import IngressProblem

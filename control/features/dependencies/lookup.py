@@ -77,9 +77,3 @@ class CachedNamespace:
                 if DependencyNode(resource, entry.key.name) not in self._drafted
             ]
         return (workload for workload in candidates if dependencies.selects(service, workload))
-
-
-def is_awaited(view: IndexedView, job: Any) -> bool:
-    """Return whether a workload that depends on the Job has yet to record its completion."""
-    value = dependencies.job_index_value(job.metadata.namespace, job.metadata.name)
-    return any(view.by_index(resource, INDEX, value) for resource in WORKLOADS.values())

@@ -13,15 +13,24 @@ from typing import Any
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway.ingress import claims
 from holdfast.api.features.gateway.ingress.annotations import parse_options
-from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES, is_default
+from holdfast.api.features.gateway.ingress.classes import (
+    INGRESS_CLASSES,
+    INGRESSES,
+    NGINX_CLASS,
+    is_default,
+    served_classes,
+)
 from holdfast.api.features.gateway.rules import CLASS_ANNOTATION
 from holdfast.api.objects import template_namespaces
-from holdfast.control.features.gateway.admission.ingress_claims import (
+from holdfast.control.features.gateway.gateway_warnings import GatewayWarner
+from holdfast.control.features.gateway.ingress_claims import (
     covered_hosts,
     stored_claimants,
     stored_classes,
 )
 from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
+from holdfast.control.registry.reference_warnings import ReferenceView
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store.commands import StoreWrite
 
@@ -101,4 +110,16 @@ def _unknown_class_warnings(new: Any, context: RequestContext) -> tuple[str, ...
     )
 
 
+def _has_stand_in(view: ReferenceView, class_name: str) -> bool:
+    stored = (entry.message for entry in view.list(INGRESS_CLASSES))
+    return class_name == NGINX_CLASS and served_classes(stored).stands_in_for_nginx
+
+
 STRATEGIES = {INGRESSES: IngressStrategy()}
+
+
+def register(admission: AdmissionRegistry) -> None:
+    """Admit Ingresses, and warn when NetworkPolicies keep the gateway from a routed pod."""
+    admission.add_strategies(STRATEGIES)
+    admission.add_plugin([INGRESS_CLASSES], AdmissionPlugin(has_stand_in=_has_stand_in))
+    admission.request_warners.append(GatewayWarner)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.objects import dependencies, dependency_states, readiness
 from holdfast.api.objects.dependencies import JOBS, PODS, SERVICES, Dependency, DependencyCondition
 from holdfast.api.objects.references import selector_of, selects
-from holdfast.control.features.dependencies.admission.lookup import CachedNamespace
+from holdfast.control.features.dependencies.lookup import CachedNamespace
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator

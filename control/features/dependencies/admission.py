@@ -13,19 +13,17 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any
 
-from holdfast.api import identity
 from holdfast.api.errors import invalid
 from holdfast.api.objects import dependencies, dependency_states, owners
 from holdfast.api.objects.dependencies import DEPENDS_ON, STATUS, DependencyNode, DependencyStatus
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.access.authorization import decide
-from holdfast.control.features.dependencies.admission import gates
-from holdfast.control.features.dependencies.admission.lookup import CachedNamespace
+from holdfast.control.features.dependencies import gates
+from holdfast.control.features.dependencies.lookup import CachedNamespace
 from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.store import formats
 
-CONTROLLER = "dependency-controller"
-_WRITER = identity.for_controller(CONTROLLER).name
 _PREFIX = "holdfast.dev/"
 _COMPARED_MAX = 20
 """The most annotation keys in one place that are checked for a misspelling."""
@@ -58,17 +56,6 @@ def admit(resource: str, new: Any, old: Any, context: RequestContext) -> tuple[s
     if path or labels_changed:
         _reject_cycle(resource, new, old, path or _annotation_path("metadata"), context)
     return tuple(_misspellings(new, old))
-
-
-def copy_status(new: Any, status_update: Any, context: RequestContext) -> bool:
-    """Take the annotation from the controller's status update, and return whether it changed."""
-    if context.caller.name != _WRITER:
-        return False
-    text = status_update.metadata.annotations.get(STATUS)
-    if text is None or text == new.metadata.annotations.get(STATUS):
-        return False
-    new.metadata.annotations[STATUS] = text
-    return True
 
 
 def _annotation_path(metadata_path: str) -> str:
@@ -161,3 +148,10 @@ def _misspellings(new: Any, old: Any) -> Iterator[str]:
             name, correct = key.removeprefix(_PREFIX).lower(), DEPENDS_ON.removeprefix(_PREFIX)
             if is_new and difflib.get_close_matches(name, [correct, "dependencies"], cutoff=0.8):
                 yield f'{path}.annotations: "{key}" has no effect; did you mean "{DEPENDS_ON}"?'
+
+
+def register(admission: AdmissionRegistry) -> None:
+    """Check the dependencies of workloads and the selectors of Services, and gate new pods."""
+    resources = (dependencies.SERVICES, *dependencies.WORKLOADS.values())
+    admission.add_plugin(resources, AdmissionPlugin(annotate=admit))
+    admission.pod_mutators.append(gates.PodGates)

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from holdfast.api.networking.v1.networking_pb2 import NetworkPolicy
     from holdfast.control.cache import CacheEntry, CacheUpdate
-    from holdfast.control.features.gateway.admission.ingress_claims import IngressView
+    from holdfast.control.features.gateway.ingress_claims import IngressView
 
 DECISIONS_MAX = 1024
 """How many decisions for different labels and ports are remembered in one namespace."""

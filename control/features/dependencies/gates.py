@@ -10,7 +10,7 @@ from typing import Any
 from holdfast.api.objects import affinity, dependencies, rollouts
 from holdfast.api.objects.pods.mirrors import MIRROR
 from holdfast.control.cache.indexes import OWNER
-from holdfast.control.features.dependencies.admission.lookup import CachedNamespace, IndexedView
+from holdfast.control.features.dependencies.lookup import CachedNamespace, IndexedView
 
 
 class PodGates:

@@ -18,11 +18,11 @@ from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.objects import connectivity, network_policy, references
 from holdfast.control.access.authorization import decide
-from holdfast.control.features.gateway.admission.gateway_access import (
+from holdfast.control.features.gateway.gateway_access import (
     ClusterGateways,
     NamespaceAccess,
 )
-from holdfast.control.features.gateway.admission.ingress_claims import stored_classes
+from holdfast.control.features.gateway.ingress_claims import stored_classes
 from holdfast.control.registry.intents import IntentVerb, WriteResult
 
 if TYPE_CHECKING:
