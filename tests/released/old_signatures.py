@@ -23,7 +23,7 @@ from holdfast.control.config import ControlConfig
 from holdfast.control.federation.local_cluster import LocalCluster
 from holdfast.control.federation.membership import Membership
 from holdfast.control.gateway.distributor import RoutingDistributor
-from holdfast.control.gateway.traffic.monitor import TrafficMonitor
+from holdfast.control.gateway.metrics.monitor import TrafficMonitor
 from holdfast.control.main import ControlNode
 from holdfast.control.monitoring.collector import MetricSources, create_collector
 from holdfast.control.networkpolicy.distributor import PolicyDistributor
