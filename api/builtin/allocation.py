@@ -3,11 +3,7 @@
 These are API Priority and Fairness (flowcontrol.apiserver.k8s.io) and Dynamic Resource Allocation
 (resource.k8s.io).
 
-In a declaration, the positional arguments are group, version, kind, plural, protobuf module and
-short names. `built=True` means that Holdfast implements the kind; without it, the kind is known by
-name only. `read_role` and `write_role` name the least privileged default ClusterRole with that
-access. A `FieldSupport` lists the implemented fields and values of partly supported types. See
-`api.kinds.declaration` for the rest.
+`api.builtin` explains how to read a declaration.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -19,6 +15,7 @@ from typing import Any
 
 from holdfast.api.kinds.declaration import BuiltinKind, FieldSupport, KindRules
 from holdfast.api.kinds.kind import AGE, NAME, Column, field_column
+from holdfast.api.objects import rules
 
 ORDER = 6
 """The position of these kinds in discovery documents. Lower numbers come first."""
@@ -46,18 +43,6 @@ def _resource_claim_state(claim: Any, _now: float) -> str:
         "reserved": claim.status.reservedFor,
     }
     return ",".join(state for state, applies in states.items() if applies) or "pending"
-
-
-def _flow_schema_rules() -> KindRules:
-    from holdfast.api.objects.rules import flow_schemas
-
-    return KindRules(flow_schemas.default, flow_schemas.validate)
-
-
-def _priority_level_configuration_rules() -> KindRules:
-    from holdfast.api.objects.rules import priority_levels
-
-    return KindRules(priority_levels.default, priority_levels.validate)
 
 
 _PRIORITY_LEVEL_CONFIGURATION_SUPPORT = FieldSupport(
@@ -108,7 +93,7 @@ KINDS = (
             AGE,
             Column("MissingPL", "string", 0, _dangling_condition_status),
         ),
-        rules=_flow_schema_rules,
+        rules=lambda: KindRules(rules.flow_schemas.default, rules.flow_schemas.validate),
         status_ignores_metadata=True,
         built=True,
     ),
@@ -125,7 +110,7 @@ KINDS = (
             field_column("QueueLengthLimit", f"{_QUEUING}.queueLengthLimit"),
             AGE,
         ),
-        rules=_priority_level_configuration_rules,
+        rules=lambda: KindRules(rules.priority_levels.default, rules.priority_levels.validate),
         field_support=_PRIORITY_LEVEL_CONFIGURATION_SUPPORT,
         status_ignores_metadata=True,
         built=True,

@@ -1,10 +1,6 @@
 """Declarations of the kinds in the core API group.
 
-In a declaration, the positional arguments are group, version, kind, plural, protobuf module and
-short names. `built=True` means that Holdfast implements the kind; without it, the kind is known by
-name only. `read_role` and `write_role` name the least privileged default ClusterRole with that
-access. A `FieldSupport` lists the implemented fields and values of partly supported types. See
-`api.kinds.declaration` for the rest.
+`api.builtin` explains how to read a declaration.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -33,6 +29,7 @@ from holdfast.api.kinds.indexes import (
     NODE,
     node_name,
 )
+from holdfast.api.objects import rules
 
 ORDER = 1
 """The position of these kinds in discovery documents. Lower numbers come first."""
@@ -163,12 +160,6 @@ _POD_SUPPORT = FieldSupport(
 )
 
 
-def _replication_controller_rules() -> KindRules:
-    from holdfast.api.objects.rules import workloads as rules
-
-    return KindRules(rules.default_replication_controller, rules.validate_replication_controller)
-
-
 def _service_indexes() -> CacheIndexes:
     from holdfast.api.objects import external_ips, host_ports
 
@@ -178,12 +169,6 @@ def _service_indexes() -> CacheIndexes:
             external_ips.INDEX: external_ips.index_values,
         }
     )
-
-
-def _service_rules() -> KindRules:
-    from holdfast.api.objects.rules import services as rules
-
-    return KindRules(rules.default, rules.validate, rules.validate_update, name_rule=names.service)
 
 
 _SERVICE_SUPPORT = FieldSupport(
@@ -203,12 +188,6 @@ _SERVICE_SUPPORT = FieldSupport(
 )
 
 
-def _node_rules() -> KindRules:
-    from holdfast.api.objects.rules import cluster as rules
-
-    return KindRules(rules.default_node, rules.validate_node, rules.validate_node_update)
-
-
 def _node_indexes() -> CacheIndexes:
     """Return an index of the nodes whose agent lacks service account token volumes."""
     from holdfast.api.objects.storage import tokens
@@ -224,32 +203,10 @@ _NODE_SUPPORT = FieldSupport(
 )
 
 
-def _namespace_rules() -> KindRules:
-    from holdfast.api.objects.rules import cluster as rules
-
-    return KindRules(rules.default_namespace, rules.validate_namespace, name_rule=names.label)
-
-
 _NAMESPACE_SUPPORT = FieldSupport(
     fields={"core.v1.NamespaceSpec": ""},
     values={"core.v1.NamespaceSpec.finalizers": ("kubernetes",)},
 )
-
-
-def _config_map_rules() -> KindRules:
-    from holdfast.api.objects.rules import configs
-
-    return KindRules(
-        validate=configs.validate_config_map, validate_update=configs.validate_config_map_update
-    )
-
-
-def _secret_rules() -> KindRules:
-    from holdfast.api.objects.rules import configs
-
-    return KindRules(
-        configs.default_secret, configs.validate_secret, configs.validate_secret_update
-    )
 
 
 _SECRET_SUPPORT = FieldSupport(
@@ -266,12 +223,6 @@ _SERVICE_ACCOUNT_SUPPORT = FieldSupport(
 )
 
 
-def _event_rules() -> KindRules:
-    from holdfast.api.objects.rules import cluster as rules
-
-    return KindRules(validate=rules.validate_event, validate_update=rules.validate_event_update)
-
-
 def _event_indexes() -> CacheIndexes:
     from holdfast.api.objects.fault_events import DENIED_CLIENT, denied_client
 
@@ -285,12 +236,6 @@ def _events_group_conversion() -> VersionConversion:
     from holdfast.api.codec.conversion import events
 
     return VersionConversion(events.stored, events.shown, events.RENAMED)
-
-
-def _persistent_volume_rules() -> KindRules:
-    from holdfast.api.objects.rules import storage as rules
-
-    return KindRules(rules.default_volume, rules.validate_volume, rules.validate_volume_update)
 
 
 def _persistent_volume_indexes() -> CacheIndexes:
@@ -320,12 +265,6 @@ _PERSISTENT_VOLUME_SUPPORT = FieldSupport(
         "core.v1.CinderPersistentVolumeSource.secretRef": _OWN_CREDENTIALS,
     },
 )
-
-
-def _persistent_volume_claim_rules() -> KindRules:
-    from holdfast.api.objects.rules import storage as rules
-
-    return KindRules(rules.default_claim, rules.validate_claim, rules.validate_claim_update)
 
 
 def _persistent_volume_claim_indexes() -> CacheIndexes:
@@ -358,29 +297,9 @@ _PERSISTENT_VOLUME_CLAIM_SUPPORT = FieldSupport(
 )
 
 
-def _limit_range_rules() -> KindRules:
-    from holdfast.api.objects.rules import limit_ranges
-
-    return KindRules(limit_ranges.default, limit_ranges.validate)
-
-
 _LIMIT_RANGE_SUPPORT = FieldSupport(
     values={"core.v1.LimitRangeItem.type": ("Container", "Pod", "PersistentVolumeClaim")},
 )
-
-
-def _resource_quota_rules() -> KindRules:
-    from holdfast.api.objects.rules import resource_quotas
-
-    return KindRules(
-        resource_quotas.default, resource_quotas.validate, resource_quotas.validate_update
-    )
-
-
-def _endpoints_rules() -> KindRules:
-    from holdfast.api.objects.rules import endpoints
-
-    return KindRules(endpoints.default_endpoints, endpoints.validate_endpoints)
 
 
 def _volume_data(volume: Any) -> str:
@@ -389,12 +308,6 @@ def _volume_data(volume: Any) -> str:
 
 def _claim_data(claim: Any) -> str:
     return "it has a volume, which may hold data" if claim.spec.volumeName else ""
-
-
-def _pod_template_rules() -> KindRules:
-    from holdfast.api.objects.rules import workloads as rules
-
-    return KindRules(rules.default_pod_template, rules.validate_pod_template)
 
 
 KINDS = (
@@ -420,7 +333,10 @@ KINDS = (
         subresources=("scale", "status"),
         columns=workloads.REPLICA_SETS,
         selectable={"status.replicas": lambda controller: str(controller.status.replicas)},
-        rules=_replication_controller_rules,
+        rules=lambda: KindRules(
+            rules.workloads.default_replication_controller,
+            rules.workloads.validate_replication_controller,
+        ),
         read_role="view", write_role="edit",
         pod_template=lambda workload: workload.spec.template,
         built=True,
@@ -434,7 +350,12 @@ KINDS = (
             "spec.clusterIP": lambda service: service.spec.clusterIP,
             "spec.type": lambda service: service.spec.type,
         },
-        rules=_service_rules,
+        rules=lambda: KindRules(
+            rules.services.default,
+            rules.services.validate,
+            rules.services.validate_update,
+            name_rule=names.service,
+        ),
         indexes=_service_indexes,
         field_support=_SERVICE_SUPPORT,
         read_role="view", write_role="edit",
@@ -448,7 +369,11 @@ KINDS = (
         subresources=("status",),
         columns=cluster.NODES,
         selectable={"spec.unschedulable": lambda node: _bool_text(node.spec.unschedulable)},
-        rules=_node_rules,
+        rules=lambda: KindRules(
+            rules.cluster.default_node,
+            rules.cluster.validate_node,
+            rules.cluster.validate_node_update,
+        ),
         field_support=_NODE_SUPPORT,
         indexes=_node_indexes,
         node_verbs=READ_VERBS,
@@ -461,7 +386,9 @@ KINDS = (
         subresources=("finalize", "status"),
         columns=cluster.NAMESPACES,
         selectable={"status.phase": lambda namespace: namespace.status.phase},
-        rules=_namespace_rules,
+        rules=lambda: KindRules(
+            rules.cluster.default_namespace, rules.cluster.validate_namespace, name_rule=names.label
+        ),
         field_support=_NAMESPACE_SUPPORT,
         read_role="view",
         node_verbs=READ_VERBS,
@@ -471,7 +398,10 @@ KINDS = (
     BuiltinKind(
         "", "v1", "ConfigMap", "configmaps", _MODULE, ("cm",),
         columns=cluster.CONFIG_MAPS,
-        rules=_config_map_rules,
+        rules=lambda: KindRules(
+            validate=rules.configs.validate_config_map,
+            validate_update=rules.configs.validate_config_map_update,
+        ),
         read_role="view", write_role="edit",
         built=True,
     ),
@@ -479,7 +409,11 @@ KINDS = (
         "", "v1", "Secret", "secrets", _MODULE,
         columns=cluster.SECRETS,
         selectable={"type": lambda secret: secret.type},
-        rules=_secret_rules,
+        rules=lambda: KindRules(
+            rules.configs.default_secret,
+            rules.configs.validate_secret,
+            rules.configs.validate_secret_update,
+        ),
         field_support=_SECRET_SUPPORT,
         read_role="edit", write_role="edit",
         built=True,
@@ -498,7 +432,10 @@ KINDS = (
         columns=cluster.EVENTS,
         selectable=_EVENT_FIELDS,
         conversions={"events.k8s.io/v1": _events_group_conversion},
-        rules=_event_rules,
+        rules=lambda: KindRules(
+            validate=rules.cluster.validate_event,
+            validate_update=rules.cluster.validate_event_update,
+        ),
         indexes=_event_indexes,
         read_role="view", write_role="edit",
         built=True,
@@ -510,7 +447,11 @@ KINDS = (
         columns=storage.VOLUMES,
         selectable={"spec.nodeName": storage.node_of},
         held_data=_volume_data,
-        rules=_persistent_volume_rules,
+        rules=lambda: KindRules(
+            rules.storage.default_volume,
+            rules.storage.validate_volume,
+            rules.storage.validate_volume_update,
+        ),
         field_support=_PERSISTENT_VOLUME_SUPPORT,
         indexes=_persistent_volume_indexes,
         returns_deleted_object=True,
@@ -521,7 +462,11 @@ KINDS = (
         subresources=("status",),
         columns=storage.CLAIMS,
         held_data=_claim_data,
-        rules=_persistent_volume_claim_rules,
+        rules=lambda: KindRules(
+            rules.storage.default_claim,
+            rules.storage.validate_claim,
+            rules.storage.validate_claim_update,
+        ),
         indexes=_persistent_volume_claim_indexes,
         field_support=_PERSISTENT_VOLUME_CLAIM_SUPPORT,
         read_role="view", write_role="edit",
@@ -531,7 +476,7 @@ KINDS = (
     BuiltinKind(
         "", "v1", "LimitRange", "limitranges", _MODULE, ("limits",),
         columns=cluster.CREATED_AT,
-        rules=_limit_range_rules,
+        rules=lambda: KindRules(rules.limit_ranges.default, rules.limit_ranges.validate),
         field_support=_LIMIT_RANGE_SUPPORT,
         read_role="view",
         built=True,
@@ -540,7 +485,11 @@ KINDS = (
         "", "v1", "ResourceQuota", "resourcequotas", _MODULE, ("quota",),
         subresources=("status",),
         columns=cluster.QUOTAS,
-        rules=_resource_quota_rules,
+        rules=lambda: KindRules(
+            rules.resource_quotas.default,
+            rules.resource_quotas.validate,
+            rules.resource_quotas.validate_update,
+        ),
         read_role="view",
         returns_deleted_object=True,
         built=True,
@@ -548,14 +497,18 @@ KINDS = (
     BuiltinKind(
         "", "v1", "Endpoints", "endpoints", _MODULE, ("ep",),
         columns=services.ENDPOINTS,
-        rules=_endpoints_rules,
+        rules=lambda: KindRules(
+            rules.endpoints.default_endpoints, rules.endpoints.validate_endpoints
+        ),
         read_role="view",
         built=True,
     ),
     BuiltinKind(
         "", "v1", "PodTemplate", "podtemplates", _MODULE,
         columns=workloads.POD_TEMPLATES,
-        rules=_pod_template_rules,
+        rules=lambda: KindRules(
+            rules.workloads.default_pod_template, rules.workloads.validate_pod_template
+        ),
         returns_deleted_object=True,
         built=True,
     ),

@@ -1,10 +1,6 @@
 """Declarations of the kinds in the networking, discovery and coordination groups.
 
-In a declaration, the positional arguments are group, version, kind, plural, protobuf module and
-short names. `built=True` means that Holdfast implements the kind; without it, the kind is known by
-name only. `read_role` and `write_role` name the least privileged default ClusterRole with that
-access. A `FieldSupport` lists the implemented fields and values of partly supported types. See
-`api.kinds.declaration` for the rest.
+`api.builtin` explains how to read a declaration.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -22,18 +18,13 @@ from holdfast.api.kinds.declaration import (
     KindRules,
 )
 from holdfast.api.kinds.indexes import LEASE_NAME, SERVICE, SERVICE_LABEL
+from holdfast.api.objects import rules
 
 ORDER = 3
 """The position of these kinds in discovery documents. Lower numbers come first."""
 
 _GROUP = "networking.k8s.io"
 _MODULE = "networking.v1.networking_pb2"
-
-
-def _endpoint_slice_rules() -> KindRules:
-    from holdfast.api.objects.rules import endpoints
-
-    return KindRules(endpoints.default, endpoints.validate, endpoints.validate_update)
 
 
 def _endpoint_slice_indexes() -> CacheIndexes:
@@ -56,12 +47,6 @@ _ENDPOINT_SLICE_SUPPORT = FieldSupport(
 )
 
 
-def _lease_rules() -> KindRules:
-    from holdfast.api.objects.rules import cluster as rules
-
-    return KindRules(validate=rules.validate_lease)
-
-
 def _lease_indexes() -> CacheIndexes:
     return CacheIndexes({LEASE_NAME: lambda lease: str(lease.metadata.name)})
 
@@ -74,35 +59,13 @@ _LEASE_SUPPORT = FieldSupport(
 )
 
 
-def _network_policy_rules() -> KindRules:
-    from holdfast.api.objects.rules import network_policies
-
-    return KindRules(network_policies.default, network_policies.validate)
-
-
-def _ip_address_rules() -> KindRules:
-    from holdfast.api.objects.rules import addresses
-
-    return KindRules(
-        validate=addresses.validate_address,
-        validate_update=addresses.validate_address_update,
-        name_rule=addresses.address_name,
-    )
-
-
-def _service_cidr_rules() -> KindRules:
-    from holdfast.api.objects.rules import addresses
-
-    return KindRules(
-        validate=addresses.validate_cidr, validate_update=addresses.validate_cidr_update
-    )
-
-
 KINDS = (
     BuiltinKind(
         "discovery.k8s.io", "v1", "EndpointSlice", "endpointslices", "discovery.v1.discovery_pb2",
         columns=services.ENDPOINT_SLICES,
-        rules=_endpoint_slice_rules,
+        rules=lambda: KindRules(
+            rules.endpoints.default, rules.endpoints.validate, rules.endpoints.validate_update
+        ),
         field_support=_ENDPOINT_SLICE_SUPPORT,
         indexes=_endpoint_slice_indexes,
         read_role="view",
@@ -112,7 +75,7 @@ KINDS = (
     BuiltinKind(
         "coordination.k8s.io", "v1", "Lease", "leases", "coordination.v1.coordination_pb2",
         columns=cluster.LEASES,
-        rules=_lease_rules,
+        rules=lambda: KindRules(validate=rules.cluster.validate_lease),
         field_support=_LEASE_SUPPORT,
         indexes=_lease_indexes,
         read_role="edit", write_role="edit",
@@ -121,7 +84,7 @@ KINDS = (
     BuiltinKind(
         _GROUP, "v1", "NetworkPolicy", "networkpolicies", _MODULE, ("netpol",),
         columns=services.NETWORK_POLICIES,
-        rules=_network_policy_rules,
+        rules=lambda: KindRules(rules.network_policies.default, rules.network_policies.validate),
         read_role="view", write_role="edit",
         built=True,
     ),
@@ -129,7 +92,11 @@ KINDS = (
         _GROUP, "v1", "IPAddress", "ipaddresses", _MODULE, ("ip",),
         namespaced=False,
         columns=services.ADDRESSES,
-        rules=_ip_address_rules,
+        rules=lambda: KindRules(
+            validate=rules.addresses.validate_address,
+            validate_update=rules.addresses.validate_address_update,
+            name_rule=rules.addresses.address_name,
+        ),
         built=True,
     ),
     BuiltinKind(
@@ -137,7 +104,10 @@ KINDS = (
         namespaced=False,
         subresources=("status",),
         columns=services.CIDRS,
-        rules=_service_cidr_rules,
+        rules=lambda: KindRules(
+            validate=rules.addresses.validate_cidr,
+            validate_update=rules.addresses.validate_cidr_update,
+        ),
         status_ignores_metadata=True,
         built=True,
     ),

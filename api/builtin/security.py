@@ -3,10 +3,7 @@
 These are RBAC, authentication and authorization reviews, certificate signing requests, CRDs,
 APIServices, admission webhooks and admission policies.
 
-In a declaration, the positional arguments are group, version, kind, plural, protobuf module and
-short names. `built=True` means that Holdfast implements the kind; without it, the kind is known by
-name only. `read_role` and `write_role` name the least privileged default ClusterRole with that
-access. See `api.kinds.declaration` for the rest.
+`api.builtin` explains how to read a declaration.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -18,6 +15,7 @@ from typing import Any
 from holdfast.api import names
 from holdfast.api.kinds.columns import admission, apiservices, certificates, cluster, rbac
 from holdfast.api.kinds.declaration import BuiltinKind, CacheIndexes, KindRules
+from holdfast.api.objects import rules
 
 ORDER = 4
 """The position of these kinds in discovery documents. Lower numbers come first."""
@@ -47,50 +45,10 @@ def _review(group: str, module: str, kind: str, node_verbs: tuple[str, ...] = ()
     )
 
 
-def _role_rules() -> KindRules:
-    from holdfast.api.objects.rules import rbac
-
-    return KindRules(validate=rbac.validate_role, name_rule=names.path_segment)
-
-
-def _role_binding_rules() -> KindRules:
-    from holdfast.api.objects.rules import rbac
-
-    return KindRules(
-        rbac.default_binding,
-        rbac.validate_binding,
-        rbac.validate_binding_update,
-        name_rule=names.path_segment,
-    )
-
-
 def _binding_indexes() -> CacheIndexes:
     from holdfast.api.objects import rbac_subjects
 
     return CacheIndexes(multi={rbac_subjects.SUBJECT: rbac_subjects.binding_keys})
-
-
-def _cluster_role_rules() -> KindRules:
-    from holdfast.api.objects.rules import rbac
-
-    return KindRules(validate=rbac.validate_cluster_role, name_rule=names.path_segment)
-
-
-def _cluster_role_binding_rules() -> KindRules:
-    from holdfast.api.objects.rules import rbac
-
-    return KindRules(
-        rbac.default_binding,
-        rbac.validate_cluster_binding,
-        rbac.validate_binding_update,
-        name_rule=names.path_segment,
-    )
-
-
-def _csr_rules() -> KindRules:
-    from holdfast.api.objects.rules import certificate_requests
-
-    return KindRules(validate=certificate_requests.validate, name_rule=names.path_segment)
 
 
 def _crd_indexes() -> CacheIndexes:
@@ -102,24 +60,23 @@ def _crd_indexes() -> CacheIndexes:
     return CacheIndexes({KIND_INDEX: defined_kind})
 
 
-def _api_service_rules() -> KindRules:
-    from holdfast.api.objects.rules import apiservices
-
-    return KindRules(apiservices.default, apiservices.validate, name_rule=names.path_segment)
-
-
 KINDS = (
     BuiltinKind(
         _RBAC_GROUP, "v1", "Role", "roles", _RBAC,
         columns=cluster.CREATED_AT,
-        rules=_role_rules,
+        rules=lambda: KindRules(validate=rules.rbac.validate_role, name_rule=names.path_segment),
         read_role="admin", write_role="admin",
         built=True,
     ),
     BuiltinKind(
         _RBAC_GROUP, "v1", "RoleBinding", "rolebindings", _RBAC,
         columns=rbac.BINDINGS,
-        rules=_role_binding_rules,
+        rules=lambda: KindRules(
+            rules.rbac.default_binding,
+            rules.rbac.validate_binding,
+            rules.rbac.validate_binding_update,
+            name_rule=names.path_segment,
+        ),
         indexes=_binding_indexes,
         read_role="admin", write_role="admin",
         built=True,
@@ -128,14 +85,21 @@ KINDS = (
         _RBAC_GROUP, "v1", "ClusterRole", "clusterroles", _RBAC,
         namespaced=False,
         columns=cluster.CREATED_AT,
-        rules=_cluster_role_rules,
+        rules=lambda: KindRules(
+            validate=rules.rbac.validate_cluster_role, name_rule=names.path_segment
+        ),
         built=True,
     ),
     BuiltinKind(
         _RBAC_GROUP, "v1", "ClusterRoleBinding", "clusterrolebindings", _RBAC,
         namespaced=False,
         columns=rbac.BINDINGS,
-        rules=_cluster_role_binding_rules,
+        rules=lambda: KindRules(
+            rules.rbac.default_binding,
+            rules.rbac.validate_cluster_binding,
+            rules.rbac.validate_binding_update,
+            name_rule=names.path_segment,
+        ),
         indexes=_binding_indexes,
         built=True,
     ),
@@ -158,7 +122,9 @@ KINDS = (
         subresources=("approval", "status"),
         columns=certificates.REQUESTS,
         selectable={"spec.signerName": lambda request: request.spec.signerName},
-        rules=_csr_rules,
+        rules=lambda: KindRules(
+            validate=rules.certificate_requests.validate, name_rule=names.path_segment
+        ),
         built=True,
     ),
     BuiltinKind(
@@ -180,7 +146,9 @@ KINDS = (
         categories=("api-extensions",),
         subresources=("status",),
         columns=apiservices.COLUMNS,
-        rules=_api_service_rules,
+        rules=lambda: KindRules(
+            rules.apiservices.default, rules.apiservices.validate, name_rule=names.path_segment
+        ),
         built=True,
     ),
     BuiltinKind(

@@ -2,11 +2,7 @@
 
 The API groups are apps, batch, autoscaling, policy and scheduling.k8s.io.
 
-In a declaration, the positional arguments are group, version, kind, plural, protobuf module and
-short names. `built=True` means that Holdfast implements the kind; without it, the kind is known by
-name only. `read_role` and `write_role` name the least privileged default ClusterRole with that
-access. A `FieldSupport` lists the implemented fields and values of partly supported types. See
-`api.kinds.declaration` for the rest.
+`api.builtin` explains how to read a declaration.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -25,20 +21,13 @@ from holdfast.api.kinds.declaration import (
     VersionConversion,
 )
 from holdfast.api.kinds.indexes import CSI_SIDECARS
+from holdfast.api.objects import rules
 
 ORDER = 2
 """The position of these kinds in discovery documents. Lower numbers come first."""
 
 _APPS = "apps.v1.apps_pb2"
 _BATCH = "batch.v1.batch_pb2"
-
-
-def _deployment_rules() -> KindRules:
-    from holdfast.api.objects.rules import workloads as rules
-
-    return KindRules(
-        rules.default_deployment, rules.validate_deployment, rules.validate_selector_update
-    )
 
 
 def _workload_indexes() -> CacheIndexes:
@@ -56,59 +45,6 @@ def _dependency_indexes() -> CacheIndexes:
     return CacheIndexes(multi={dependencies.INDEX: dependencies.index_values})
 
 
-def _replica_set_rules() -> KindRules:
-    from holdfast.api.objects.rules import workloads as rules
-
-    return KindRules(
-        rules.default_replica_set, rules.validate_replica_set, rules.validate_selector_update
-    )
-
-
-def _stateful_set_rules() -> KindRules:
-    from holdfast.api.objects.rules import workloads as rules
-
-    return KindRules(
-        rules.default_stateful_set,
-        rules.validate_stateful_set,
-        rules.validate_stateful_set_update,
-        name_rule=names.label,
-    )
-
-
-def _daemon_set_rules() -> KindRules:
-    from holdfast.api.objects.rules import workloads as rules
-
-    return KindRules(
-        rules.default_daemon_set, rules.validate_daemon_set, rules.validate_selector_update
-    )
-
-
-def _controller_revision_rules() -> KindRules:
-    from holdfast.api.objects.rules import workloads as rules
-
-    return KindRules(
-        validate=rules.validate_revision, validate_update=rules.validate_revision_update
-    )
-
-
-def _job_rules() -> KindRules:
-    from holdfast.api.objects.rules import jobs
-
-    return KindRules(jobs.default_job, jobs.validate_job, jobs.validate_job_update)
-
-
-def _cron_job_rules() -> KindRules:
-    from holdfast.api.objects.rules import jobs
-
-    return KindRules(jobs.default_cron_job, jobs.validate_cron_job)
-
-
-def _hpa_rules() -> KindRules:
-    from holdfast.api.objects.rules import hpa
-
-    return KindRules(hpa.default, hpa.validate)
-
-
 def _hpa_v1_conversion() -> VersionConversion:
     """Return the conversion between autoscaling/v2, which is stored, and autoscaling/v1."""
     from holdfast.api.codec.conversion import autoscaling
@@ -116,35 +52,11 @@ def _hpa_v1_conversion() -> VersionConversion:
     return VersionConversion(autoscaling.stored, autoscaling.shown)
 
 
-def _pdb_rules() -> KindRules:
-    from holdfast.api.objects.rules import disruption_budgets
-
-    return KindRules(validate=disruption_budgets.validate, name_rule=names.path_segment)
-
-
-def _priority_class_rules() -> KindRules:
-    from holdfast.api.objects.rules import classes as rules
-
-    return KindRules(
-        rules.default_priority_class,
-        rules.validate_priority_class,
-        rules.validate_priority_class_update,
-    )
-
-
 def _stateful_set_data(stateful_set: Any) -> str:
     spec = stateful_set.spec
     policy = spec.persistentVolumeClaimRetentionPolicy
     owns_claims = spec.volumeClaimTemplates and policy.whenDeleted == "Delete"
     return "deleting it would delete its claims, which may hold data" if owns_claims else ""
-
-
-def _pod_group_rules() -> KindRules:
-    from holdfast.api.objects.rules import classes as rules
-
-    return KindRules(
-        validate=rules.validate_pod_group, validate_update=rules.validate_pod_group_update
-    )
 
 
 _POD_GROUP_SUPPORT = FieldSupport(
@@ -158,7 +70,11 @@ KINDS = (
         categories=("all",),
         subresources=("scale", "status"),
         columns=workloads.DEPLOYMENTS,
-        rules=_deployment_rules,
+        rules=lambda: KindRules(
+            rules.workloads.default_deployment,
+            rules.workloads.validate_deployment,
+            rules.workloads.validate_selector_update,
+        ),
         indexes=_workload_indexes,
         read_role="view", write_role="edit",
         pod_template=lambda workload: workload.spec.template,
@@ -170,7 +86,11 @@ KINDS = (
         subresources=("scale", "status"),
         columns=workloads.REPLICA_SETS,
         selectable={"status.replicas": lambda replica_set: str(replica_set.status.replicas)},
-        rules=_replica_set_rules,
+        rules=lambda: KindRules(
+            rules.workloads.default_replica_set,
+            rules.workloads.validate_replica_set,
+            rules.workloads.validate_selector_update,
+        ),
         indexes=_dependency_indexes,
         read_role="view", write_role="edit",
         pod_template=lambda workload: workload.spec.template,
@@ -182,7 +102,12 @@ KINDS = (
         subresources=("scale", "status"),
         columns=workloads.STATEFUL_SETS,
         held_data=_stateful_set_data,
-        rules=_stateful_set_rules,
+        rules=lambda: KindRules(
+            rules.workloads.default_stateful_set,
+            rules.workloads.validate_stateful_set,
+            rules.workloads.validate_stateful_set_update,
+            name_rule=names.label,
+        ),
         indexes=_workload_indexes,
         read_role="view", write_role="edit",
         pod_template=lambda workload: workload.spec.template,
@@ -193,7 +118,11 @@ KINDS = (
         categories=("all",),
         subresources=("status",),
         columns=workloads.DAEMON_SETS,
-        rules=_daemon_set_rules,
+        rules=lambda: KindRules(
+            rules.workloads.default_daemon_set,
+            rules.workloads.validate_daemon_set,
+            rules.workloads.validate_selector_update,
+        ),
         indexes=_workload_indexes,
         read_role="view", write_role="edit",
         pod_template=lambda workload: workload.spec.template,
@@ -202,7 +131,10 @@ KINDS = (
     BuiltinKind(
         "apps", "v1", "ControllerRevision", "controllerrevisions", _APPS,
         columns=workloads.REVISIONS,
-        rules=_controller_revision_rules,
+        rules=lambda: KindRules(
+            validate=rules.workloads.validate_revision,
+            validate_update=rules.workloads.validate_revision_update,
+        ),
         read_role="view",
         built=True,
     ),
@@ -212,7 +144,9 @@ KINDS = (
         subresources=("status",),
         columns=workloads.JOBS,
         selectable={"status.successful": lambda job: str(job.status.succeeded)},
-        rules=_job_rules,
+        rules=lambda: KindRules(
+            rules.jobs.default_job, rules.jobs.validate_job, rules.jobs.validate_job_update
+        ),
         indexes=_dependency_indexes,
         read_role="view", write_role="edit",
         pod_template=lambda workload: workload.spec.template,
@@ -223,7 +157,7 @@ KINDS = (
         categories=("all",),
         subresources=("status",),
         columns=workloads.CRON_JOBS,
-        rules=_cron_job_rules,
+        rules=lambda: KindRules(rules.jobs.default_cron_job, rules.jobs.validate_cron_job),
         indexes=_dependency_indexes,
         read_role="view", write_role="edit",
         pod_template=lambda cron_job: cron_job.spec.jobTemplate.spec.template,
@@ -236,7 +170,7 @@ KINDS = (
         subresources=("status",),
         columns=hpa.AUTOSCALERS,
         conversions={"v1": _hpa_v1_conversion},
-        rules=_hpa_rules,
+        rules=lambda: KindRules(rules.hpa.default, rules.hpa.validate),
         read_role="view", write_role="edit",
         built=True,
     ),
@@ -245,7 +179,9 @@ KINDS = (
         ("pdb",),
         subresources=("status",),
         columns=workloads.BUDGETS,
-        rules=_pdb_rules,
+        rules=lambda: KindRules(
+            validate=rules.disruption_budgets.validate, name_rule=names.path_segment
+        ),
         read_role="view", write_role="edit",
         built=True,
     ),
@@ -254,7 +190,11 @@ KINDS = (
         "scheduling.v1.scheduling_pb2", ("pc",),
         namespaced=False,
         columns=classes.PRIORITY_CLASSES,
-        rules=_priority_class_rules,
+        rules=lambda: KindRules(
+            rules.classes.default_priority_class,
+            rules.classes.validate_priority_class,
+            rules.classes.validate_priority_class_update,
+        ),
         built=True,
     ),
     BuiltinKind(
@@ -262,7 +202,10 @@ KINDS = (
         "scheduling.v1alpha2.scheduling_pb2",
         subresources=("status",),
         columns=workloads.POD_GROUPS,
-        rules=_pod_group_rules,
+        rules=lambda: KindRules(
+            validate=rules.classes.validate_pod_group,
+            validate_update=rules.classes.validate_pod_group_update,
+        ),
         field_support=_POD_GROUP_SUPPORT,
         read_role="view", write_role="edit",
         status_ignores_metadata=True,
