@@ -1,12 +1,13 @@
-"""Start, stop and wait for tasks whose errors must not end their owner.
+"""Start, stop and wait for tasks.
 
-Where an error of a task should end its owner, use `asyncio.TaskGroup`.
+Where the error of a background task should end its owner, use `asyncio.TaskGroup` instead.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import signal
 from collections.abc import AsyncIterator, Coroutine, Iterator
 from typing import Any, TypeVar
 
@@ -35,6 +36,15 @@ async def wait_for_event(event: asyncio.Event, timeout_s: float | None = None) -
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(timeout_s):
             await event.wait()
+
+
+async def run_until_signal(program: Coroutine[Any, Any, None]) -> None:
+    """Run a program's main coroutine. SIGTERM and SIGINT cancel it, which is a normal end."""
+    task = asyncio.create_task(program)
+    for signal_number in (signal.SIGTERM, signal.SIGINT):
+        asyncio.get_running_loop().add_signal_handler(signal_number, task.cancel)
+    with contextlib.suppress(asyncio.CancelledError):
+        await task
 
 
 class TaskSet:

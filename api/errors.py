@@ -155,6 +155,19 @@ class ApiError(Exception):
         return CODES[self.reason]
 
 
+class tolerating:  # noqa: N801 (like contextlib.suppress)
+    """A context manager that suppresses an ApiError that has one of these reasons."""
+
+    def __init__(self, *reasons: Reason) -> None:
+        self._reasons = reasons
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> bool:
+        return isinstance(error, ApiError) and error.reason in self._reasons
+
+
 def invalid(kind: str, name: str, causes: Iterable[Cause]) -> ApiError:
     """Return an Invalid error for an object. `causes` must contain at least one field error."""
     all_causes = tuple(causes)

@@ -13,6 +13,7 @@ import grpc
 from google.protobuf.message import DecodeError
 from grpc import StatusCode
 
+from holdfast.api import phrases
 from holdfast.api.errors import ApiError, Reason, from_status, to_status
 from holdfast.api.meta.v1 import meta_pb2
 
@@ -61,7 +62,7 @@ _BARE_CODES: dict[StatusCode, Reason] = {
 def status_bytes(error: ApiError) -> bytes:
     """Serialize an error as a Status of at most `STATUS_BYTES_MAX`, dropping causes as needed."""
     status = to_status(error)
-    status.message = _truncate(status.message)
+    status.message = phrases.truncate(status.message, MESSAGE_BYTES_MAX)
     data = status.SerializeToString()
     while len(data) > STATUS_BYTES_MAX and status.details.causes:
         del status.details.causes[len(status.details.causes) // 2 :]
@@ -73,7 +74,7 @@ def from_error(error: ApiError) -> tuple[StatusCode, str, tuple[tuple[str, bytes
     """Return the gRPC status code, message and trailing metadata for an error."""
     return (
         STATUS_CODES[error.reason],
-        _truncate(error.message),
+        phrases.truncate(error.message, MESSAGE_BYTES_MAX),
         ((STATUS_KEY, status_bytes(error)),),
     )
 
@@ -116,10 +117,3 @@ def _sent_status(error: grpc.aio.AioRpcError) -> bytes:
         if key == STATUS_KEY and isinstance(value, bytes):
             return value
     return b""
-
-
-def _truncate(text: str) -> str:
-    data = text.encode()
-    if len(data) <= MESSAGE_BYTES_MAX:
-        return text
-    return data[: MESSAGE_BYTES_MAX - 3].decode(errors="ignore") + "…"

@@ -8,7 +8,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 
 IPV4, IPV6 = "IPv4", "IPv6"
 FAMILIES = (IPV4, IPV6)
@@ -31,6 +31,14 @@ def family_of(address: object) -> str:
 def other(family: str) -> str:
     """Return the family that is not `family`."""
     return IPV6 if family == IPV4 else IPV4
+
+
+def parse_address(text: str) -> IPv4Address | IPv6Address | None:
+    """Return an IP address, or None if the text is not one."""
+    try:
+        return ip_address(text)
+    except ValueError:
+        return None
 
 
 def canonical(address: str) -> str:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.rollout import status
 from holdfast.cli import pods, waits
 from holdfast.cli.commands import attach
@@ -40,11 +40,8 @@ async def run_attached(client: Client, message: Any, namespace: str, opts: dict[
 
 
 async def _remove(client: Client, pod: Any, *, quiet: bool) -> None:
-    try:
+    with tolerating(Reason.NOT_FOUND):
         await client.delete("pods", pod.metadata.name, pod.metadata.namespace)
-    except ApiError as error:
-        if error.reason is not Reason.NOT_FOUND:
-            raise
     if not quiet:
         click.echo(f'pod "{pod.metadata.name}" deleted', err=True)
 
@@ -143,12 +140,9 @@ async def _forward_input(client: Client, pod: Any, container: str) -> None:
         silent=True,
     )
     input_frames = terminal.frames(stdin=True, resizes=False)
-    try:
+    with tolerating(Reason.BAD_REQUEST):
         async for _ in streams.attach(client, request, input_frames):
             pass
-    except ApiError as error:
-        if error.reason is not Reason.BAD_REQUEST:
-            raise
 
 
 async def _print_log(client: Client, pod: Any, container: str) -> None:

@@ -13,6 +13,7 @@ from typing import Any
 
 import click
 
+from holdfast.api.ip_families import parse_address
 from holdfast.control.access.oidc import settings
 from holdfast.control.access.oidc.settings import ALGORITHMS, ClaimMapping, OidcIssuer
 from holdfast.control.audit.settings import AuditConfig
@@ -193,11 +194,7 @@ def _tls_sans(names: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _is_host(text: str) -> bool:
-    try:
-        ipaddress.ip_address(text)
-    except ValueError:
-        return _DNS_NAME.fullmatch(text) is not None
-    return True
+    return parse_address(text) is not None or _DNS_NAME.fullmatch(text) is not None
 
 
 def _audit(values: FlagValues) -> AuditConfig | None:

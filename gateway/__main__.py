@@ -8,8 +8,6 @@ parsed with code 2.
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import signal
 import sys
 from pathlib import Path
 from types import SimpleNamespace
@@ -19,6 +17,7 @@ import click
 
 from holdfast import import_hook
 from holdfast.api import gateway_files, logs
+from holdfast.api.concurrency import in_background, run_until_signal
 from holdfast.api.errors import ApiError
 from holdfast.api.flags import PATH, SETTINGS, ProgramCommand
 from holdfast.api.gc_scheduler import GcScheduler
@@ -55,26 +54,18 @@ def command(**given: Any) -> None:
     try:
         logs.configure("gateway", flags.log_level)
         # Not uvloop, which cannot drop the supplementary groups of a child process.
-        asyncio.run(cleanup(config) if flags.cleanup else _until_signal(config))
+        asyncio.run(cleanup(config) if flags.cleanup else run_until_signal(_run_with_gc(config)))
     except (ApiError, OSError, ValueError) as error:
         sys.stderr.write(f"error: {error}\n")
         raise click.exceptions.Exit(1) from None
 
 
-async def _until_signal(config: GatewayConfig) -> None:
-    program = asyncio.ensure_future(run(config))
-    loop = asyncio.get_running_loop()
-    for signal_number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(signal_number, program.cancel)
+async def _run_with_gc(config: GatewayConfig) -> None:
     # With many routes, Python's own full collections would delay an update.
     gc_scheduler = GcScheduler()
     gc_scheduler.finish_startup()
-    collections = asyncio.create_task(gc_scheduler.run())
-    try:
-        with contextlib.suppress(asyncio.CancelledError):
-            await program
-    finally:
-        collections.cancel()
+    async with in_background(gc_scheduler.run()):
+        await run(config)
 
 
 if __name__ == "__main__":

@@ -11,16 +11,13 @@ import asyncio
 import time
 from typing import Any
 
-import grpc.aio
-
 from holdfast.api.client import Client
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.client.leader_stream import follow_leader, read_update
 from holdfast.api.metrics.exposition import MetricFamily, MetricsText
 from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.api.rpc.v1 import gateways_pb2_grpc
 from holdfast.api.rpc.v1.gateways_pb2 import GatewayReport, RoutingUpdate
 from holdfast.gateway.dataplane import DataPlane
-from holdfast.gateway.leader import follow_leader
 from holdfast.gateway.updates import UpdateBacklog
 
 IDLE_S = 60.0
@@ -119,7 +116,7 @@ class RoutingAgent:
 
     async def _receive(self, stream: Any) -> bool:
         """Add the next update to the backlog. Return False at the end of the stream."""
-        update = await _read_update(stream)
+        update = await read_update(stream, RoutingUpdate, UPDATE_BYTES_MAX)
         if update is None:
             return False
         self._backlog.add(update)
@@ -149,17 +146,3 @@ class RoutingAgent:
             )
             await stream.write(report)
             await self._unreported.wait()
-
-
-async def _read_update(stream: Any) -> RoutingUpdate | None:
-    """Return the next update with all its parts merged, or None at the end of the stream."""
-    update, size_bytes = RoutingUpdate(), 0
-    while (part := await stream.read()) is not grpc.aio.EOF:
-        size_bytes += part.ByteSize()
-        if size_bytes > UPDATE_BYTES_MAX:
-            raise ApiError(Reason.TOO_LARGE, f"a routing update exceeds {UPDATE_BYTES_MAX} bytes")
-        update.MergeFrom(part)
-        if not part.continued:
-            update.continued = False
-            return update
-    return None

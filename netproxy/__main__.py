@@ -6,9 +6,6 @@ exits with code 1, and a command line that cannot be parsed with code 2.
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
-import signal
 import sys
 from pathlib import Path
 from types import SimpleNamespace
@@ -19,6 +16,7 @@ import uvloop
 
 from holdfast import import_hook
 from holdfast.api import logs
+from holdfast.api.concurrency import run_until_signal
 from holdfast.api.errors import ApiError
 from holdfast.api.flags import PATH, SETTINGS, ProgramCommand
 from holdfast.netproxy.config import ProxyMode
@@ -98,7 +96,7 @@ def command(**given: Any) -> None:
             lines = uvloop.run(missing(config))
             sys.stdout.writelines(f"{line}\n" for line in lines)
             return
-        uvloop.run(cleanup(config) if flags.cleanup else _until_signal(config))
+        uvloop.run(cleanup(config) if flags.cleanup else run_until_signal(run(config)))
     except (ApiError, ValueError) as error:
         sys.stderr.write(f"error: {error}\n")
         raise click.exceptions.Exit(1) from None
@@ -118,15 +116,6 @@ def build_config(flags: SimpleNamespace) -> NetproxyConfig:
         upstreams=tuple(flags.upstream),
         proxy_mode=ProxyMode(flags.proxy_mode),
     )
-
-
-async def _until_signal(config: NetproxyConfig) -> None:
-    program = asyncio.ensure_future(run(config))
-    loop = asyncio.get_running_loop()
-    for signal_number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(signal_number, program.cancel)
-    with contextlib.suppress(asyncio.CancelledError):
-        await program
 
 
 def main(arguments: list[str]) -> int:

@@ -17,7 +17,6 @@ A *frontend* is an address and port that clients send to, and a *target* is an e
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
@@ -26,6 +25,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 import structlog
 
 from holdfast.api.ip_families import IpRange, family_of
+from holdfast.netproxy import subprocesses
 from holdfast.netproxy.filters import PortChanges
 from holdfast.netproxy.forwarding import PortProtocol, ServiceEndpoint, ServicePort, is_within
 
@@ -263,14 +263,4 @@ async def _run_all(commands: list[tuple[str, ...]]) -> list[str]:
 
 
 async def _run(command: tuple[str, ...]) -> str:
-    process = await asyncio.create_subprocess_exec(
-        *command, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.DEVNULL
-    )
-    try:
-        output, _ = await process.communicate()
-    finally:
-        if process.returncode is None:
-            with contextlib.suppress(ProcessLookupError):
-                process.kill()
-            await process.wait()
-    return output.decode()
+    return (await subprocesses.run(command)).stdout

@@ -22,6 +22,7 @@ from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.features.federation import multicluster
+from holdfast.api.ip_families import parse_address
 from holdfast.api.objects.external_ips import is_externally_accessible
 from holdfast.api.objects.service_proxy import HEADLESS_LABEL, PROXY_NAME_LABEL
 
@@ -457,9 +458,7 @@ def unicast_address(text: str, family: str) -> str:
 def _parse_address(text: str, family: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
     if not _may_belong_to(text, family):
         return None
-    try:
-        address = ipaddress.ip_address(text)
-    except ValueError:
+    if (address := parse_address(text)) is None:
         return None
     return None if address.version == 6 and address.ipv4_mapped else address
 

@@ -5,10 +5,8 @@ An invalid flag value exits with code 1, and a command line that cannot be parse
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import ctypes
-import signal
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -21,6 +19,7 @@ import uvloop
 
 from holdfast import import_hook
 from holdfast.api import host_ipv6, ip_families, logs, quantity
+from holdfast.api.concurrency import run_until_signal
 from holdfast.api.errors import ApiError
 from holdfast.api.flags import PATH, SETTINGS, ProgramCommand
 from holdfast.api.metrics import kubelet
@@ -288,7 +287,7 @@ def command(**flags: Any) -> None:
         config = _build_config(options)
         logs.configure("node", options.log_level)
         _keep_one_heap()
-        uvloop.run(main.cleanup(config) if options.cleanup else _run_until_signal(config))
+        uvloop.run(main.cleanup(config) if options.cleanup else run_until_signal(main.run(config)))
     except (ApiError, ValueError, OSError) as error:
         sys.stderr.write(f"error: {error}\n")
         raise click.exceptions.Exit(1) from None
@@ -440,17 +439,6 @@ def _build_config(options: SimpleNamespace) -> NodeConfig:
     )
     config.image_gc.check()
     return config
-
-
-async def _run_until_signal(config: NodeConfig) -> None:
-    task = asyncio.ensure_future(main.run(config))
-    loop = asyncio.get_running_loop()
-    for signal_number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(signal_number, task.cancel)
-    try:
-        await task
-    except asyncio.CancelledError:
-        return
 
 
 def run(arguments: list[str]) -> int:

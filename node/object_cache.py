@@ -13,7 +13,7 @@ from typing import Any
 from holdfast.api.authentication.v1 import authentication_pb2
 from holdfast.api.client import Client
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.node.v1 import node_pb2
 from holdfast.api.objects.storage import claims, csi
 from holdfast.api.storage.v1 import storage_pb2 as storage
@@ -116,12 +116,9 @@ class NodeObjectCache:
         )
 
     async def _fetch(self, resource: str, namespace: str, name: str) -> Any:
-        try:
+        with tolerating(Reason.NOT_FOUND):
             return await self.require_client().get(resource, name, namespace)
-        except ApiError as error:
-            if error.reason is Reason.NOT_FOUND:
-                return None
-            raise
+        return None
 
     def forget(self, resource: str, namespace: str, name: str) -> None:
         """Drop an object, so that it is not used again before it has been fetched."""

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api.bulk.object_watch import RETRY_S, TRANSIENT_REASONS
 from holdfast.api.client.events import EventType
-from holdfast.api.errors import ApiError, CauseReason
+from holdfast.api.errors import ApiError, CauseReason, tolerating
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -35,11 +35,8 @@ async def wait_until_allowed(client: Client, pods: Sequence[Any]) -> None:
     """Wait until the budgets allow evicting one of the pods, for at most 5 s. Raises ApiError."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(RETRY_MAX_S):
-            try:
+            with tolerating(*TRANSIENT_REASONS):
                 await _watch_budgets(client, pods)
-            except ApiError as error:
-                if error.reason not in TRANSIENT_REASONS:
-                    raise
             await asyncio.sleep(RETRY_S)
 
 

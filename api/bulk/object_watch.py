@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Collection, Iterable
+from collections.abc import AsyncIterator, Callable, Collection, Iterable
+from contextlib import aclosing
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api.bulk import batching
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
 
 RETRY_S = 0.2
 RETRIES_MAX = 50
+_RECONNECT_S = 0.5
 TRANSIENT_REASONS = (Reason.UNAVAILABLE, Reason.EXPIRED, Reason.TIMEOUT)
 """The errors after which a watch is reopened."""
 FEW = 10
@@ -38,6 +40,33 @@ def group_by_watch(keys: Iterable[BulkKey]) -> list[list[BulkKey]]:
             [resource_keys] if len(resource_keys) > FEW else [[key] for key in resource_keys]
         )
     ]
+
+
+async def follow_created(
+    client: Client, resource: str, created: Any, is_done: Callable[[Any], bool]
+) -> Any:
+    """Return the first version of an object that `is_done`, or None if it is deleted or replaced.
+
+    It waits through outages of any length, because the work goes on in the cluster.
+    """
+    meta = created.metadata
+    while True:
+        batches = client.watch(resource, meta.namespace, fields=f"metadata.name={meta.name}")
+        latest = None
+        try:
+            async with aclosing(batches):  # type: ignore[type-var]
+                async for batch in batches:
+                    for event in batch:
+                        if event.type is not EventType.BOOKMARK:
+                            is_ours = event.object.metadata.uid == meta.uid
+                            exists = is_ours and event.type is not EventType.DELETED
+                            latest = event.object if exists else None
+                        if latest is None or is_done(latest):
+                            return latest
+        except ApiError as error:
+            if error.reason not in (Reason.UNAVAILABLE, Reason.NOT_LEADER, Reason.EXPIRED):
+                raise
+            await asyncio.sleep(_RECONNECT_S)
 
 
 async def watch_objects(

@@ -13,6 +13,7 @@ from holdfast.api.describe.layout import DescribeBlock, DescribeTable, Fields
 from holdfast.api.describe.related import RelatedObjects
 from holdfast.api.kinds import cells
 from holdfast.api.objects import cost, readiness, requests
+from holdfast.api.objects.taints import format_taint
 
 RESOURCES = (requests.CPU, requests.MEMORY, requests.STORAGE)
 
@@ -25,7 +26,7 @@ def describe_node(node: Any, related: RelatedObjects, now: float) -> Fields:
         *parts.name_fields(node),
         *parts.labels_and_annotations(node),
         ("CreationTimestamp", parts.format_time(node.metadata.creationTimestamp)),
-        ("Taints", [_taint(taint) for taint in node.spec.taints]),
+        ("Taints", [format_taint(taint) for taint in node.spec.taints]),
         ("Unschedulable", parts.format_bool(node.spec.unschedulable).lower()),
         ("Conditions", parts.conditions_table(node.status.conditions)),
         ("Addresses", DescribeBlock([(a.type, a.address) for a in node.status.addresses])),
@@ -51,11 +52,6 @@ def _cost_fields(node: Any, pods: Iterable[Any]) -> Fields:
     rows = (("Price", price), ("Unrequested", unrequested))
     fields: Fields = [(label, cost.format_hourly_and_monthly(rate)) for label, rate in rows]
     return [("Cost", DescribeBlock(fields))]
-
-
-def _taint(taint: Any) -> str:
-    value = f"={taint.value}" if taint.value else ""
-    return f"{taint.key}{value}:{taint.effect}"
 
 
 def _info(info: Any) -> Fields:

@@ -14,6 +14,7 @@ from holdfast.api import ip_families
 from holdfast.api.describe import parts
 from holdfast.api.describe.layout import DescribeBlock, DescribeTable, Fields, key_value_lines
 from holdfast.api.describe.related import RelatedObjects
+from holdfast.api.kinds import cells
 from holdfast.api.objects import intorstring, load_balancer_pool
 from holdfast.api.objects.conditions import condition
 
@@ -88,10 +89,7 @@ def _port(port: Any, slices: Iterable[Any]) -> Fields:
 
 def format_endpoints(port_name: str, slices: Iterable[Any]) -> str:
     """Return the first ready endpoints of a Service port, or "<none>"."""
-    endpoints = sorted(_endpoints(port_name, slices))
-    text = ",".join(endpoints[:SHOWN_MAX])
-    suffix = f" + {len(endpoints) - SHOWN_MAX} more..." if len(endpoints) > SHOWN_MAX else ""
-    return text + suffix or "<none>"
+    return cells.joined(sorted(_endpoints(port_name, slices)), SHOWN_MAX)
 
 
 def _endpoints(port: str, slices: Iterable[Any]) -> Iterable[str]:

@@ -9,7 +9,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from typing import Any
 
 NODE_OWNED = (
@@ -75,6 +75,12 @@ def set_condition(
     if "lastUpdateTime" in existing.DESCRIPTOR.fields_by_name:
         existing.lastUpdateTime.seconds = int(now)
     return True
+
+
+def remove_conditions(conditions: Any, kinds: Container[str]) -> None:
+    """Remove the conditions of these types from a repeated field."""
+    for existing in [candidate for candidate in conditions if candidate.type in kinds]:
+        conditions.remove(existing)
 
 
 def set_count(status: Any, field: str, value: int) -> None:

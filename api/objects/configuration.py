@@ -18,7 +18,7 @@ from functools import lru_cache
 from itertools import chain
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.api import names
+from holdfast.api import names, phrases
 from holdfast.api.objects import records, reloader
 from holdfast.api.objects.pods.sources import CONFIG_MAPS, SECRETS, source_uses
 
@@ -268,8 +268,7 @@ def label(resource: str, name: str) -> str:
 
 def join_labels(labels: Sequence[str]) -> str:
     """Return the first few of some sources' labels, and the number of the others."""
-    omitted = len(labels) - _NAMED_MAX
-    return ", ".join(labels[:_NAMED_MAX]) + (f" and {omitted} more" if omitted > 0 else "")
+    return phrases.join_first(labels, _NAMED_MAX)
 
 
 def outdated_sources(workload: Any, get: Callable[[str, str], Any]) -> list[str]:

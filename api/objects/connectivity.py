@@ -18,11 +18,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
-from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address
+from ipaddress import IPv4Address, IPv4Network, IPv6Address
 from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import selectors
+from holdfast.api.ip_families import parse_address
 from holdfast.api.objects import intorstring, network_policy
 from holdfast.api.objects.network_policy import EGRESS, INGRESS
 
@@ -141,13 +142,7 @@ def container_ports(pod: core.Pod) -> list[core.ContainerPort]:
 
 def _parse_addresses(*texts: str) -> list[IPv4Address | IPv6Address]:
     """Return the valid addresses among the texts. A status can lack them or hold anything."""
-    addresses = []
-    for text in filter(None, texts):
-        try:
-            addresses.append(ip_address(text))
-        except ValueError:
-            continue
-    return addresses
+    return list(filter(None, map(parse_address, texts)))
 
 
 class PolicyConnection(NamedTuple):

@@ -12,6 +12,8 @@ import ipaddress
 import re
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api.ip_families import parse_address
+
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.api.objects.field_errors import FieldErrors
@@ -115,10 +117,7 @@ def _server(text: str) -> NameServer:
     host, port = text, PORT
     if match := _WITH_PORT.fullmatch(text):
         host, port = match["ipv6"] or match["ipv4"] or "", int(match["port"])
-    try:
-        address = ipaddress.ip_address(host)
-    except ValueError:
-        address = None
+    address = parse_address(host)
     if isinstance(address, ipaddress.IPv6Address):
         address = None if address.scope_id else address.ipv4_mapped or address
     if address is None or address.is_unspecified or address.is_multicast or not 0 < port < 65536:

@@ -12,6 +12,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from holdfast.api import phrases
 from holdfast.api.core.v1 import core_pb2
 
 if TYPE_CHECKING:
@@ -73,7 +74,7 @@ def build(
     event = core_pb2.Event(
         involvedObject=involved,
         reason=info.reason,
-        message=_truncate(info.message),
+        message=phrases.truncate(info.message, MESSAGE_BYTES_MAX),
         type=info.severity,
         count=1,
         reportingComponent=source.component,
@@ -115,10 +116,3 @@ def increment_count(event: core_pb2.Event, now: float, times: int = 1) -> None:
     """Increment an Event's count in place. Copy an Event from the cache first."""
     event.count += times
     event.lastTimestamp.seconds = int(now)
-
-
-def _truncate(text: str) -> str:
-    data = text.encode()
-    if len(data) <= MESSAGE_BYTES_MAX:
-        return text
-    return data[: MESSAGE_BYTES_MAX - 3].decode(errors="ignore") + "…"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.objects import configuration
 from holdfast.api.rollout.status import RolloutStatus
 
@@ -23,12 +23,9 @@ async def confirm(client: Client, workload: Any, status: RolloutStatus) -> Rollo
         return status
 
     async def fetch(resource: str, name: str) -> Any:
-        try:
+        with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN):
             return await client.get(resource, name, workload.metadata.namespace)
-        except ApiError as error:
-            if error.reason not in (Reason.NOT_FOUND, Reason.FORBIDDEN):
-                raise
-            return None
+        return None
 
     keys = configuration.compared_objects(workload)
     objects = dict(zip(keys, await asyncio.gather(*(fetch(*key) for key in keys)), strict=True))

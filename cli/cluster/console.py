@@ -11,6 +11,7 @@ from collections.abc import Sequence
 
 import click
 
+from holdfast.api import phrases
 from holdfast.api.podstop import StopProgress
 
 PODS_NAMED_MAX = 5
@@ -44,13 +45,10 @@ class StopReporter:
         running = {pod for report in reports for pod in report.running}
         messages = [f"pod {pod} has stopped" for pod in sorted(self._running - running)]
         if running and not messages and now >= self._remind_at:
-            names = sorted(running)
-            pod_list = ", ".join(names[:PODS_NAMED_MAX])
-            if len(names) > PODS_NAMED_MAX:
-                pod_list += f" and {len(names) - PODS_NAMED_MAX} more"
+            pod_list = phrases.join_first(sorted(running), PODS_NAMED_MAX)
             left_s = max(0.0, max(report.deadline for report in reports) - now)
             messages.append(
-                f"waiting up to {left_s:.0f} s for {len(names)} pod(s) to stop: {pod_list}"
+                f"waiting up to {left_s:.0f} s for {len(running)} pod(s) to stop: {pod_list}"
             )
         if messages:
             self._remind_at = now + REMIND_EVERY_S

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from holdfast.api import api_workers, ip_families
+from holdfast.api.backoff import backoff_s
 from holdfast.api.metrics import kubelet
 from holdfast.cli.cluster import network
 from holdfast.cli.cluster.settings import LocalClusterSettings
@@ -90,7 +91,7 @@ def restart_delay_s(failures: int, ran_s: float) -> float:
     """
     if ran_s >= STABLE_RUN_S:
         return 0.0
-    return min(RESTART_DELAY_MAX_S, RESTART_DELAY_MIN_S * 2.0 ** min(failures, 10))
+    return backoff_s(failures, RESTART_DELAY_MIN_S, RESTART_DELAY_MAX_S)
 
 
 def _control(settings: LocalClusterSettings, number: int) -> ProcessSpec:

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import names
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api import names, phrases
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.cli import session
 from holdfast.cli.session import ClusterTarget
 
@@ -88,13 +88,10 @@ def command(target: ClusterTarget, by: str, selector: str, **opts: Any) -> None:
 
 
 async def _list_nodes(client: Client, warnings: list[str]) -> list[Any]:
-    try:
+    with tolerating(Reason.FORBIDDEN):
         return list((await client.list("nodes")).objects)
-    except ApiError as error:
-        if error.reason is not Reason.FORBIDDEN:
-            raise
-        warnings.append("costs are not shown: you may not list nodes, which have the prices")
-        return []
+    warnings.append("costs are not shown: you may not list nodes, which have the prices")
+    return []
 
 
 async def _fetch_usage(
@@ -118,9 +115,8 @@ async def _fetch_usage(
 def _caveats(report: CostReport, *, has_usage: bool) -> Iterator[str]:
     unpriced = sorted(node for node, price in report.prices.items() if price is None)
     if unpriced:
-        more = f" and {len(unpriced) - NODES_NAMED} more" if len(unpriced) > NODES_NAMED else ""
         subject, nodes = (
-            f"no price is set for {', '.join(unpriced[:NODES_NAMED])}{more}",
+            f"no price is set for {phrases.join_first(unpriced, NODES_NAMED)}",
             unpriced[0],
         )
         if len(unpriced) == len(report.prices):

@@ -152,10 +152,7 @@ async def _request_plan(client: Client, writes: Iterable[wire.PlannedWrite]) -> 
     except ApiError as error:
         if error.reason is not Reason.METHOD_NOT_ALLOWED:
             raise
-        message = (
-            f"the control node at {client.address} runs a release that does not support `plan`"
-        )
-        raise ApiError(error.reason, message) from None
+        raise session.unsupported(client, "plan") from None
     return reply
 
 

@@ -71,18 +71,8 @@ async def _request_moves(client: Client, max_moves: int) -> wire.MovesReply:
     """Request at most `max_moves` planned moves. 0 leaves the number to the control node."""
     from holdfast.api.rpc.v1 import planning_pb2 as wire
 
-    try:
-        reply: wire.MovesReply = await client.unary(
-            _MOVES_METHOD, wire.MovesRequest(most=max_moves), wire.MovesReply.FromString
-        )
-    except ApiError as error:
-        if error.reason is not Reason.METHOD_NOT_ALLOWED:
-            raise
-        message = (
-            f"the control node at {client.address} runs a release that does not support `rebalance`"
-        )
-        raise ApiError(error.reason, message) from None
-    return reply
+    request = wire.MovesRequest(most=max_moves)
+    return await session.call(client, _MOVES_METHOD, request, wire.MovesReply, "rebalance")
 
 
 def _show(reply: wire.MovesReply) -> None:

@@ -14,6 +14,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Reason
+from holdfast.cli import session
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -54,8 +55,7 @@ async def request_diagnosis(client: Client, kind: Kind, namespace: str, name: st
     except ApiError as error:
         if error.reason is not Reason.METHOD_NOT_ALLOWED or "get" not in kind.verbs:
             raise
-        message = f"the control node at {client.address} runs a release that does not support `why`"
-        raise ApiError(error.reason, message) from None
+        raise session.unsupported(client, "why") from None
     return reply
 
 
@@ -76,18 +76,7 @@ async def _request_explanation(
 ) -> wire.ConnectionReply:
     from holdfast.api.rpc.v1 import planning_pb2 as wire
 
-    try:
-        reply: wire.ConnectionReply = await client.unary(
-            method, request, wire.ConnectionReply.FromString
-        )
-    except ApiError as error:
-        if error.reason is not Reason.METHOD_NOT_ALLOWED:
-            raise
-        message = (
-            f"the control node at {client.address} runs a release that does not support `{command}`"
-        )
-        raise ApiError(error.reason, message) from None
-    return reply
+    return await session.call(client, method, request, wire.ConnectionReply, command)
 
 
 async def explain(client: Client, kind: Kind, namespace: str, name: str) -> list[str]:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import grpc
 
 from holdfast.api import grpc_status
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.api.rpc.v1 import overview_pb2_grpc
 from holdfast.cli.output.diagnosis import sanitize_line
@@ -46,11 +46,8 @@ async def request_problems(client: Client, namespace: str) -> wire.ProblemsReply
 
 async def _require_namespace(client: Client, namespace: str) -> None:
     """Raise ApiError if the namespace does not exist, so that a typo is not reported as healthy."""
-    try:
+    with tolerating(Reason.FORBIDDEN):
         await client.get("namespaces", namespace, "")
-    except ApiError as error:
-        if error.reason is not Reason.FORBIDDEN:
-            raise
 
 
 def format_problems(reply: wire.ProblemsReply, namespace: str) -> Iterator[str]:

@@ -19,6 +19,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Unpack
 
+from holdfast.api import multimaps
 from holdfast.api.errors import ApiError
 from holdfast.api.identity import ADMINS, Identity
 from holdfast.control.access.attributes import AuthorizerCache
@@ -144,9 +145,7 @@ class AccessMonitor:
         if keys == request.dependencies:
             return
         for key in request.dependencies:
-            self._dependents[key].remove(request)
-            if not self._dependents[key]:
-                del self._dependents[key]
+            multimaps.discard(self._dependents, key, request)
         request.dependencies = keys
         for key in keys:
             self._dependents.setdefault(key, set()).add(request)

@@ -159,9 +159,9 @@ def _repair_intents(entry: CacheEntry, desired: APIService | None, now: float) -
         yield Intent(IntentVerb.DELETE, *entry.key, expect_revision=entry.revision)
     elif is_ours and desired is not None and existing.spec != desired.spec:
         new.spec.CopyFrom(desired.spec)
-        yield Intent(IntentVerb.UPDATE, *entry.key, new, expect_revision=entry.revision)
+        yield Intent.update_of(entry, new)
     elif apiservice_status.mark_local(new, now):
-        yield Intent(IntentVerb.UPDATE, *entry.key, new, "status", expect_revision=entry.revision)
+        yield Intent.update_of(entry, new, "status")
 
 
 REGISTRATION = ControllerRegistration(

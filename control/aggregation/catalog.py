@@ -130,7 +130,7 @@ class DiscoveryCatalog:
         if not self._monitors:
             return
         changed = set()
-        for entry in filter(None, (update.new or update.old for update in updates)):
+        for entry in (update.entry for update in updates):
             resource, namespace, name = entry.key
             if resource == _SLICES:
                 name = entry.message.metadata.labels.get("kubernetes.io/service-name")

@@ -25,7 +25,7 @@ from holdfast.control.aggregation.catalog import PASSED, DiscoveryCatalog, Disco
 from holdfast.control.aggregation.namespace_cleanup import delete_namespace_content
 from holdfast.control.cache import Cache, CacheEntry
 from holdfast.control.informer import subscribed
-from holdfast.control.registry import Intent, IntentVerb, Registry
+from holdfast.control.registry import Intent, Registry
 from holdfast.control.taskgroup import run_together
 
 RETRY_S = 1.0
@@ -156,7 +156,7 @@ def _set_conditions(conditions: Any, result: DiscoveryResult, now: float) -> boo
 
 
 def _status_update(entry: CacheEntry, new: Any) -> Intent:
-    return Intent(IntentVerb.UPDATE, *entry.key, new, "status", expect_revision=entry.revision)
+    return Intent.update_of(entry, new, "status")
 
 
 async def _wait(changed: asyncio.Event, *, is_done: bool) -> None:

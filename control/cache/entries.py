@@ -134,6 +134,12 @@ class CacheEntry:
             return self._was_deleting
         return bool(self._message.metadata.HasField("deletionTimestamp"))
 
+    def copy_message(self) -> Any:
+        """Return a copy of the object, which the caller may modify."""
+        copy = self._message_type()
+        copy.CopyFrom(self.message)
+        return copy
+
     def join_pool(self) -> None:
         """Keep the message of this new entry only while the entry is in a pool."""
         self._pool = _RECENT

@@ -89,8 +89,7 @@ def _publish(view: ClusterView, key: ReconcileKey, data: dict[str, str]) -> Deci
 
 
 def _trust_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    entry = update.new or update.old
-    is_relevant = entry and entry.key.name in (EXTENSIONS.namespace, EXTENSIONS.name)
+    is_relevant = update.entry.key.name in (EXTENSIONS.namespace, EXTENSIONS.name)
     return (EXTENSIONS,) if is_relevant else ()
 
 
@@ -99,8 +98,8 @@ def _namespace_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[Reco
 
 
 def _on_config_map(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    entry = update.new or update.old
-    return (ReconcileKey("", entry.key.namespace),) if entry and entry.key.name == NAME else ()
+    entry = update.entry
+    return (ReconcileKey("", entry.key.namespace),) if entry.key.name == NAME else ()
 
 
 ROOT_CA_REGISTRATION = ControllerRegistration(

@@ -53,18 +53,14 @@ class CsrSigningController:
         entry = view.get(RESOURCE, "", key.name)
         if entry is None or not _needs_signing(entry.message):
             return NOTHING
-        new = certificates_pb2.CertificateSigningRequest()
-        new.CopyFrom(entry.message)
+        new: certificates_pb2.CertificateSigningRequest = entry.copy_message()
         try:
             new.status.certificate = self._certify(new.spec)
         except ValueError as error:
             new.status.conditions.add(
                 type=FAILED, status="True", reason="SignerValidationFailure", message=str(error)
             )
-        intent = Intent(
-            IntentVerb.UPDATE, RESOURCE, "", key.name, new, "status", expect_revision=entry.revision
-        )
-        return Decision([WriteAction(intent)])
+        return Decision([WriteAction(Intent.update_of(entry, new, "status"))])
 
 
 def _needs_signing(request: Any) -> bool:

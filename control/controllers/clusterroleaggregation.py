@@ -22,7 +22,7 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
-from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.registry.intents import Intent
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheUpdate
@@ -47,11 +47,7 @@ class ClusterRoleAggregationController:
         )
         if new is entry.message:
             return NOTHING
-        revision = entry.revision
-        intent = Intent(
-            IntentVerb.UPDATE, CLUSTER_ROLES, "", key.name, new, expect_revision=revision
-        )
-        return Decision([WriteAction(intent)])
+        return Decision([WriteAction(Intent.update_of(entry, new))])
 
 
 def _aggregated_roles(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:  # noqa: ARG001

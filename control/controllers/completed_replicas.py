@@ -11,13 +11,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api import kinds
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.objects import completion, events, owners
 from holdfast.api.rollout.status import revision_of
 from holdfast.control.controllers.pod_tally import ReplicaGroup, ReplicaState
 from holdfast.control.controllers.reconcile import ClusterView, Decision, WriteAction
-from holdfast.control.controllers.updates import update_object
+from holdfast.control.controllers.updates import (
+    event_about,
+    update_object,
+)
 
 if TYPE_CHECKING:
     from holdfast.api.apps.v1 import apps_pb2 as apps
@@ -78,10 +79,6 @@ def _remove_replica(entry: CacheEntry, pod: CacheEntry) -> list[WriteAction]:
             _mark(workload)
         workload.spec.replicas = max(0, workload.spec.replicas - 1)
 
-    reference = events.object_reference(kinds.by_resource(entry.key.resource), entry.message)
     text = f"Pod {pod.key.name} exited with 0, so it is not replaced"
-    info = events.EventInfo(events.EventSeverity.NORMAL, "ReplicaCompleted", text)
-    return [
-        WriteAction(intent, success_event=RecordedEvent(reference, info, _SOURCE))
-        for intent in update_object(entry, change).intents
-    ]
+    event = event_about(_SOURCE, entry, "ReplicaCompleted", text)
+    return [WriteAction(intent, event) for intent in update_object(entry, change).intents]

@@ -94,7 +94,7 @@ class CronJobController:
                 else:
                     actions += _start_job(view, owner, status, jobs, due, zone)
         if status != cron_job.status:
-            actions.append(_update_status(cron_job, status))
+            actions.append(WriteAction(Intent.status_of(RESOURCE, cron_job, status)))
         return Decision(actions, requeue_at, pending_events, atomic=len(actions) > 1)
 
     def _adoptions(
@@ -245,13 +245,6 @@ def _deletion(owner: PodOwner, job: CacheEntry) -> WriteAction:
         Intent(IntentVerb.DELETE, *job.key, uid=job.message.metadata.uid),
         owner.event(events.EventSeverity.NORMAL, "SuccessfulDelete", "Deleted job {name}"),
     )
-
-
-def _update_status(cron_job: batch.CronJob, status: batch.CronJobStatus) -> WriteAction:
-    meta = cron_job.metadata
-    object_key = (RESOURCE, meta.namespace, meta.name)
-    message = batch.CronJob(status=status)
-    return WriteAction(Intent(IntentVerb.UPDATE, *object_key, message, "status", uid=meta.uid))
 
 
 REGISTRATION = ControllerRegistration(

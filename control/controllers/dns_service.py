@@ -85,8 +85,8 @@ def _namespace_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[Reco
 
 
 def _service_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    entry = update.new or update.old
-    return (ReconcileKey(*KEY),) if entry and (entry.key.namespace, entry.key.name) == KEY else ()
+    entry = update.entry
+    return (ReconcileKey(*KEY),) if (entry.key.namespace, entry.key.name) == KEY else ()
 
 
 REGISTRATION = ControllerRegistration(

@@ -18,7 +18,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api import kinds
 from holdfast.api.errors import ApiError
@@ -341,32 +341,22 @@ def _blocks(dependent: CacheEntry, uid: str) -> bool:
 
 def _without_owners(entry: CacheEntry, uids: Mapping[str, None]) -> WriteAction:
     """Return the update that removes the object's references to the owners in `uids`."""
-    copy = _copy(entry)
+    copy = entry.copy_message()
     remaining = [
         reference for reference in copy.metadata.ownerReferences if reference.uid not in uids
     ]
     del copy.metadata.ownerReferences[:]
     copy.metadata.ownerReferences.extend(remaining)
-    return WriteAction(
-        Intent(IntentVerb.UPDATE, *entry.key, message=copy, expect_revision=entry.revision)
-    )
+    return WriteAction(Intent.update_of(entry, copy))
 
 
 def _without_finalizer(entry: CacheEntry, finalizer: str) -> WriteAction:
     """Return the update that removes a finalizer from the object."""
-    copy = _copy(entry)
+    copy = entry.copy_message()
     copy.metadata.finalizers[:] = [
         existing for existing in copy.metadata.finalizers if existing != finalizer
     ]
-    return WriteAction(
-        Intent(IntentVerb.UPDATE, *entry.key, message=copy, expect_revision=entry.revision)
-    )
-
-
-def _copy(entry: CacheEntry) -> Any:
-    copy = type(entry.message)()
-    copy.CopyFrom(entry.message)
-    return copy
+    return WriteAction(Intent.update_of(entry, copy))
 
 
 REGISTRATION = ControllerRegistration(

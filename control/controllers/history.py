@@ -122,15 +122,9 @@ def sync_current(
         ]
     if history.current.message.revision >= history.next_number:
         return []
-    newer = apps.ControllerRevision()
-    newer.CopyFrom(history.current.message)
+    newer: apps.ControllerRevision = history.current.copy_message()
     newer.revision = history.next_number
-    store_revision = history.current.revision
-    return [
-        WriteAction(
-            Intent(IntentVerb.UPDATE, *history.current.key, newer, expect_revision=store_revision)
-        )
-    ]
+    return [WriteAction(Intent.update_of(history.current, newer))]
 
 
 def has_name_collision(
@@ -179,9 +173,9 @@ def owner_event_handler(kind: str) -> EventHandler:
     """Return an event handler that maps an object to its controlling owner of this kind."""
 
     def changed(_view: ClusterView, update: CacheUpdate) -> tuple[ReconcileKey, ...]:
-        entry = update.new or update.old
-        owner = owners.controller_of(entry.message.metadata) if entry else None
-        if entry is None or owner is None or owner.kind != kind:
+        entry = update.entry
+        owner = owners.controller_of(entry.message.metadata)
+        if owner is None or owner.kind != kind:
             return ()
         return (ReconcileKey(entry.key.namespace, owner.name),)
 

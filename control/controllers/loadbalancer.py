@@ -14,9 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api import kinds
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.objects import events, load_balancer_pool, template_namespaces
 from holdfast.api.objects.conditions import condition, set_condition
 from holdfast.control.controllers.reconcile import (
@@ -28,7 +26,8 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
-from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.controllers.updates import event_about
+from holdfast.control.registry.intents import Intent
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate
@@ -145,7 +144,7 @@ def _remove_condition(entry: CacheEntry) -> WriteAction:
     updated = core.Service(status=entry.message.status)
     conditions = updated.status.conditions
     conditions.remove(condition(conditions, load_balancer_pool.FROM_POOL))
-    return WriteAction(_status_update(entry, updated))
+    return WriteAction(Intent.update_of(entry, updated, "status"))
 
 
 def _assign(
@@ -175,23 +174,9 @@ def _assign(
     if status == service.status:
         return None
     if address:
-        return WriteAction(_status_update(entry, updated))
-    service_reference = events.object_reference(kinds.by_resource(SERVICES), service)
-    event = RecordedEvent(
-        service_reference, events.EventInfo(events.EventSeverity.WARNING, *reason), SOURCE
-    )
-    return WriteAction(_status_update(entry, updated), event)
-
-
-def _status_update(entry: CacheEntry, updated: core.Service) -> Intent:
-    return Intent(
-        IntentVerb.UPDATE,
-        *entry.key,
-        message=updated,
-        subresource="status",
-        expect_revision=entry.revision,
-        uid=entry.message.metadata.uid,
-    )
+        return WriteAction(Intent.update_of(entry, updated, "status"))
+    event = event_about(SOURCE, entry, *reason, warning=True)
+    return WriteAction(Intent.update_of(entry, updated, "status"), event)
 
 
 def _choose_address(

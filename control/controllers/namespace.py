@@ -95,12 +95,9 @@ class NamespaceController:
 
 def _content_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
     """Reconcile a terminating namespace whenever any of its contents change."""
-    entry = update.new or update.old
-    namespace = entry.key.namespace if entry else ""
+    namespace = update.entry.key.namespace
     namespace_entry = view.get(RESOURCE, "", namespace)
-    if namespace_entry is None or not namespace_entry.message.metadata.HasField(
-        "deletionTimestamp"
-    ):
+    if namespace_entry is None or not namespace_entry.is_deleting:
         return ()
     return (ReconcileKey("", namespace),)
 
@@ -122,10 +119,7 @@ def _finalize(entry: CacheEntry) -> list[WriteAction]:
     message.spec.finalizers[:] = [f for f in spec.finalizers if f != FINALIZER]
     if len(message.spec.finalizers) == len(spec.finalizers):
         return []
-    intent = Intent(
-        IntentVerb.UPDATE, *entry.key, message, "finalize", expect_revision=entry.revision
-    )
-    return [WriteAction(intent)]
+    return [WriteAction(Intent.update_of(entry, message, "finalize"))]
 
 
 def _update_conditions(

@@ -158,7 +158,7 @@ class NodeLifecycleController:
         ]
         del message.status.conditions[:]
         message.status.conditions.extend(conditions)
-        return WriteAction(_status_write(entry, message))
+        return WriteAction(Intent.update_of(entry, message, "status"))
 
     def _pod_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         """Return the node of a pod that changed while that node is failed, missing or returning."""
@@ -277,9 +277,7 @@ def _update_taints(entry: CacheEntry, now: float) -> WriteAction | None:
     changed.spec.taints.extend([*retained, *existing])
     for key, effect in missing:
         changed.spec.taints.add(key=key, effect=effect).timeAdded.seconds = int(now)
-    return WriteAction(
-        Intent(IntentVerb.UPDATE, *entry.key, message=changed, expect_revision=entry.revision)
-    )
+    return WriteAction(Intent.update_of(entry, changed))
 
 
 def _taint_id(taint: core.Taint) -> tuple[str, str]:
@@ -346,18 +344,7 @@ def _mark_unreachable(
         text = "The pod is deleted when its replacement is available, unless its node returns first"
         readiness.set_condition(conditions, unreachable.REPLACING, "True", now, reason, text)
     event = _event("pods", pod, "NodeNotReady", "Node is not ready", events.EventSeverity.WARNING)
-    return WriteAction(_status_write(entry, message), event)
-
-
-def _status_write(entry: CacheEntry, message: core.Pod) -> Intent:
-    return Intent(
-        IntentVerb.UPDATE,
-        *entry.key,
-        message=message,
-        subresource="status",
-        expect_revision=entry.revision,
-        uid=entry.message.metadata.uid,
-    )
+    return WriteAction(Intent.update_of(entry, message, "status"), event)
 
 
 def _event(

@@ -233,7 +233,6 @@ def find_adopters(view: ClusterView, resource: str, entry: CacheEntry) -> Iterat
 
 
 def _update_metadata(entry: CacheEntry, change: Callable[[Any], None]) -> Intent:
-    copy = type(entry.message)()
-    copy.CopyFrom(entry.message)
+    copy = entry.copy_message()
     change(copy.metadata)
-    return Intent(IntentVerb.UPDATE, *entry.key, message=copy, expect_revision=entry.revision)
+    return Intent.update_of(entry, copy)

@@ -17,8 +17,10 @@ from typing import NamedTuple
 
 from holdfast.api import kinds, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
+from holdfast.api.backoff import backoff_s
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import events, labels, last_good, readiness
+from holdfast.api.objects.conditions import remove_conditions
 from holdfast.control.controllers import completed_replicas, scale_down
 from holdfast.control.controllers.ownership import PodOwner, pod_event_handler
 from holdfast.control.controllers.pod_tally import PodTally, ReplicaGroup, ReplicaState
@@ -35,7 +37,7 @@ from holdfast.control.controllers.reconcile import (
     set_count,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
-from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.controllers.updates import status_writes
 
 RESOURCE = "replicasets.apps"
 INTERVAL_S = 0.025
@@ -115,8 +117,8 @@ class ReplicaSetController:
             if replica_set.spec.replicas > staying.active:
                 backoff_until = retry_at(view, replica_set.metadata.namespace, groups)
             if now < backoff_until:
-                actions += self._update_status(
-                    replica_set, compute_status(replica_set, counts, rejection, now)
+                actions += status_writes(
+                    self._resource, replica_set, compute_status(replica_set, counts, rejection, now)
                 )
                 return Decision(
                     actions, min(backoff_until, counts.next_available_at or backoff_until)
@@ -131,22 +133,11 @@ class ReplicaSetController:
                 else:
                     actions, needs_more = self._manage_replicas(view, owner, groups, staying)
                 actions = _with_on_failure(actions, partial(self._record_rejection, key))
-        actions += self._update_status(
-            replica_set, compute_status(replica_set, counts, rejection, now)
+        actions += status_writes(
+            self._resource, replica_set, compute_status(replica_set, counts, rejection, now)
         )
         requeue_at = now if needs_more else counts.next_available_at
         return Decision(actions, requeue_at)
-
-    def _update_status(
-        self, replica_set: apps.ReplicaSet, status: apps.ReplicaSetStatus
-    ) -> list[WriteAction]:
-        """Return the status write, or nothing if the status is unchanged."""
-        if replica_set.HasField("status") and status == replica_set.status:
-            return []
-        meta = replica_set.metadata
-        message = type(replica_set)(status=status)
-        key = (self._resource, meta.namespace, meta.name)
-        return [WriteAction(Intent(IntentVerb.UPDATE, *key, message, "status", uid=meta.uid))]
 
     def _record_rejection(self, key: ReconcileKey, message: str) -> None:
         self._rejections[key] = message
@@ -200,7 +191,7 @@ def retry_at(
     created = [
         pod_entry.message.metadata.creationTimestamp.seconds for pod_entry in newest if pod_entry
     ]
-    return max(created, default=0) + min(RETRY_MAX_S, 2.0 ** min(failed_count, 10) / 4)
+    return max(created, default=0) + backoff_s(failed_count, 0.25, RETRY_MAX_S)
 
 
 def count_replicas(
@@ -252,9 +243,7 @@ def _set_failure_condition(
 ) -> None:
     """Set ReplicaFailure after a rejected write, and remove it when the pod count is right."""
     if not missing:
-        others = [condition for condition in status.conditions if condition.type != FAILURE]
-        del status.conditions[:]
-        status.conditions.extend(others)
+        remove_conditions(status.conditions, [FAILURE])
     elif rejection:
         reason = "FailedCreate" if missing > 0 else "FailedDelete"
         existing = readiness.condition(status.conditions, FAILURE)

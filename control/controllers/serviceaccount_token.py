@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING
 
+from holdfast.api import multimaps
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.rules.configs import ACCOUNT_NAME_ANNOTATION, SERVICE_ACCOUNT_TOKEN
 from holdfast.control.controllers.reconcile import (
@@ -74,8 +75,7 @@ class TokenSecretController:
     def _fill(self, entry: CacheEntry, account: core.ServiceAccount) -> Decision:
         if entry.message.immutable:
             return NOTHING  # the write would be rejected
-        secret = core.Secret()
-        secret.CopyFrom(entry.message)
+        secret: core.Secret = entry.copy_message()
         secret.metadata.annotations[ACCOUNT_UID_ANNOTATION] = account.metadata.uid
         secret.data["ca.crt"] = self._ca_pem
         if not secret.data.get("namespace"):
@@ -84,18 +84,14 @@ class TokenSecretController:
             secret.data["token"] = self._issue(account, entry.key.name).encode()
         if secret == entry.message:
             return NOTHING
-        update = Intent(
-            IntentVerb.UPDATE, *entry.key, message=secret, expect_revision=entry.revision
-        )
-        return Decision([WriteAction(update)])
+        return Decision([WriteAction(Intent.update_of(entry, secret))])
 
     def _secret_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         old, new = update.old, update.new
         if old is not None and old.message.type == SERVICE_ACCOUNT_TOKEN:
-            keys = self._by_account.get(_account_of(old), {})
-            keys.pop(ReconcileKey(old.key.namespace, old.key.name), None)
-            if not keys:
-                self._by_account.pop(_account_of(old), None)
+            multimaps.discard(
+                self._by_account, _account_of(old), ReconcileKey(old.key.namespace, old.key.name)
+            )
         if new is None or new.message.type != SERVICE_ACCOUNT_TOKEN:
             return ()
         key = ReconcileKey(new.key.namespace, new.key.name)
@@ -103,8 +99,7 @@ class TokenSecretController:
         return (key,)
 
     def _account_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-        entry = update.new or update.old
-        return tuple(self._by_account.get(entry.key[1:], ())) if entry else ()
+        return tuple(self._by_account.get(update.entry.key[1:], ()))
 
 
 def _account_of(secret: CacheEntry) -> tuple[str, str]:

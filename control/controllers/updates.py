@@ -1,8 +1,7 @@
 """Shorthands for controller decisions that update a single object or record an Event about it.
 
 A `Decision` is the result of a reconcile: the writes to make and the Events to record. Each update
-succeeds only if the object is unchanged since it was read. The Events are meant for the storage
-controllers, so their source is `persistentvolume-controller`.
+but `status_writes` succeeds only if the object is unchanged since it was read.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -14,11 +13,13 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import kinds
 from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.objects import events
+from holdfast.api.objects import conditions, events
 from holdfast.control.controllers.reconcile import NOTHING, Decision, ReconcileKey, WriteAction
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
     from holdfast.control.cache import CacheEntry
 
 SOURCE = events.EventSource("persistentvolume-controller")
@@ -28,14 +29,29 @@ def update_object(
     entry: CacheEntry, change: Callable[[Any], None], subresource: str = ""
 ) -> Decision:
     """Apply `change` to a copy of the object, and return its update if the copy differs."""
-    copy = type(entry.message)()
-    copy.CopyFrom(entry.message)
+    copy = entry.copy_message()
     change(copy)
     if copy == entry.message:
         return NOTHING
-    revision = entry.revision
-    intent = Intent(IntentVerb.UPDATE, *entry.key, copy, subresource, expect_revision=revision)
-    return Decision([WriteAction(intent)])
+    return Decision([WriteAction(Intent.update_of(entry, copy, subresource))])
+
+
+def status_writes(resource: str, stored: Any, status: Message) -> list[WriteAction]:
+    """Return the write of `Intent.status_of`, or nothing if the status is unchanged."""
+    if stored.HasField("status") and status == stored.status:
+        return []
+    return [WriteAction(Intent.status_of(resource, stored, status))]
+
+
+def delete_after_ttl(entry: CacheEntry, now: float) -> Decision:
+    """Delete a finished object once `ttlSecondsAfterFinished` have passed since its completion."""
+    stored = entry.message
+    if not stored.spec.HasField("ttlSecondsAfterFinished") or entry.is_deleting:
+        return NOTHING
+    expires_at = stored.status.completionTime.seconds + stored.spec.ttlSecondsAfterFinished
+    if now < expires_at:
+        return Decision(requeue_at=expires_at)
+    return Decision([WriteAction(Intent(IntentVerb.DELETE, *entry.key, uid=stored.metadata.uid))])
 
 
 def add_finalizer(entry: CacheEntry, finalizer: str) -> Decision:
@@ -57,26 +73,35 @@ def remove_finalizer(entry: CacheEntry, finalizer: str) -> Decision:
 
 def remove_conditions(claim: Any, types: Container[str]) -> None:
     """Remove the conditions of these types in place. Pass a copy of the cached claim."""
-    for condition in [
-        candidate for candidate in claim.status.conditions if candidate.type in types
-    ]:
-        claim.status.conditions.remove(condition)
+    conditions.remove_conditions(claim.status.conditions, types)
 
 
 def event_decision(
     entry: CacheEntry, reason: str, message: str, *, warning: bool = False
 ) -> Decision:
-    """Return a decision that only records an Event about the object."""
+    """Return a decision that only records a `volume_event`."""
     return Decision(events=[volume_event(entry, reason, message, warning=warning)])
 
 
 def volume_event(
     entry: CacheEntry, reason: str, message: str, *, warning: bool = False
 ) -> RecordedEvent:
-    """Return an Event about the object."""
+    """Return an Event of the storage controllers about the object."""
+    return event_about(SOURCE, entry, reason, message, warning=warning)
+
+
+def event_about(
+    source: events.EventSource,
+    entry: CacheEntry,
+    reason: str,
+    message: str,
+    *,
+    warning: bool = False,
+) -> RecordedEvent:
+    """Return an Event about an object of a built-in kind."""
     severity = events.EventSeverity.WARNING if warning else events.EventSeverity.NORMAL
     reference = events.object_reference(kinds.by_resource(entry.key.resource), entry.message)
-    return RecordedEvent(reference, events.EventInfo(severity, reason, message), SOURCE)
+    return RecordedEvent(reference, events.EventInfo(severity, reason, message), source)
 
 
 def key_of(entry: CacheEntry) -> ReconcileKey:

@@ -15,6 +15,7 @@ from __future__ import annotations
 import heapq
 from enum import StrEnum
 
+from holdfast.api.backoff import backoff_s
 from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.control.controllers.reconcile import ReconcileKey
 
@@ -177,7 +178,5 @@ class WorkQueue:
         if result is ReconcileResult.CONFLICT and failures == 0:
             self._make_ready(key, now)
             return
-        self._backoff_until[key] = now + min(
-            BACKOFF_MAX_S, BACKOFF_BASE_S * 2.0 ** min(failures, 20)
-        )
+        self._backoff_until[key] = now + backoff_s(failures, BACKOFF_BASE_S, BACKOFF_MAX_S)
         self._add_at(key, self._backoff_until[key])

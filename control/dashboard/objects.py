@@ -35,7 +35,7 @@ async def follow_object(viewer: DashboardViewer, fields: JsonFields, send: Send)
     key, changed = (kind.resource, namespace, name), asyncio.Event()
 
     def on_updates(updates: list[CacheUpdate]) -> None:
-        if any((entry := update.new or update.old) and entry.key == key for update in updates):
+        if any(update.entry.key == key for update in updates):
             changed.set()
 
     unsubscribe, loop = viewer.subscribe(kind.resource, on_updates), asyncio.get_running_loop()

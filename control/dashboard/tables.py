@@ -213,8 +213,8 @@ class LiveTable:
     def _on_updates(self, updates: list[CacheUpdate]) -> None:
         namespaces = self._namespaces
         for update in updates:
-            entry = update.new or update.old
-            if entry and ("" in namespaces or entry.key.namespace in namespaces):
+            entry = update.entry
+            if "" in namespaces or entry.key.namespace in namespaces:
                 if self._order is not None and len(self._changed) <= CHANGED_KEYS_MAX:
                     self._changed[entry.key] = None
                 self._wakeup.set()

@@ -38,10 +38,6 @@ class DashboardViewer:
         return self.cache.subscribe(
             CUSTOM,
             lambda updates: callback(
-                [
-                    update
-                    for update in updates
-                    if (entry := update.new or update.old) and entry.key.resource == resource
-                ]
+                [update for update in updates if update.entry.key.resource == resource]
             ),
         )

@@ -43,8 +43,7 @@ async def find_stranded(
         await slices.pause()
     for name in nodes:
         if (entry := cache.get("nodes", "", name)) is not None:
-            cordoned = core.Node()
-            cordoned.CopyFrom(entry.message)
+            cordoned: core.Node = entry.copy_message()
             cordoned.spec.unschedulable = True
             view.table.set_node(cordoned)
     replaced: list[tuple[PendingPod, CacheEntry]] = []

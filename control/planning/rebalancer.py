@@ -119,8 +119,7 @@ def _set_leaving(entry: CacheEntry, leaving_since: float | None) -> Intent:
 
     A cancelled move keeps its annotation, which prevents an early retry.
     """
-    changed = core.Pod()
-    changed.CopyFrom(entry.message)
+    changed: core.Pod = entry.copy_message()
     if leaving_since is None:
         changed.metadata.labels.pop(LEAVING)
     else:

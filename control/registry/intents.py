@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from holdfast.api.objects.conditions import BY_EVICTION
 
 if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
     from holdfast.api.identity import Identity
     from holdfast.control.cache import CacheEntry
 
@@ -97,6 +99,18 @@ class Intent(NamedTuple):
     """The caller, if several callers share a commit. None means the caller of the commit."""
     drop_finalizer: str = ""
     """For DELETE. A finalizer to remove in the same write."""
+
+    @classmethod
+    def update_of(cls, entry: CacheEntry, message: Message, subresource: str = "") -> Intent:
+        """Return the update of a cached object that fails if the object has changed since."""
+        return cls(IntentVerb.UPDATE, *entry.key, message, subresource, entry.revision)
+
+    @classmethod
+    def status_of(cls, resource: str, stored: Any, status: Message) -> Intent:
+        """Return the write of a status at any revision. Only its sole writer may use this."""
+        meta, message = stored.metadata, type(stored)(status=status)
+        key = resource, meta.namespace, meta.name
+        return cls(IntentVerb.UPDATE, *key, message, "status", uid=meta.uid)
 
     @property
     def uses_disruption_budget(self) -> bool:

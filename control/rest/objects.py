@@ -14,7 +14,7 @@ import orjson
 
 from holdfast.api import kinds
 from holdfast.api.crd.kind import CustomKind
-from holdfast.api.errors import ApiError, Reason, not_found
+from holdfast.api.errors import ApiError, Reason, not_found, tolerating
 from holdfast.api.identity import Identity
 from holdfast.api.kinds import Kind
 from holdfast.api.kinds.table import declaration_of
@@ -323,11 +323,8 @@ class ObjectHandler:
             return reply
 
         async def call(wait_request: wire.WaitRequest) -> wire.WaitReply:
-            try:
+            with tolerating(Reason.NOT_LEADER):
                 return await waiter.wait_as_leader(wait_request, identity)
-            except ApiError as error:
-                if error.reason is not Reason.NOT_LEADER:
-                    raise
             return await self._leader.as_caller(request.credentials).wait(wait_request)
 
         return waiter.write_and_wait(message, identity, options.wait_s(request), write, call)
@@ -360,11 +357,8 @@ class ObjectHandler:
         (
             write_options.write if isinstance(write_options, wire.DeleteOptions) else write_options
         ).request_id = os.urandom(16)
-        try:
+        with tolerating(*_FORWARDED_REASONS):
             return await verb(message, resource_request.identity)
-        except ApiError as error:
-            if error.reason not in _FORWARDED_REASONS:
-                raise
         reply_type = wire.DeleteCollectionReply if name == "DeleteCollection" else wire.ObjectReply
         return await self._leader.call(
             _RESOURCES + name, message, reply_type, resource_request.request.credentials

@@ -22,7 +22,7 @@ from holdfast.control.rpc.interceptors import (
     bidirectional_handler,
     streaming_handler,
 )
-from holdfast.control.sessions.session import HELLO_TIMEOUT_S
+from holdfast.control.sessions.session import read_first
 from holdfast.control.sessions.streams import FRAME_BYTES_MAX, DialBackStream
 from holdfast.control.verbs.streams import PodStreams
 
@@ -136,11 +136,7 @@ async def _relay(
 
 async def _request(context: Context, message_type: type[Any]) -> Any:
     """Read the request from the stream's first message."""
-    try:
-        async with asyncio.timeout(HELLO_TIMEOUT_S):
-            message = await context.read()
-    except TimeoutError:
-        raise ApiError(Reason.TIMEOUT, "the request is missing") from None
+    message = await read_first(context, "the request is missing")
     if not isinstance(message, message_type) or not message.HasField("request"):
         raise ApiError(Reason.BAD_REQUEST, "the first message must be the request")
     return message.request

@@ -118,9 +118,10 @@ class SchedulerLoop:
             try:
                 self._scheduler.observe(resource, update, now)
             except QuantityError as error:
-                entry = update.new or update.old
                 log.warning(
-                    "object with an invalid quantity ignored", object=repr(entry), error=str(error)
+                    "object with an invalid quantity ignored",
+                    object=repr(update.entry),
+                    error=str(error),
                 )
 
     async def _step(self) -> bool:

@@ -19,6 +19,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from holdfast.api.backoff import backoff_s
+
 if TYPE_CHECKING:
     from holdfast.control.scheduler.placement import PendingPod
     from holdfast.control.scheduler.shapes import PodShape
@@ -204,7 +206,7 @@ class SchedulingQueue:
         """Requeue a pod with exponential backoff after a rejected write."""
         rejections = self._rejections.get(pod.key, 0)
         self._rejections[pod.key] = rejections + 1
-        when = now + min(BACKOFF_MAX_S, BACKOFF_BASE_S * 2.0 ** min(rejections, 16))
+        when = now + backoff_s(rejections, BACKOFF_BASE_S, BACKOFF_MAX_S)
         self._backoff[pod.key] = (pod, when)
         heapq.heappush(self._heap, (when, pod.key))
 

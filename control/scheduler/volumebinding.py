@@ -18,7 +18,7 @@ from enum import Enum
 from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from holdfast.api import quantity
+from holdfast.api import multimaps, quantity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects.pods import features
@@ -401,8 +401,7 @@ def select_node(view: StorageView, binding: PodBinding) -> list[Intent]:
         entry = view.get(claims.CLAIMS, *key)
         if entry is None or claims.is_bound(entry.message):
             continue
-        copy = core.PersistentVolumeClaim()
-        copy.CopyFrom(entry.message)
+        copy: core.PersistentVolumeClaim = entry.copy_message()
         copy.metadata.annotations[claims.SELECTED_NODE] = binding.node
         revision = entry.revision
         intents.append(Intent(IntentVerb.UPDATE, *entry.key, copy, expect_revision=revision))
@@ -467,9 +466,7 @@ class PendingVolumeBindings:
         if binding is None:
             return None
         for claim in binding.pod.shape.claims:
-            self._by_claim[claim].pop(pod, None)
-            if not self._by_claim[claim]:
-                del self._by_claim[claim]
+            multimaps.discard(self._by_claim, claim, pod)
         return binding
 
     def of_claim(self, claim: ClaimKey) -> list[PodBinding]:

@@ -20,6 +20,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Generic, TypeVar
 
+from holdfast.api import multimaps
+
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate
     from holdfast.control.store.commands import Key
@@ -78,10 +80,7 @@ class EndpointDrainTracker(Generic[DrainWaiter]):
             entry = update.entry
             before, after = _endpoint_states(update.old), _endpoint_states(update.new)
             for uid in before.keys() - after.keys():
-                slices = self._states_by_pod.get(uid, {})
-                slices.pop(entry.key, None)
-                if not slices:
-                    self._states_by_pod.pop(uid, None)
+                multimaps.discard(self._states_by_pod, uid, entry.key)
                 affected |= uid in self._waits
             for uid, state in after.items():
                 if before.get(uid) != state:

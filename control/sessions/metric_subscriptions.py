@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from holdfast.api import multimaps
 from holdfast.api.rpc.v1 import usage_pb2 as wire
 
 INTERVAL_MS = 2000
@@ -79,9 +80,7 @@ class MetricSubscriptions:
         if not subscription.nodes:
             del self._wanted[key]
         for node in before.nodes - subscription.nodes:
-            del self._nodes[node][key]
-            if not self._nodes[node]:
-                del self._nodes[node]
+            multimaps.discard(self._nodes, node, key)
         for node in subscription.nodes:
             self._nodes.setdefault(node, {})[key] = subscription.interests
         self._invalidate_messages(before.nodes | subscription.nodes)

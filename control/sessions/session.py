@@ -344,16 +344,21 @@ def _log_failure(task: asyncio.Task[None]) -> None:
         _log.info("answer_not_sent", error=repr(error))
 
 
+async def read_first(stream: DuplexStream, timeout_message: str) -> object:
+    """Read the message that opens a stream. Raises ApiError Timeout if it is late."""
+    try:
+        async with asyncio.timeout(HELLO_TIMEOUT_S):
+            return await stream.read()
+    except TimeoutError:
+        raise ApiError(Reason.TIMEOUT, timeout_message) from None
+
+
 async def read_hello(stream: DuplexStream) -> wire.Hello:
     """Read the Hello that opens a session.
 
     Raises ApiError: BadRequest if the first message is of another type, or Timeout if none arrives.
     """
-    try:
-        async with asyncio.timeout(HELLO_TIMEOUT_S):
-            message = await stream.read()
-    except TimeoutError:
-        raise ApiError(Reason.TIMEOUT, f"no Hello within {HELLO_TIMEOUT_S:g} s") from None
+    message = await read_first(stream, f"no Hello within {HELLO_TIMEOUT_S:g} s")
     if not isinstance(message, wire.NodeMessage) or not message.HasField("hello"):
         raise ApiError(Reason.BAD_REQUEST, "the first message of a session must be a Hello")
     return message.hello

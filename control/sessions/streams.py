@@ -10,14 +10,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, Protocol
+from typing import Protocol
 
 from holdfast.api import grpc_status as errors
 from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
-from holdfast.control.sessions.session import HELLO_TIMEOUT_S, DuplexStream
+from holdfast.control.sessions.session import DuplexStream, read_first
 from holdfast.control.sessions.sessions import NodeSessions
 from holdfast.control.sessions.tickets import LIFETIME_S, TICKET_BYTES, StreamTickets
 
@@ -171,11 +171,7 @@ def _release(waiter: asyncio.Future[DialBackStream]) -> None:
 
 async def _read_first_frame(stream: DuplexStream) -> wire.Frame:
     """Read the first frame of a dialed stream, which carries the ticket."""
-    try:
-        async with asyncio.timeout(HELLO_TIMEOUT_S):
-            frame: Any = await stream.read()
-    except TimeoutError:
-        raise ApiError(Reason.TIMEOUT, "no first frame arrived") from None
+    frame = await read_first(stream, "no first frame arrived")
     if not isinstance(frame, wire.Frame):
         raise ApiError(Reason.BAD_REQUEST, "the first frame must carry the ticket")
     return frame

@@ -136,7 +136,7 @@ class StoreState:
             revision = row.revision if row else 0
             if compare.expect not in (ANY, revision):
                 return reject_all(commit, WriteRejection.COMPARE, revision)
-        rejections = [_check_precondition(write, self.row(write.key)) for write in commit.writes]
+        rejections = [check_precondition(write, self.row(write.key)) for write in commit.writes]
         if not any(rejections):
             return []
         return [
@@ -161,7 +161,7 @@ class StoreState:
         table = self._tables.get(key[0])
         row = table.get(key) if table else None
         if row is not None or value is None or expect > 0:
-            rejection = _check_precondition(write, row)
+            rejection = check_precondition(write, row)
             if rejection:
                 return rejection
         position = self.position
@@ -203,7 +203,7 @@ def reject_all(
     return [StoreWriteOutcome(0, rejection, current) for _ in commit.writes]
 
 
-def _check_precondition(write: StoreWrite, row: StoreRow | None) -> StoreWriteOutcome | None:
+def check_precondition(write: StoreWrite, row: StoreRow | None) -> StoreWriteOutcome | None:
     """Return the rejection of a write given the current `row`, or None if it can be applied."""
     if row is None:
         if write.value is None or write.expect > 0:

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, cast
 
 import structlog
 
+from holdfast.api.backoff import backoff_s
 from holdfast.api.concurrency import cancel_and_wait, wait_for_event
 from holdfast.control.monitoring.families import counter, gauge
 from holdfast.control.workers.link import SocketChannel, WorkerLink
@@ -62,7 +63,7 @@ log = structlog.get_logger()
 
 def restart_delay_s(exits: int) -> float:
     """Return the delay before restarting a worker that has exited `exits` times in a row."""
-    return min(RESTART_DELAY_MAX_S, RESTART_DELAY_MIN_S * 2.0 ** min(exits - 1, 16))
+    return backoff_s(exits - 1, RESTART_DELAY_MIN_S, RESTART_DELAY_MAX_S)
 
 
 class ApiWorkerPool:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from cryptography import x509
 
+from holdfast.api import multimaps
 from holdfast.api.features.gateway.routing.matching import matching_hostnames
 from holdfast.gateway.haproxy.targets import digest
 
@@ -73,9 +74,7 @@ class CertificateIndex:
             self._frontends[key] = item.frontend
         if group := self._groups.pop(key, None):
             by_hostname = self._hosts[group[0]]
-            del by_hostname[group[1]][key]
-            if not by_hostname[group[1]]:
-                del by_hostname[group[1]]
+            multimaps.discard(by_hostname, group[1], key)
             if not by_hostname:
                 del self._hosts[group[0]]
             self._mark(group)

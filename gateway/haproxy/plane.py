@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
+from holdfast.api import phrases
 from holdfast.api.features.gateway.routing.keys import backend_key
 from holdfast.gateway.dataplane import LOG_SOCKET, DataPlaneStatus, RequestTarget
 from holdfast.gateway.haproxy import process
@@ -288,8 +289,7 @@ class HaproxyDataPlane:
             *(f"{key}: {problem}" for key, problem in self._table.problems.items()),
             *(f"{key}: HAProxy rejects a regular expression" for key in sorted(rejected)),
         ]
-        if len(problems) > _PROBLEMS_SHOWN_MAX:
-            problems[_PROBLEMS_SHOWN_MAX:] = [f"and {len(problems) - _PROBLEMS_SHOWN_MAX} more"]
+        problems = phrases.list_first(problems, _PROBLEMS_SHOWN_MAX)
         frontends = self._loader.layout.frontends if self._loader.layout else ()
         ports = frozenset(frontend.port for frontend in frontends)
         status = DataPlaneStatus(ports, "; ".join(problems))

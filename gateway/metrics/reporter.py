@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any
 
 import grpc.aio
 
+from holdfast.api.client.leader_stream import follow_leader
 from holdfast.api.rpc.v1 import traffic_pb2_grpc
 from holdfast.api.rpc.v1.traffic_pb2 import TrafficMessage, TrafficReport
-from holdfast.gateway.leader import follow_leader
 from holdfast.gateway.metrics.access_log import AccessLog
 from holdfast.gateway.metrics.aggregator import RequestAggregator
 from holdfast.gateway.metrics.reachability import find_reachable

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from holdfast.api import multimaps
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.features.federation.multicluster import DOMAIN, derived_name
@@ -39,9 +40,7 @@ class ClusterSetNames:
         if names:
             self._imports.setdefault(namespace, {})[name] = names
         else:
-            del self._imports[namespace][name]
-            if not self._imports[namespace]:
-                del self._imports[namespace]
+            multimaps.discard(self._imports, namespace, name)
         return True
 
     def owns(self, name: str) -> bool:

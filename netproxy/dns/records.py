@@ -21,6 +21,7 @@ from typing import NamedTuple
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.features.federation import multicluster
+from holdfast.api.ip_families import parse_address
 from holdfast.netproxy.forwarding import HEADLESS, ready, source_cluster
 
 SRV_WEIGHT = 100
@@ -317,9 +318,7 @@ def address_of_label(label: str) -> str:
 @lru_cache(maxsize=4096)
 def routable_address(text: str) -> str:
     """Return an address in canonical form, or "" if it is not a routable unicast address."""
-    try:
-        address = ipaddress.ip_address(text)
-    except ValueError:
+    if (address := parse_address(text)) is None:
         return ""
     is_local = address.is_loopback or address.is_link_local or "%" in text
     return "" if is_local or address.is_multicast or address.is_unspecified else str(address)

@@ -19,6 +19,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
+from holdfast.api import multimaps
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.features.federation import multicluster
@@ -178,9 +179,7 @@ class DnsZone:
             return
         namespace, name = key
         for alias in self._aliases.pop(key, ()):
-            self._by_alias[namespace, alias].remove(name)
-            if not self._by_alias[namespace, alias]:
-                del self._by_alias[namespace, alias]
+            multimaps.discard(self._by_alias, (namespace, alias), name)
         for alias in aliases:
             self._by_alias.setdefault((namespace, alias), set()).add(name)
         if aliases:
@@ -203,9 +202,7 @@ class DnsZone:
         for block in new_blocks - old_blocks:
             self._by_block.setdefault(block, []).append(key)
         for block in old_blocks - new_blocks:
-            self._by_block[block].remove(key)
-            if not self._by_block[block]:
-                del self._by_block[block]
+            multimaps.discard(self._by_block, block, key)
 
 
 def _block(address: str) -> str:

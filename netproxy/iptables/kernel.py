@@ -7,11 +7,10 @@ the same tables.
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import os
 import shutil
 
 from holdfast.api import ip_families
+from holdfast.netproxy import subprocesses
 from holdfast.netproxy.filters import FilterError
 
 LOCK_WAIT_S = 5
@@ -43,40 +42,16 @@ class KernelTool:
         await self._run(command, transaction)
 
     async def _run(self, command: list[str], stdin: str) -> str:
-        # Use a memory file instead of a pipe, because the command may exit before reading
-        # everything.
-        with os.fdopen(os.memfd_create("rules"), "w+b") as rules:
-            rules.write(stdin.encode())
-            rules.seek(0)
-            try:
-                process = await asyncio.create_subprocess_exec(
-                    *command,
-                    stdin=rules,
-                    stdout=asyncio.subprocess.PIPE,
-                    stderr=asyncio.subprocess.PIPE,
-                )
-            except FileNotFoundError:
-                raise FilterError(f"{command[0]} is not installed (package iptables)") from None
-        output, errors = await _wait_for_output(process, command[0])
-        if process.returncode:
-            raise FilterError(f"{command[0]} failed: {_error_with_line(errors.decode(), stdin)}")
-        return output.decode()
-
-
-async def _wait_for_output(
-    process: asyncio.subprocess.Process, command: str
-) -> tuple[bytes, bytes]:
-    """Wait for a process and return its output. It is killed after the timeout."""
-    try:
-        async with asyncio.timeout(RUN_TIMEOUT_S):
-            return await process.communicate()
-    except TimeoutError:
-        raise FilterError(f"{command} gave no answer in {RUN_TIMEOUT_S:.0f} s") from None
-    finally:
-        if process.returncode is None:
-            with contextlib.suppress(ProcessLookupError):
-                process.kill()
-            await process.wait()
+        try:
+            async with asyncio.timeout(RUN_TIMEOUT_S):
+                result = await subprocesses.run(command, stdin)
+        except FileNotFoundError:
+            raise FilterError(f"{command[0]} is not installed (package iptables)") from None
+        except TimeoutError:
+            raise FilterError(f"{command[0]} gave no answer in {RUN_TIMEOUT_S:.0f} s") from None
+        if result.returncode:
+            raise FilterError(f"{command[0]} failed: {_error_with_line(result.stderr, stdin)}")
+        return result.stdout
 
 
 def _error_with_line(errors: str, stdin: str) -> str:

@@ -16,12 +16,12 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-import grpc.aio
 import structlog
 
 from holdfast.api.client import Client
 from holdfast.api.client.backoff import JitteredBackoff
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.client.leader_stream import read_update, try_stream
+from holdfast.api.errors import Reason
 from holdfast.api.rpc.v1 import policies_pb2_grpc
 from holdfast.api.rpc.v1.policies_pb2 import PolicyReport, PolicyUpdate
 from holdfast.api.tls.connection import keep_connected
@@ -203,7 +203,10 @@ class PolicyAgent:
         last_message = ""
         while True:
             self._received_revision = self._applied_revision = 0
-            message = await self._try_stream(client)
+            error = await try_stream(client, self._run_stream)
+            # Redirects and control nodes that are too old for policies are not worth logging.
+            expected = Reason.NOT_LEADER, Reason.METHOD_NOT_ALLOWED
+            message = error.message if error and error.reason not in expected else ""
             if self._received_revision:
                 backoff.reset()
                 last_message = ""
@@ -212,31 +215,12 @@ class PolicyAgent:
                 last_message = message
             await asyncio.sleep(backoff.next_s(random.random()))  # noqa: S311
 
-    async def _try_stream(self, client: Client) -> str:
-        """Run one stream, and return why it ended, or "" if that is not worth logging."""
-        address = client.address
-        try:
-            await client.reach()
-            address = client.address
-            await self._run_stream(client)
-        except ApiError as error:
-            return error.message
-        except grpc.aio.AioRpcError as error:
-            rejection = client.refusal(error, address)  # This follows a redirect to the leader.
-            if error.code() is grpc.StatusCode.UNIMPLEMENTED:
-                # An older control node does not redirect, but the leader may be newer than it.
-                with contextlib.suppress(ApiError):
-                    await client.find_leader()
-            elif rejection.reason is not Reason.NOT_LEADER:
-                return rejection.message
-        return ""
-
     async def _run_stream(self, client: Client) -> None:
         stub: Any = policies_pb2_grpc.PoliciesStub(client.channel)
         address, stream = client.address, stub.Enforce(metadata=client.metadata())
         sender = asyncio.create_task(self._send_reports(stream))
         try:
-            while (update := await _read_update(stream)) is not None:
+            while (update := await read_update(stream, PolicyUpdate, UPDATE_BYTES_MAX)) is not None:
                 client.answered(address)
                 if update.active or self._state.active:
                     self._unsaved.set()
@@ -259,19 +243,6 @@ class PolicyAgent:
             )
             await stream.write(report)
             await self._unreported.wait()
-
-
-async def _read_update(stream: Any) -> PolicyUpdate | None:
-    """Return the next update with all its parts merged, or None at the end of the stream."""
-    update, size_bytes = PolicyUpdate(), 0
-    while (part := await stream.read()) is not grpc.aio.EOF:
-        size_bytes += part.ByteSize()
-        if size_bytes > UPDATE_BYTES_MAX:
-            raise ApiError(Reason.TOO_LARGE, f"a policy update exceeds {UPDATE_BYTES_MAX} bytes")
-        update.MergeFrom(part)
-        if not part.continued:
-            return update
-    return None
 
 
 async def remove_policies(directory: Path) -> None:

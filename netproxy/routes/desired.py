@@ -18,6 +18,7 @@ from typing import NamedTuple
 from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.federation.peer_nodes import TUNNEL_LABEL as TUNNEL_LABEL
+from holdfast.api.ip_families import parse_address
 from holdfast.api.objects import readiness
 from holdfast.netproxy.config import of_family
 from holdfast.netproxy.forwarding import canonical_cidr
@@ -117,9 +118,7 @@ def routed_node(node: core.Node) -> RoutedNode:
 
 
 def _canonical_address(text: str) -> str:
-    try:
-        address = ipaddress.ip_address(text)
-    except ValueError:
+    if (address := parse_address(text)) is None:
         return ""
     return "" if address.is_unspecified or address.is_multicast or "%" in text else str(address)
 

@@ -11,7 +11,6 @@ without them, so a failure is not reported.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import os
 import stat
@@ -20,6 +19,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from holdfast.api import host_ipv6, ip_families
+from holdfast.netproxy import subprocesses
 from holdfast.netproxy.forwarding import IPV4_ONLY
 
 ROOT = Path("/proc/sys")
@@ -191,12 +191,5 @@ def _set(sysctl: Sysctl) -> str:
 
 
 async def _load(module: str) -> None:
-    try:
-        process = await asyncio.create_subprocess_exec(
-            *("modprobe", module),
-            stdout=asyncio.subprocess.DEVNULL,
-            stderr=asyncio.subprocess.DEVNULL,
-        )
-    except OSError:
-        return  # Without modprobe, the missing sysctl is reported later.
-    await process.wait()
+    with contextlib.suppress(OSError):  # Without modprobe, the missing sysctl is reported later.
+        await subprocesses.run(("modprobe", module))

@@ -10,6 +10,8 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+from holdfast.api.backoff import backoff_s
+
 CRASH_FIRST_S = 1.0
 CRASH_MAX_S = 60.0
 JOB_CRASH_FIRST_S = 10.0
@@ -50,7 +52,7 @@ def crash_delay_after(
         return -1.0
     if restarts == 1:
         return 0.0
-    return float(min(first_s * 2 ** min(restarts - 2, 9), max_s))
+    return backoff_s(min(restarts - 2, 9), first_s, max_s)
 
 
 class RetryBackoff:

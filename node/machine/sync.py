@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import math
 
-from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects.storage.claims import is_claim
 from holdfast.node.machine import instructions, pod_resize, restarts, termination
 from holdfast.node.machine.containers import ContainerRecord, ContainerStage
 from holdfast.node.machine.instructions import Instruction
@@ -257,15 +257,10 @@ def _maybe_finish(state: PodState, now: float, out: Out) -> None:
     if state.failure is not None and state.failure.reason == EVICTED:
         state.sandbox_stopped = True
         out.append(instructions.CleanPod())  # The node needs the pod's disk space.
-    elif not state.sandbox_id and any(map(_is_claim, state.pod.spec.volumes)):
+    elif not state.sandbox_id and any(map(is_claim, state.pod.spec.volumes)):
         out.append(instructions.StopSandbox(""))  # There is no sandbox: only release the volumes.
     else:
         _stop_sandbox(state, now, out)
-
-
-def _is_claim(volume: core.Volume) -> bool:
-    source = volume.volumeSource
-    return source.HasField("persistentVolumeClaim") or source.HasField("ephemeral")
 
 
 def _stop_sandbox(state: PodState, now: float, out: Out) -> None:

@@ -50,7 +50,7 @@ async def run_probe(
     except ContainerRuntimeError as error:
         return None, error.message
     if handler.HasField("grpc"):
-        address = _host_port(ip, handler.grpc.port)
+        address = host_port(ip, handler.grpc.port)
         failure = await grpc_health.check(address, handler.grpc.service, timeout_s)
         return not failure, failure
     return None, "this type of probe is not supported"
@@ -85,11 +85,7 @@ def build_url(action: core.HTTPGetAction, container: core.Container, ip: str) ->
     """Return the URL to request, or "" if the container has no port of that name."""
     host, port = action.host or ip, resolve_port(action.port, container)
     scheme = "https" if action.scheme == "HTTPS" else "http"
-    return f"{scheme}://{_host_port(host, port)}/{action.path.removeprefix('/')}" if port else ""
-
-
-def _host_port(host: str, port: int) -> str:
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+    return f"{scheme}://{host_port(host, port)}/{action.path.removeprefix('/')}" if port else ""
 
 
 def _no_port(port_field: object) -> ProbeResult:

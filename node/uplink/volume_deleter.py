@@ -17,7 +17,7 @@ from holdfast.api.client import Client, Event, EventType, Reflector
 from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.objects.storage import claims
 
 CONCURRENCY_MAX = 2
@@ -132,7 +132,7 @@ class LocalVolumeDeleter:
         return bool(current.metadata.uid == uid) and _is_due(current)
 
     async def _remove_finalizer(self, name: str, uid: str) -> None:
-        try:
+        with tolerating(Reason.NOT_FOUND):
             current = await self._client.get(claims.VOLUMES, name)
             if current.metadata.uid == uid:
                 remaining = [
@@ -140,9 +140,6 @@ class LocalVolumeDeleter:
                 ]
                 current.metadata.finalizers[:] = remaining
                 await self._client.update(claims.VOLUMES, current)
-        except ApiError as error:
-            if error.reason is not Reason.NOT_FOUND:
-                raise
 
 
 def _is_due(volume: core.PersistentVolume) -> bool:

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any
 
+from holdfast.api import phrases
 from holdfast.api.identity import Identity
 from holdfast.api.objects import conditions
 
@@ -151,9 +152,8 @@ def direct_access(repository: BackupRepository) -> BackupDirectAccess:
 
 def direct_access_warning(nodes: Sequence[str]) -> str:
     """Return the warning about nodes that get a repository's credentials."""
-    more = f" and {len(nodes) - 3} more" if len(nodes) > 3 else ""
     text = "nodes with an old agent get the credentials of the repository, so upgrade them"
-    return f"{text}: {', '.join(nodes[:3])}{more}"
+    return f"{text}: {phrases.join_first(nodes, 3)}"
 
 
 def cluster_uid(view: Any) -> str:

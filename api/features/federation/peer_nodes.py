@@ -46,9 +46,7 @@ def parse_range(text: str) -> ip_families.IpRange | None:
 
 def parse_address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
     """Return an address that another machine may have, or None."""
-    try:
-        address = ipaddress.ip_address(text)
-    except ValueError:
+    if (address := ip_families.parse_address(text)) is None:
         return None
     is_special = (
         address.is_unspecified

@@ -5,12 +5,10 @@ The module prints nothing, so any client of the API can use it.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterable
-from contextlib import aclosing
 from typing import TYPE_CHECKING
 
-from holdfast.api.client import EventType
+from holdfast.api.bulk.object_watch import follow_created
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.volumes import moves
 from holdfast.api.objects import readiness
@@ -23,7 +21,6 @@ if TYPE_CHECKING:
 
 TTL_S = 3600
 """How long the moves that `start` creates are kept after they have finished."""
-_RECONNECT_S = 0.5
 
 
 async def start(client: Client, namespace: str, spec: VolumeMoveSpec) -> VolumeMove:
@@ -42,27 +39,14 @@ async def follow(
 
     Raises ApiError unless it has succeeded.
     """
-    meta = created.metadata
-    while True:
-        batches = client.watch(moves.RESOURCE, meta.namespace, fields=f"metadata.name={meta.name}")
-        move: VolumeMove | None = None
-        try:
-            async with aclosing(batches):  # type: ignore[type-var]
-                async for batch in batches:
-                    for event in batch:
-                        if event.type is not EventType.BOOKMARK:
-                            is_ours = event.object.metadata.uid == meta.uid
-                            exists = is_ours and event.type is not EventType.DELETED
-                            move = event.object if exists else None
-                        if move is None:
-                            raise ApiError(Reason.NOT_FOUND, f'the move "{meta.name}" was deleted')
-                        on_change(move)
-                        if _has_settled(move):
-                            return _require_success(move)
-        except ApiError as error:
-            if error.reason not in (Reason.UNAVAILABLE, Reason.NOT_LEADER, Reason.EXPIRED):
-                raise
-            await asyncio.sleep(_RECONNECT_S)
+
+    def is_done(move: VolumeMove) -> bool:
+        on_change(move)
+        return _has_settled(move)
+
+    if (move := await follow_created(client, moves.RESOURCE, created, is_done)) is None:
+        raise ApiError(Reason.NOT_FOUND, f'the move "{created.metadata.name}" was deleted')
+    return _require_success(move)
 
 
 def _has_settled(move: VolumeMove) -> bool:

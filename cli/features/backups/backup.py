@@ -19,6 +19,7 @@ import click
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups
+from holdfast.api.phrases import format_count
 from holdfast.cli import completers, programs, session
 from holdfast.cli.features.backups import repositories, specs
 from holdfast.cli.output import printer
@@ -144,7 +145,9 @@ def add_repository(
         await repositories.add(client, name, url, data, read_only=read_only)
         existing = (await client.list(backups.BACKUPS)).objects
         count = sum(backup.spec.repository == name for backup in existing)
-        click.echo(f"backuprepository.holdfast.dev/{name} added, with {_count(count, 'backup')}")
+        click.echo(
+            f"backuprepository.holdfast.dev/{name} added, with {format_count(count, 'backup')}"
+        )
         if nodes := backups.direct_access(await client.get(backups.REPOSITORIES, name)).nodes:
             session.warn(backups.direct_access_warning(nodes))
 
@@ -227,7 +230,8 @@ def _print_result(backup: Backup) -> None:
     status = backup.status
     added = backups.size_text(sum(volume.addedBytes for volume in status.volumes))
     click.echo(
-        f"saved {_count(status.objects, 'object')} and {_count(len(status.volumes), 'claim')} "
+        f"saved {format_count(status.objects, 'object')} "
+        f"and {format_count(len(status.volumes), 'claim')} "
         f"with {backups.size_text(backups.size_bytes(backup))} of files, "
         f"which added {added} to the repository"
     )
@@ -353,10 +357,6 @@ def verify(target: ClusterTarget, name: str) -> None:
         click.echo(f"backup.holdfast.dev/{name} is intact")
 
     session.run(target, work)
-
-
-def _count(count: int, noun: str) -> str:
-    return f"{count} {noun}{'' if count == 1 else 's'}"
 
 
 def _print(resource: str, objects: Sequence[Any], output: OutputFormat) -> None:

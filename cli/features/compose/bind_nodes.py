@@ -11,11 +11,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from holdfast.api import codec
-from holdfast.api.errors import Reason
+from holdfast.api.errors import Reason, tolerating
 from holdfast.cli.features.compose import names, placement, status
 from holdfast.cli.features.compose.context import ComposeConversion, Tree
 from holdfast.cli.features.compose.errors import invalid
-from holdfast.cli.features.compose.lifecycle import POLL_S, ProjectClient, tolerating
+from holdfast.cli.features.compose.lifecycle import POLL_S, ProjectClient
 from holdfast.cli.features.compose.placement import ServiceGroup
 
 SCHEDULING_S_MAX = 60.0

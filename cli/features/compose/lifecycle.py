@@ -7,14 +7,13 @@ the project's namespace, so the role `edit` is enough.
 from __future__ import annotations
 
 import asyncio
-import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import Reason, tolerating
 from holdfast.cli.apply.applyset import ID, ApplySet
 from holdfast.cli.features.compose import inventory, names, status
 from holdfast.cli.features.compose.inventory import RESOURCES, ProjectObject
@@ -26,16 +25,6 @@ if TYPE_CHECKING:
 POLL_S = 0.25
 STOP_MARGIN_S = 60.0
 """How long to wait for pods to stop, in addition to their grace period."""
-
-
-@contextlib.contextmanager
-def tolerating(*reasons: Reason) -> Iterator[None]:
-    """Suppress an ApiError that has one of these reasons."""
-    try:
-        yield
-    except ApiError as error:
-        if error.reason not in reasons:
-            raise
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,7 +16,7 @@ from typing import Any
 
 from holdfast.api import codec
 from holdfast.api.bulk import lookups
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.cli.apply.runner import ApplyOptions, run_apply
 from holdfast.cli.commands import image
 from holdfast.cli.failures import ErrorCollector
@@ -34,7 +34,7 @@ from holdfast.cli.features.compose.context import ComposeConversion, ConvertOpti
 from holdfast.cli.features.compose.errors import invalid
 from holdfast.cli.features.compose.files import LocalFiles
 from holdfast.cli.features.compose.inventory import ProjectObject
-from holdfast.cli.features.compose.lifecycle import POLL_S, ProjectClient, tolerating
+from holdfast.cli.features.compose.lifecycle import POLL_S, ProjectClient
 from holdfast.cli.features.compose.projects import ComposeProject
 from holdfast.cli.input.manifests import ObjectManifest
 from holdfast.cli.progress import StatusLine

@@ -18,7 +18,7 @@ import click
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.describe.table import format_table
-from holdfast.api.errors import ApiError, Reason, not_found
+from holdfast.api.errors import ApiError, Reason, not_found, tolerating
 from holdfast.api.features.federation import federation
 from holdfast.cli.commands import get
 from holdfast.cli.output import printer, sorting
@@ -120,11 +120,8 @@ async def _fetch(client: Client, item: ResourceArgument, get_flags: get.GetFlags
         return (await client.list(resource, namespace, labels=labels, fields=fields)).objects
     messages = []
     for name in item.names:
-        try:
+        with tolerating(Reason.NOT_FOUND):
             messages.append(await client.get(resource, name, namespace))
-        except ApiError as error:
-            if error.reason is not Reason.NOT_FOUND:
-                raise
     return messages
 
 

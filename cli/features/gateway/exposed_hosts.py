@@ -9,7 +9,7 @@ import click
 
 from holdfast.api import codec
 from holdfast.api.client.events import Write, WriteVerb
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES, is_default
 from holdfast.api.objects import load_balancer_pool
@@ -55,12 +55,9 @@ async def expose_host(client: Client, wanted: creation.NewObject, opts: dict[str
 
 
 async def _get_or_none(client: Client, resource: str, name: str, namespace: str) -> Any:
-    try:
+    with tolerating(Reason.NOT_FOUND):
         return await client.get(resource, name, namespace)
-    except ApiError as error:
-        if error.reason is not Reason.NOT_FOUND:
-            raise
-        return None
+    return None
 
 
 def _backend_port(wanted: Any, existing: Any, opts: dict[str, Any]) -> int:

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
-from contextlib import aclosing
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from holdfast.api import selectors
+from holdfast.api.bulk.object_watch import follow_created
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.operations import operations
 from holdfast.api.objects import conditions
@@ -26,7 +25,6 @@ if TYPE_CHECKING:
     from holdfast.cli.session import ClusterTarget
 
 _PODS = "(POD | TYPE/NAME | -l SELECTOR)"
-_RECONNECT_S = 0.5
 
 
 @click.group("operation")
@@ -214,32 +212,8 @@ async def _select_by_name(client: Client, spec: OperationSpec, word: str, namesp
 
 async def _follow(client: Client, created: Operation) -> None:
     """Print each pod's result as it arrives. Raises ApiError unless the Operation succeeds."""
-    from holdfast.api.client import EventType
-
-    meta, printer = created.metadata, _ResultPrinter()
-    while True:
-        batches = client.watch(
-            operations.RESOURCE, meta.namespace, fields=f"metadata.name={meta.name}"
-        )
-        operation = None
-        try:
-            async with aclosing(batches):  # type: ignore[type-var]
-                async for batch in batches:
-                    for event in batch:
-                        if event.type is not EventType.BOOKMARK:
-                            is_ours = event.object.metadata.uid == meta.uid
-                            exists = is_ours and event.type is not EventType.DELETED
-                            operation = event.object if exists else None
-                        elif operation is not None:
-                            continue
-                        if operation is None:
-                            raise ApiError(Reason.NOT_FOUND, f'operation "{meta.name}" was deleted')
-                        if printer.show(operation):
-                            return
-        except ApiError as error:
-            if error.reason not in (Reason.UNAVAILABLE, Reason.NOT_LEADER, Reason.EXPIRED):
-                raise
-            await asyncio.sleep(_RECONNECT_S)
+    if await follow_created(client, operations.RESOURCE, created, _ResultPrinter().show) is None:
+        raise ApiError(Reason.NOT_FOUND, f'operation "{created.metadata.name}" was deleted')
 
 
 class _ResultPrinter:

@@ -13,8 +13,9 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
+from holdfast.api import multimaps
 from holdfast.api.crd.definitions import CLEANUP_FINALIZER, CRD_RESOURCE, ESTABLISHED
 from holdfast.api.kinds import CUSTOM
 from holdfast.api.objects import readiness
@@ -28,6 +29,7 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
+from holdfast.control.controllers.updates import status_writes
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -74,9 +76,7 @@ class CrdController:
             _accepted_names(update.new),
         )
         for freed in before - after:
-            del self._holders[freed][name]
-            if not self._holders[freed]:
-                del self._holders[freed]
+            multimaps.discard(self._holders, freed, name)
         for accepted_name in after:
             self._holders.setdefault(accepted_name, {})[name] = entry.created
         self._pending[name] = None
@@ -99,7 +99,7 @@ class CrdController:
             status = _compute_status(entry, name_owners, now)
             for accepted in _all_names(status.acceptedNames):
                 name_owners.setdefault((group, accepted), name)
-            writes = _update_status(entry, status)
+            writes = status_writes(entry.key.resource, entry.message, status)
             actions += writes
             if writes or not readiness.is_true(status.conditions, ACCEPTED):
                 self._pending[name] = None  # the write may fail, and the name may become free
@@ -130,13 +130,11 @@ def _finalize(view: ClusterView, entry: CacheEntry, now: float) -> Decision:
     """Delete the CRD's custom resources, and remove its finalizer when none are left."""
     remaining = view.list(entry.key.name)
     if not remaining:
-        copy: Any = type(entry.message)()
-        copy.CopyFrom(entry.message)
+        copy = entry.copy_message()
         copy.metadata.finalizers[:] = [
             f for f in copy.metadata.finalizers if f != CLEANUP_FINALIZER
         ]
-        intent = Intent(IntentVerb.UPDATE, *entry.key, copy, expect_revision=entry.revision)
-        return Decision([WriteAction(intent)])
+        return Decision([WriteAction(Intent.update_of(entry, copy))])
     to_delete = [
         instance
         for instance in remaining
@@ -156,7 +154,7 @@ def _finalize(view: ClusterView, entry: CacheEntry, now: float) -> Decision:
     readiness.set_condition(
         status.conditions, TERMINATING, "True", now, "InstanceDeletionInProgress", message
     )
-    actions += _update_status(entry, status)
+    actions += status_writes(entry.key.resource, entry.message, status)
     return Decision(actions, now if len(to_delete) >= WRITES_MAX else None)
 
 
@@ -224,17 +222,6 @@ def _prefixed_names(names: wire.CustomResourceDefinitionNames, field: str) -> li
 def _all_names(names: wire.CustomResourceDefinitionNames) -> list[str]:
     fields = ("plural", "singular", "shortNames", "kind", "listKind")
     return [name for field in fields for name in _prefixed_names(names, field)]
-
-
-def _update_status(
-    entry: CacheEntry, status: wire.CustomResourceDefinitionStatus
-) -> list[WriteAction]:
-    """Return the status write, or nothing if the status is unchanged."""
-    if status == entry.message.status:
-        return []
-    message = type(entry.message)(status=status)
-    uid = entry.message.metadata.uid
-    return [WriteAction(Intent(IntentVerb.UPDATE, *entry.key, message, "status", uid=uid))]
 
 
 REGISTRATION = ControllerRegistration(

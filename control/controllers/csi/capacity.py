@@ -17,6 +17,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from holdfast.api import multimaps
 from holdfast.api.csi.v1 import csi_pb2 as wire
 from holdfast.api.objects.storage import claims, csi, csi_migration
 from holdfast.api.objects.storage.sidecars import Sidecar
@@ -104,9 +105,7 @@ class CsiCapacityController:
         before, after = _topologies(update.old), _topologies(update.new)
         for driver, segments, node in before:
             topologies = self._nodes[driver]
-            del topologies[segments][node]
-            if not topologies[segments]:
-                del topologies[segments]
+            multimaps.discard(topologies, segments, node)
         for driver, segments, node in after:
             self._nodes.setdefault(driver, {}).setdefault(segments, {})[node] = None
         return [
@@ -123,10 +122,9 @@ class CsiCapacityController:
             yield from self._keys_of_class(view, entry.key.name)
 
     def _volume_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-        entry = update.new or update.old
-        if entry is None or (update.old and update.new):
+        if update.old and update.new:
             return ()
-        return self._keys_of_class(view, entry.message.spec.storageClassName)
+        return self._keys_of_class(view, update.entry.message.spec.storageClassName)
 
     def _keys_of_class(self, view: ClusterView, name: str) -> list[ReconcileKey]:
         driver = _driver(view, view.get(claims.CLASSES, "", name))
@@ -175,8 +173,7 @@ def _added_or_deleted(_view: ClusterView, update: CacheUpdate) -> Iterable[Recon
 
     Modifications are ignored, or a driver whose capacity keeps changing would be called endlessly.
     """
-    entry = update.new or update.old
-    return () if entry is None or (update.old and update.new) else (_key_of(entry),)
+    return () if (update.old and update.new) else (_key_of(update.entry),)
 
 
 def _on_capacity(

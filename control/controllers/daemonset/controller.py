@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import kinds, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
+from holdfast.api.backoff import backoff_s
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import dependencies, events, last_good, readiness
 from holdfast.control.controllers import history
@@ -39,7 +40,7 @@ from holdfast.control.controllers.supervision import (
     effective_workload,
     set_rollout_condition,
 )
-from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.controllers.updates import status_writes
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate
@@ -114,7 +115,7 @@ class DaemonSetController:
             status = apps.DaemonSetStatus()
             status.CopyFrom(daemon_set.status)
             status.collisionCount += 1
-            return Decision(_update_status(daemon_set, status))
+            return Decision(status_writes(RESOURCE, daemon_set, status))
         if actions := history.sync_current(owner, revisions, template, collisions):
             return Decision(actions)
         selector = selectors.from_message(daemon_set.spec.selector)
@@ -172,7 +173,7 @@ class DaemonSetController:
         set_rollout_condition(status, supervision.condition, now)
         due = [deadline for deadline in (requeue_at, available_at) if deadline is not None]
         return Decision(
-            [*actions[: WRITES_MAX - 1], *_update_status(daemon_set, status)],
+            [*actions[: WRITES_MAX - 1], *status_writes(RESOURCE, daemon_set, status)],
             now if has_more else supervision.earliest(min(due, default=None)),
         )
 
@@ -232,7 +233,7 @@ class DaemonSetController:
         actions = [owner.delete_pod(view, pod.metadata.name) for pod in steps.delete]
         for pod in steps.ended:
             backoff_key = (uid, nodes.target_node(pod))
-            wait_s = min(RETRY_MAX_S, 2.0 ** self._failures.get(backoff_key, 0))
+            wait_s = backoff_s(self._failures.get(backoff_key, 0), 1.0, RETRY_MAX_S)
             due = pod.metadata.creationTimestamp.seconds + wait_s
             if due > snapshot.now:
                 requeue_at = min(due, requeue_at or due)
@@ -330,16 +331,6 @@ def _node_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileK
 
 def _scheduling_inputs(node: core.Node) -> tuple[dict[str, str], list[core.Taint]]:
     return dict(node.metadata.labels), list(node.spec.taints)
-
-
-def _update_status(daemon_set: apps.DaemonSet, status: apps.DaemonSetStatus) -> list[WriteAction]:
-    """Return the status write, or nothing if the status is unchanged."""
-    if daemon_set.HasField("status") and status == daemon_set.status:
-        return []
-    meta = daemon_set.metadata
-    object_key = (RESOURCE, meta.namespace, meta.name)
-    message = apps.DaemonSet(status=status)
-    return [WriteAction(Intent(IntentVerb.UPDATE, *object_key, message, "status", uid=meta.uid))]
 
 
 REGISTRATION = ControllerRegistration(

@@ -266,8 +266,7 @@ def _apply_sizes(rollout: DeploymentRollout, new_sizes: sizes.Sizes) -> list[Wri
     for entry in rollout.all_sets:
         before = entry.message.spec.replicas
         after = new_sizes.get(entry.key.name, before)
-        changed = apps.ReplicaSet()
-        changed.CopyFrom(entry.message)
+        changed: apps.ReplicaSet = entry.copy_message()
         if entry is new:
             revisions.annotate(changed, deployment, desired, revision_number)
             set_count(changed.spec, "minReadySeconds", deployment.spec.minReadySeconds)
@@ -281,9 +280,7 @@ def _apply_sizes(rollout: DeploymentRollout, new_sizes: sizes.Sizes) -> list[Wri
             direction = "up" if after > before else "down"
             text = f"Scaled {direction} replica set {entry.key.name} from {before} to {after}"
             event = _event(deployment, "ScalingReplicaSet", text)
-        intent = Intent(
-            IntentVerb.UPDATE, *entry.key, message=changed, expect_revision=entry.revision
-        )
+        intent = Intent.update_of(entry, changed)
         actions.append(WriteAction(intent, event))
     return actions
 
@@ -307,10 +304,9 @@ def _sync_revision(entry: CacheEntry, rollout: DeploymentRollout) -> Intent | No
     )
     if revisions.revision_of(rollout.deployment) == revision_number:
         return None
-    changed = apps.Deployment()
-    changed.CopyFrom(entry.message)
+    changed: apps.Deployment = entry.copy_message()
     changed.metadata.annotations[revisions.REVISION] = str(revision_number)
-    return Intent(IntentVerb.UPDATE, *entry.key, message=changed, expect_revision=entry.revision)
+    return Intent.update_of(entry, changed)
 
 
 def _status(
@@ -330,24 +326,14 @@ def _status(
             return [], computed
     if computed.status == deployment.status:
         return [], computed
-    meta = deployment.metadata
-    message = apps.Deployment(status=computed.status)
-    intent = Intent(
-        IntentVerb.UPDATE, RESOURCE, meta.namespace, meta.name, message, "status", uid=meta.uid
-    )
-    return [WriteAction(intent)], computed
+    return [WriteAction(Intent.status_of(RESOURCE, deployment, computed.status))], computed
 
 
 def _count_collision(deployment: apps.Deployment) -> WriteAction:
     """Increment `collisionCount` because the name is taken, so that the next hash differs."""
-    message = apps.Deployment(status=deployment.status)
-    message.status.collisionCount = deployment.status.collisionCount + 1
-    meta = deployment.metadata
-    return WriteAction(
-        Intent(
-            IntentVerb.UPDATE, RESOURCE, meta.namespace, meta.name, message, "status", uid=meta.uid
-        )
-    )
+    intent = Intent.status_of(RESOURCE, deployment, deployment.status)
+    intent.message.status.collisionCount += 1
+    return WriteAction(intent)
 
 
 def _claim_replica_sets(
@@ -369,12 +355,9 @@ def _claim_replica_sets(
 
 
 def _update_owners(entry: CacheEntry, change: Callable[[Any], None]) -> WriteAction:
-    copy = apps.ReplicaSet()
-    copy.CopyFrom(entry.message)
+    copy: apps.ReplicaSet = entry.copy_message()
     change(copy.metadata.ownerReferences)
-    return WriteAction(
-        Intent(IntentVerb.UPDATE, *entry.key, message=copy, expect_revision=entry.revision)
-    )
+    return WriteAction(Intent.update_of(entry, copy))
 
 
 def _owner_remover(uid: str) -> Callable[[Any], None]:

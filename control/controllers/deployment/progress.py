@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.objects import readiness, rollouts
+from holdfast.api.objects.conditions import remove_conditions
 from holdfast.control.controllers.reconcile import set_count
 from holdfast.control.controllers.supervision import (
     CANARY_STARTING,
@@ -97,7 +98,9 @@ def compute_status(
         readiness.set_condition(status.conditions, PROGRESSING, held.status, now, *held[1:])
         return DeploymentProgress(status, None, complete)
     if rollouts.true_condition(deployment, rollouts.ROLLED_BACK):
-        _remove_condition(status, PROGRESSING)  # it reports the rollback, which is over
+        remove_conditions(
+            status.conditions, [PROGRESSING]
+        )  # it reports the rollback, which is over
     requeue_at = _update_progressing(deployment, status, new, complete, now, rejection)
     return DeploymentProgress(status, requeue_at, complete)
 
@@ -157,7 +160,7 @@ def _update_progressing(
     existing = readiness.condition(status.conditions, PROGRESSING)
     reason = existing.reason if existing is not None else ""
     if not spec.HasField("progressDeadlineSeconds") or spec.progressDeadlineSeconds >= NO_DEADLINE:
-        _remove_condition(status, PROGRESSING)
+        remove_conditions(status.conditions, [PROGRESSING])
     elif rejection and new is None:
         if reason != CREATE_FAILED:  # the message may differ on every attempt
             _set_progressing(status, now, ProgressingCondition("False", CREATE_FAILED, rejection))
@@ -263,13 +266,7 @@ def _copy_failure_condition(
                 status.conditions, FAILURE, existing.status, now, existing.reason, existing.message
             )
             return
-    _remove_condition(status, FAILURE)
-
-
-def _remove_condition(status: apps.DeploymentStatus, condition: str) -> None:
-    remaining = [existing for existing in status.conditions if existing.type != condition]
-    del status.conditions[:]
-    status.conditions.extend(remaining)
+    remove_conditions(status.conditions, [FAILURE])
 
 
 def _has_progressed(before: apps.DeploymentStatus, after: apps.DeploymentStatus) -> bool:

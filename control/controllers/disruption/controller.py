@@ -124,8 +124,7 @@ class DisruptionController:
 
     def _pod_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         old_slot, new_slot = self._tally.count(update)
-        pod = update.new or update.old
-        budgets = view.list(eviction.RESOURCE, pod.key.namespace) if pod else ()
+        budgets = view.list(eviction.RESOURCE, update.entry.key.namespace)
         if not budgets:
             return ()
         orphan = (

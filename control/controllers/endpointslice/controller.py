@@ -335,15 +335,12 @@ def _update(
     service: core.Service, entry: CacheEntry, rows: Iterable[slices.SliceEndpoint] | None
 ) -> WriteAction:
     """Replace a slice's endpoints, unless `rows` is None, and update its labels."""
-    changed = discovery.EndpointSlice()
-    changed.CopyFrom(entry.message)
+    changed: discovery.EndpointSlice = entry.copy_message()
     changed.metadata.labels.clear()
     changed.metadata.labels.update(_labels(service))
     if rows is not None:
         _write(changed, rows)
-    return WriteAction(
-        Intent(IntentVerb.UPDATE, *entry.key, message=changed, expect_revision=entry.revision)
-    )
+    return WriteAction(Intent.update_of(entry, changed))
 
 
 def _labels(service: core.Service) -> dict[str, str]:

@@ -92,10 +92,7 @@ class EndpointsController:
         for name, text in old.metadata.annotations.items():
             if name != OVER_CAPACITY:
                 wanted.metadata.annotations[name] = text
-        action = Intent(
-            IntentVerb.UPDATE, *existing.key, message=wanted, expect_revision=existing.revision
-        )
-        return Decision([WriteAction(action)])
+        return Decision([WriteAction(Intent.update_of(existing, wanted))])
 
 
 def build_endpoints(

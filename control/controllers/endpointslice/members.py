@@ -12,8 +12,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import ip_families
+from holdfast.api import ip_families, multimaps
 from holdfast.api.objects import readiness, unreachable
+from holdfast.api.objects.references import selects
 from holdfast.api.objects.requests import is_sidecar
 from holdfast.api.objects.rules.endpoints import endpoint_ip
 
@@ -72,7 +73,7 @@ class ServiceMembers:
         label_index.setdefault(min(selector.items()), {})[service] = None
         members = self._members.setdefault(service, {})
         for pod in view.list("pods", service[0]):
-            if _selects(selector, pod.labels):
+            if selects(selector, pod.labels):
                 _put(members, pod.key.name, from_pod(pod.message))
 
     def pod_changed(self, update: CacheUpdate) -> list[ServiceKey]:
@@ -105,7 +106,7 @@ class ServiceMembers:
         labels = entry.labels
         for pair in labels.items():
             for service in label_index.get(pair, ()):
-                if _selects(self._selectors[service], labels):
+                if selects(self._selectors[service], labels):
                     yield service
 
     def _remove_service(self, service: ServiceKey) -> None:
@@ -114,9 +115,7 @@ class ServiceMembers:
         if selector:
             label_index = self._by_label[service[0]]
             pair = min(selector.items())
-            del label_index[pair][service]
-            if not label_index[pair]:
-                del label_index[pair]
+            multimaps.discard(label_index, pair, service)
             if not label_index:
                 del self._by_label[service[0]]
 
@@ -158,10 +157,6 @@ def _addresses(pod: core.Pod) -> dict[str, str]:
         if family not in by_family and not endpoint_ip(address):
             by_family[family] = ip_families.canonical(address)
     return by_family
-
-
-def _selects(selector: Mapping[str, str], labels: Mapping[str, str]) -> bool:
-    return all(labels.get(key) == value for key, value in selector.items())
 
 
 def _put(members: dict[str, ServiceMember], name: str, fresh: ServiceMember | None) -> bool:

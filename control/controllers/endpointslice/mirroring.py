@@ -36,6 +36,7 @@ from holdfast.control.controllers.reconcile import (
     ReconcileKey,
     WriteAction,
     accepts_new_objects,
+    own_key,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.registry.intents import Intent, IntentVerb
@@ -60,8 +61,8 @@ class EndpointSliceMirroringController:
 
     def __init__(self) -> None:
         self.event_handlers: Mapping[str, EventHandler] = {
-            SERVICES: _own_name,
-            RESOURCE: _own_name,
+            SERVICES: own_key,
+            RESOURCE: own_key,
             SLICES: _on_slice_change,
         }
 
@@ -168,22 +169,12 @@ def _update_actions(entry: CacheEntry, desired: discovery.EndpointSlice) -> Iter
         and dict(metadata.annotations) == dict(desired.metadata.annotations)
     ):
         return ()
-    revision = entry.revision
-    return (
-        WriteAction(
-            Intent(IntentVerb.UPDATE, *entry.key, message=desired, expect_revision=revision)
-        ),
-    )
-
-
-def _own_name(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    entry = update.new or update.old
-    return (ReconcileKey(entry.key.namespace, entry.key.name),) if entry else ()
+    return (WriteAction(Intent.update_of(entry, desired)),)
 
 
 def _on_slice_change(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    entry = update.new or update.old
-    if entry is None or entry.message.metadata.labels.get(MANAGED_BY) != MANAGER:
+    entry = update.entry
+    if entry.message.metadata.labels.get(MANAGED_BY) != MANAGER:
         return ()
     return (ReconcileKey(entry.key.namespace, entry.message.metadata.labels.get(SERVICE_NAME, "")),)
 

@@ -16,12 +16,10 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from holdfast.api import kinds
 from holdfast.api.autoscaling.v1 import autoscaling_pb2 as scales
 from holdfast.api.autoscaling.v2 import autoscaling_pb2 as autoscaling
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.objects import events, readiness, scrape_annotations
-from holdfast.api.objects.events import EventSeverity
 from holdfast.control.controllers.hpa import (
     metrics,
     normalization,
@@ -42,6 +40,7 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
+from holdfast.control.controllers.updates import event_about
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.sessions.metric_subscriptions import MetricSubscription
 from holdfast.control.sessions.pod_metrics import PodMetricsLookup, no_metrics
@@ -238,9 +237,13 @@ class HpaController:
             Intent(
                 IntentVerb.UPDATE, *target_entry.key, scale, "scale", target_entry.revision, uid
             ),
-            self._event(entry, EventSeverity.NORMAL, "SuccessfulRescale", description),
-            self._event(
-                entry, EventSeverity.WARNING, "FailedRescale", f"{description}; error: {{error}}"
+            event_about(self._source, entry, "SuccessfulRescale", description),
+            event_about(
+                self._source,
+                entry,
+                "FailedRescale",
+                f"{description}; error: {{error}}",
+                warning=True,
             ),
             state.record_rejection,
         )
@@ -264,32 +267,25 @@ class HpaController:
 
     def _failure_events(self, entry: CacheEntry, evaluation: HpaEvaluation) -> list[RecordedEvent]:
         return [
-            self._event(entry, EventSeverity.WARNING, reason, message)
+            event_about(self._source, entry, reason, message, warning=True)
             for reason, message in evaluation.failures
         ]
-
-    def _event(
-        self, entry: CacheEntry, severity: EventSeverity, reason: str, message: str
-    ) -> RecordedEvent:
-        reference = events.object_reference(kinds.by_resource(RESOURCE), entry.message)
-        return RecordedEvent(reference, events.EventInfo(severity, reason, message), self._source)
 
     def _pod_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         """Update the pod counts. Pod changes queue no keys, because HPAs run on a timer."""
         self._tally.count(update)
-        entry = update.new or update.old
-        if entry is not None:
-            exposing = self._exposing.get(entry.key.namespace, {})
-            if (
-                update.new
-                and scrape_annotations.is_scrape_enabled(entry.message)
-                and readiness.pod_active(entry.message)
-            ):
-                self._exposing.setdefault(entry.key.namespace, exposing)[entry.key.name] = None
-            elif entry.key.name in exposing:
-                del exposing[entry.key.name]
-                if not exposing:
-                    del self._exposing[entry.key.namespace]
+        entry = update.entry
+        exposing = self._exposing.get(entry.key.namespace, {})
+        if (
+            update.new
+            and scrape_annotations.is_scrape_enabled(entry.message)
+            and readiness.pod_active(entry.message)
+        ):
+            self._exposing.setdefault(entry.key.namespace, exposing)[entry.key.name] = None
+        elif entry.key.name in exposing:
+            del exposing[entry.key.name]
+            if not exposing:
+                del self._exposing[entry.key.namespace]
         return ()
 
 
@@ -356,9 +352,7 @@ def _scale_failed(
 
 
 def _status_update(entry: CacheEntry, evaluation: HpaEvaluation) -> WriteAction:
-    message = type(entry.message)(status=evaluation.status)
-    uid = entry.message.metadata.uid
-    return WriteAction(Intent(IntentVerb.UPDATE, *entry.key, message, "status", uid=uid))
+    return WriteAction(Intent.status_of(RESOURCE, entry.message, evaluation.status))
 
 
 def _without_metrics(status: Status) -> Status:

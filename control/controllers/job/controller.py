@@ -360,8 +360,7 @@ def _apply_ttl(
 
 def _remove_tracking_finalizer(entry: CacheEntry) -> Intent:
     """Return the update that removes the tracking finalizer from a pod."""
-    pod = type(entry.message)()
-    pod.CopyFrom(entry.message)
+    pod = entry.copy_message()
     pod.metadata.finalizers.remove(pods.TRACKED)
     return Intent(
         IntentVerb.UPDATE, *entry.key, pod, expect_revision=entry.revision, owns_message=True
@@ -377,10 +376,7 @@ def _write_status(
     job: batch.Job, status: batch.JobStatus, event: RecordedEvent | None = None
 ) -> WriteAction:
     """Return the write that sets the Job's status. `event` is recorded if it succeeds."""
-    meta = job.metadata
-    message = batch.Job(status=status)
-    key = (RESOURCE, meta.namespace, meta.name)
-    return WriteAction(Intent(IntentVerb.UPDATE, *key, message, "status", uid=meta.uid), event)
+    return WriteAction(Intent.status_of(RESOURCE, job, status), event)
 
 
 def is_awaited(view: ClusterView, job: batch.Job) -> bool:

@@ -12,6 +12,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from holdfast.api.backoff import backoff_s
 from holdfast.control.controllers.job import indexes, pods
 from holdfast.control.controllers.job.tracking import JobSnapshot
 
@@ -37,7 +38,7 @@ class JobSteps:
 
 def delay_s(failures: int) -> float:
     """Return the backoff before a replacement pod, after this many failures."""
-    return min(BACKOFF_MAX_S, BACKOFF_S * 2.0 ** min(failures - 1, 20)) if failures else 0.0
+    return backoff_s(failures - 1, BACKOFF_S, BACKOFF_MAX_S) if failures else 0.0
 
 
 def next_steps(snapshot: JobSnapshot, not_before: float, max_creates: int) -> JobSteps:

@@ -41,6 +41,7 @@ from holdfast.control.controllers.supervision import (
     effective_workload,
     set_rollout_condition,
 )
+from holdfast.control.controllers.updates import status_writes
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -104,7 +105,7 @@ class StatefulSetController:
             status = apps.StatefulSetStatus()
             status.CopyFrom(stateful_set.status)
             status.collisionCount += 1
-            return Decision(_update_status(stateful_set, status))
+            return Decision(status_writes(RESOURCE, stateful_set, status))
         if actions := history.sync_current(owner, revisions, template, collisions):
             return Decision(actions)
         selector = selectors.from_message(stateful_set.spec.selector)
@@ -151,7 +152,7 @@ def _sync_members(
     history_limit = stateful_set.spec.revisionHistoryLimit
     actions += history.prune(revisions._replace(olds=unused), (), history_limit)
     return Decision(
-        [*actions[: WRITES_MAX - 1], *_update_status(stateful_set, status)],
+        [*actions[: WRITES_MAX - 1], *status_writes(RESOURCE, stateful_set, status)],
         supervision.earliest(_next_available_at(snapshot)),
     )
 
@@ -274,8 +275,7 @@ def _update_claim_owners(view: ClusterView, snapshot: StatefulSetSnapshot) -> li
             entry = view.get(CLAIMS, stateful_set.metadata.namespace, name)
             if entry is None or _owners_are_settled(entry, desired_owners, stateful_set, pod):
                 continue
-            copy = core.PersistentVolumeClaim()
-            copy.CopyFrom(entry.message)
+            copy: core.PersistentVolumeClaim = entry.copy_message()
             other_owners = [
                 reference
                 for reference in copy.metadata.ownerReferences
@@ -283,10 +283,7 @@ def _update_claim_owners(view: ClusterView, snapshot: StatefulSetSnapshot) -> li
             ]
             del copy.metadata.ownerReferences[:]
             copy.metadata.ownerReferences.extend([*other_owners, *desired_owners])
-            revision = entry.revision
-            actions.append(
-                WriteAction(Intent(IntentVerb.UPDATE, *entry.key, copy, expect_revision=revision))
-            )
+            actions.append(WriteAction(Intent.update_of(entry, copy)))
     return actions
 
 
@@ -336,18 +333,6 @@ def _claim_gone(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKe
     return [
         ReconcileKey(update.old.key.namespace, "-".join(parts[n:])) for n in range(1, len(parts))
     ]
-
-
-def _update_status(
-    stateful_set: apps.StatefulSet, status: apps.StatefulSetStatus
-) -> list[WriteAction]:
-    """Return the status write, or nothing if the status is unchanged."""
-    if stateful_set.HasField("status") and status == stateful_set.status:
-        return []
-    meta = stateful_set.metadata
-    key = (RESOURCE, meta.namespace, meta.name)
-    message = apps.StatefulSet(status=status)
-    return [WriteAction(Intent(IntentVerb.UPDATE, *key, message, "status", uid=meta.uid))]
 
 
 REGISTRATION = ControllerRegistration(

@@ -11,6 +11,7 @@ import itertools
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from holdfast.api.backoff import backoff_s
 from holdfast.api.errors import Reason
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.backups import BackupHookState
@@ -107,7 +108,7 @@ class BackupHookRunner:
             if is_last:
                 break
             pods = retried
-            await asyncio.sleep(min(2**attempt, RETRY_S_MAX))
+            await asyncio.sleep(backoff_s(attempt, 1.0, RETRY_S_MAX))
         return failure
 
     async def _operate(

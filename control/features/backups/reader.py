@@ -25,7 +25,7 @@ from holdfast.control.audit import recording
 from holdfast.control.features.backups import access, verification, visibility
 from holdfast.control.features.backups.archive import ArchivedObject, ArchiveSelection
 from holdfast.control.features.backups.repository import OpenedRepository
-from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.registry.intents import Intent
 from holdfast.control.timeslice import Slices
 
 if TYPE_CHECKING:
@@ -180,9 +180,7 @@ class RepositoryReader:
                 return
             new = Backup(metadata=entry.message.metadata, status=entry.message.status)
             message = verification.record(new.status, damage, self._clock())
-            intent = Intent(
-                IntentVerb.UPDATE, *entry.key, new, "status", expect_revision=entry.revision
-            )
+            intent = Intent.update_of(entry, new, "status")
             (result,) = await self._registry.commit([intent], identity.for_controller("backup"))
             if not isinstance(result, ApiError):
                 return

@@ -17,8 +17,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import identity, kinds
-from holdfast.api.event_correlator import RecordedEvent
+from holdfast.api import identity, kinds, multimaps
 from holdfast.api.objects import configuration, events, last_good, rollouts
 from holdfast.api.objects.configuration import (
     RECORD,
@@ -38,6 +37,7 @@ from holdfast.control.controllers.reconcile import (
     accepts_new_objects,
 )
 from holdfast.control.controllers.registration import ControllerRegistration, ControllerRegistry
+from holdfast.control.controllers.updates import event_about
 from holdfast.control.features.configuration import bindings, pins
 from holdfast.control.features.configuration.bindings import REPLICA_SETS
 from holdfast.control.features.configuration.copies import CopySet, origin_of
@@ -146,7 +146,7 @@ class ConfigurationController:
         if update.old and update.new and _only_status_differs(update.old.message, workload):
             return ()
         for source in self._reads.pop(key, ()):
-            _discard(self._readers, (key.namespace, source), key)
+            multimaps.discard(self._readers, (key.namespace, source), key)
         if is_involved:
             record = configuration.record_of(workload)
             self._reads[key] = {(binding.resource, binding.source) for binding in record.bindings}
@@ -164,7 +164,7 @@ class ConfigurationController:
         resource, namespace, name = update.entry.key
         keys = sorted(self._readers.get((namespace, (resource, name)), ()))
         if update.old is not None and (owner := _workload_of_copy(update.old)):
-            _discard(self._copies, owner, (resource, name))
+            multimaps.discard(self._copies, owner, (resource, name))
             keys.append(owner)
         if update.new is not None and (owner := _workload_of_copy(update.new)):
             self._copies.setdefault(owner, set()).add((resource, name))
@@ -240,7 +240,9 @@ def _creations(
         key = resource, entry.key.namespace, copy.metadata.name
         return WriteAction(
             Intent(IntentVerb.CREATE, *key, copy, caller=IDENTITY),
-            failure_event=_event(entry, "ConfigurationCopyFailed", prefix + "{error}", True),
+            failure_event=event_about(
+                SOURCE, entry, "ConfigurationCopyFailed", prefix + "{error}", warning=True
+            ),
             on_failure=lambda message: on_rejected(prefix + message),
         )
 
@@ -255,7 +257,7 @@ def _sync_pins(
     actions = []
     for revision, record in review.records():
         if record != last_good.record_of(revision.message):
-            changed = _clone(revision)
+            changed = revision.copy_message()
             changed.metadata.annotations[last_good.RECORD] = record.encode()
             if record == last_good.LastGoodRecord():
                 del changed.metadata.annotations[last_good.RECORD]
@@ -279,7 +281,9 @@ def _write_record(
     action = _record_action(entry, desired)
     if desired.changed and desired.renames != recorded.renames:
         text = f"Rolling out a new revision because {desired.cause}"
-        action = replace(action, success_event=_event(entry, "ConfigurationChanged", text))
+        action = replace(
+            action, success_event=event_about(SOURCE, entry, "ConfigurationChanged", text)
+        )
     repoints = _repoint_replica_sets(view, entry, desired) if timers.may_repoint else []
     if not repoints:
         return Decision([action])
@@ -310,7 +314,7 @@ def _repoint_replica_sets(
     for owned in view.by_index(REPLICA_SETS, "owner", entry.message.metadata.uid):
         template = configuration.renamed(owned.message.spec.template, renames)
         if owned.message.spec.replicas and template != owned.message.spec.template:
-            changed = _clone(owned)
+            changed = owned.copy_message()
             changed.spec.template.CopyFrom(template)
             actions.append(WriteAction(_update(owned, changed)))
     return actions[:REPOINTED_MAX]
@@ -324,7 +328,7 @@ def _maintain_copies(
     actions = []
     for copy in copies.existing.values():
         if copy.owner != uid:
-            adopted = _clone(copy)
+            adopted = copy.copy_message()
             adopted.metadata.ClearField("ownerReferences")
             adopted.metadata.ownerReferences.append(copies.owner)
             actions.append(WriteAction(_update(copy, adopted)))
@@ -355,30 +359,18 @@ def _mention(entries: Iterable[CacheEntry], key: SourceKey) -> bool:
 
 
 def _record_action(entry: CacheEntry, record: ConfigurationRecord) -> WriteAction:
-    workload = _clone(entry)
+    workload = entry.copy_message()
     workload.metadata.annotations[RECORD] = record.encode()
     if record == ConfigurationRecord():
         del workload.metadata.annotations[RECORD]
     text = "The workload's configuration cannot be recorded: {error}"
-    failure = _event(entry, "ConfigurationRecordFailed", text, True)
+    failure = event_about(SOURCE, entry, "ConfigurationRecordFailed", text, warning=True)
     return WriteAction(_update(entry, workload), failure_event=failure)
-
-
-def _clone(entry: CacheEntry) -> Any:
-    message = type(entry.message)()
-    message.CopyFrom(entry.message)
-    return message
 
 
 def _update(entry: CacheEntry, message: Any) -> Intent:
     revision = entry.revision
     return Intent(IntentVerb.UPDATE, *entry.key, message, expect_revision=revision, caller=IDENTITY)
-
-
-def _event(entry: CacheEntry, reason: str, text: str, is_warning: bool = False) -> RecordedEvent:
-    severity = events.EventSeverity.WARNING if is_warning else events.EventSeverity.NORMAL
-    involved = events.object_reference(kinds.by_resource(entry.key.resource), entry.message)
-    return RecordedEvent(involved, events.EventInfo(severity, reason, text), SOURCE)
 
 
 def _only_status_differs(old: Any, new: Any) -> bool:
@@ -398,13 +390,6 @@ def _workload_of_copy(entry: CacheEntry) -> ReconcileKey | None:
     kind, _, name = origin_of(entry)[1].partition("/")
     resource = _RESOURCES.get(kind)
     return ReconcileKey(entry.key.namespace, name, resource=resource) if resource else None
-
-
-def _discard(index: dict[Any, set[Any]], key: object, member: object) -> None:
-    members = index.get(key, set())
-    members.discard(member)
-    if not members:
-        index.pop(key, None)
 
 
 REGISTRATION = ControllerRegistration(

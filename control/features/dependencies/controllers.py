@@ -15,7 +15,7 @@ from dataclasses import replace
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import identity, kinds
+from holdfast.api import identity, kinds, multimaps
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.kinds.indexes import SERVICE_LABEL
 from holdfast.api.objects import dependencies, dependency_states, events
@@ -41,7 +41,7 @@ from holdfast.control.controllers.reconcile import (
 from holdfast.control.controllers.registration import ControllerRegistration, ControllerRegistry
 from holdfast.control.controllers.updates import update_object
 from holdfast.control.features.dependencies.lookup import CachedNamespace
-from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.registry.intents import Intent
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate
@@ -107,9 +107,7 @@ class DependencyController:
     def _follow(self, key: ReconcileKey, items: Iterable[Dependency]) -> None:
         """Replace the objects whose changes cause a reconcile of `key`."""
         for target in self._followed.pop(key, ()):
-            del self._dependants[target][key]
-            if not self._dependants[target]:
-                del self._dependants[target]
+            multimaps.discard(self._dependants, target, key)
         self._needs_pods.discard(key)
         for item in items:
             target = ReconcileKey(key.namespace, item.name, resource=item.resource)
@@ -225,8 +223,7 @@ def _ungate(view: ClusterView, pods: Iterable[Any]) -> Decision:
         copy.spec.schedulingGates.extend(
             gate for gate in pod.spec.schedulingGates if gate.name != dependencies.GATE
         )
-        intent = Intent(IntentVerb.UPDATE, *entry.key, copy, expect_revision=entry.revision)
-        actions.append(WriteAction(intent))
+        actions.append(WriteAction(Intent.update_of(entry, copy)))
     # The pods' updates do not requeue the workload, so it is reconciled again until none is left.
     return Decision(actions, requeue_at=0.0) if actions else NOTHING
 

@@ -40,7 +40,7 @@ def update(entry: CacheEntry, member: FederationMember) -> Intent:
     new.spec.CopyFrom(member.spec)
     new.metadata.labels.clear()
     new.metadata.labels.update(member.metadata.labels)
-    return Intent(IntentVerb.UPDATE, *entry.key, new, expect_revision=entry.revision)
+    return Intent.update_of(entry, new)
 
 
 def delete(entry: CacheEntry, drop_finalizer: str = "") -> Intent:

@@ -11,7 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.api import kinds
+from holdfast.api import kinds, multimaps
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.routing.keys import backend_key
@@ -112,9 +112,7 @@ class _TrackedNamespace:
         """Undo `remember_slice`, if it was called."""
         decoded = self.services[service].decoded.pop(name, None)
         for pod in decoded.pods if decoded else ():
-            self.slices_by_pod[pod].remove((service, name))
-            if not self.slices_by_pod[pod]:
-                del self.slices_by_pod[pod]
+            multimaps.discard(self.slices_by_pod, pod, (service, name))
 
     def services_of(self, controller: str) -> list[str]:
         """Return the names of the Services that have endpoints of a controller's pods."""
@@ -125,9 +123,7 @@ class _TrackedNamespace:
         if self.pods_by_address is None:
             return
         for address in old - new:
-            self.pods_by_address.get(address, set()).discard(name)
-            if not self.pods_by_address.get(address):
-                self.pods_by_address.pop(address, None)
+            multimaps.discard(self.pods_by_address, address, name)
         for address in new:
             self.pods_by_address.setdefault(address, set()).add(name)
 

@@ -37,8 +37,8 @@ class _PodRevision(NamedTuple):
 
 def changed_controller(update: CacheUpdate) -> str:
     """Return the pods' controller if an update changes the share of a canary, or else ""."""
-    entry = update.new or update.old
-    if entry is None or entry.key.resource not in (_REPLICA_SETS, history.RESOURCE):
+    entry = update.entry
+    if entry.key.resource not in (_REPLICA_SETS, history.RESOURCE):
         return ""
     if _weight(update.old) == _weight(update.new):
         return ""

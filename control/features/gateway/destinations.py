@@ -10,9 +10,10 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import contextlib
-from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_network
 from typing import TYPE_CHECKING
 
+from holdfast.api.ip_families import parse_address
 from holdfast.api.objects import load_balancer_pool, readiness
 
 if TYPE_CHECKING:
@@ -30,9 +31,7 @@ _METADATA_SERVERS = frozenset(
 
 def routable_address(text: str) -> IPv4Address | IPv6Address | None:
     """Return the parsed address, or None if it is invalid or has a special meaning on a node."""
-    try:
-        address = ip_address(text)
-    except ValueError:
+    if (address := parse_address(text)) is None:
         return None
     is_special = (
         address.is_loopback

@@ -28,7 +28,7 @@ from holdfast.control.features.gateway.controllers.endpoints import (
 from holdfast.control.features.gateway.controllers.inventory import is_gateway_node
 from holdfast.control.features.gateway.feed import RoutingFeed, TablePosition
 from holdfast.control.features.gateway.table import RoutingTable
-from holdfast.control.sessions.session import HELLO_TIMEOUT_S
+from holdfast.control.sessions.session import HELLO_TIMEOUT_S, read_first
 from holdfast.control.sessions.sessions import BEGIN_S, SLICES
 from holdfast.control.taskgroup import run_together
 from holdfast.control.timeslice import Slices
@@ -239,8 +239,7 @@ class RoutingTerm:
         if self._resolver.has_stale or (resource == SLICES and self._streams):
             self._needs_refresh.set()
         for update in updates if resource == "services" else ():
-            if entry := update.new or update.old:
-                self._track_service(entry.key, update.new)
+            self._track_service(update.entry.key, update.new)
         for update in updates if resource == "nodes" and self._states else ():
             if update.old is not None and not is_gateway_node(update.new):
                 node = update.old.key.name
@@ -324,11 +323,7 @@ class RoutingDistributor:
         if not identity.gateway:
             message = f'"{identity.name}" cannot receive the routing table: only gateways can'
             raise ApiError(Reason.FORBIDDEN, message)
-        try:
-            async with asyncio.timeout(HELLO_TIMEOUT_S):
-                report = await call.read()
-        except TimeoutError:
-            raise ApiError(Reason.TIMEOUT, f"no report within {HELLO_TIMEOUT_S:g} s") from None
+        report = await read_first(call, f"no report within {HELLO_TIMEOUT_S:g} s")
         if not isinstance(report, GatewayReport):
             return
         await wait_for_event(self._term_started, BEGIN_S)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api import kinds
+from holdfast.api import kinds, multimaps
 from holdfast.control.controllers.hpa import request_rate, targets
 
 if TYPE_CHECKING:
@@ -50,9 +50,7 @@ class ZeroScaledWorkloads:
     def reload(self, autoscaler: str) -> list[dict[str, str]]:
         """Read an autoscaler and its target. If their labels changed, return the old and new."""
         if target_name := self._target_names.pop(autoscaler, ""):
-            self._autoscalers_by_target[target_name].discard(autoscaler)
-            if not self._autoscalers_by_target[target_name]:
-                del self._autoscalers_by_target[target_name]
+            multimaps.discard(self._autoscalers_by_target, target_name, autoscaler)
         old, new = self._labels.pop(autoscaler, {}), self._read_labels(autoscaler)
         if new:
             self._labels[autoscaler] = new

@@ -14,6 +14,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
+from holdfast.api import phrases
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.objects import events, fault_events
@@ -74,9 +75,7 @@ def denial_event(
         peer = _describe(peers[0].pod)
     ends = f"{_describe(pod)} to {peer}" if denied.egress else f"{peer} to {_describe(pod)}"
     port = f"{denied.protocol} port {denied.port}" if denied.port else f"protocol {denied.protocol}"
-    shown = ", ".join(policies[:POLICIES_SHOWN_MAX])
-    if len(policies) > POLICIES_SHOWN_MAX:
-        shown += f" and {len(policies) - POLICIES_SHOWN_MAX} more"
+    shown = phrases.join_first(policies, POLICIES_SHOWN_MAX)
     message = (
         f"Denied a connection from {ends} on {port}: "
         f"no {'egress' if denied.egress else 'ingress'} rule of NetworkPolicy {shown} allows it"

@@ -21,9 +21,9 @@ from holdfast.api.rpc.v1 import policies_pb2 as wire
 from holdfast.control.features.networkpolicy import denials, readiness
 from holdfast.control.features.networkpolicy.proxies import ProxyStream
 from holdfast.control.features.networkpolicy.sync import PolicySync
-from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.registry.intents import Intent
 from holdfast.control.sessions.node_writer import WRITE_NODES_MAX
-from holdfast.control.sessions.session import HELLO_TIMEOUT_S
+from holdfast.control.sessions.session import HELLO_TIMEOUT_S, read_first
 from holdfast.control.sessions.sessions import BEGIN_S
 from holdfast.control.store.engine import StoreError
 from holdfast.control.taskgroup import run_together
@@ -101,11 +101,7 @@ class PolicyDistributor:
         if not node:
             message = f'"{identity.name}" cannot receive NetworkPolicy rules: only nodes can'
             raise ApiError(Reason.FORBIDDEN, message)
-        try:
-            async with asyncio.timeout(HELLO_TIMEOUT_S):
-                report = await call.read()
-        except TimeoutError:
-            raise ApiError(Reason.TIMEOUT, f"no report within {HELLO_TIMEOUT_S:g} s") from None
+        report = await read_first(call, f"no report within {HELLO_TIMEOUT_S:g} s")
         if not isinstance(report, wire.PolicyReport):
             return
         term = await self._current_term()
@@ -224,6 +220,4 @@ class PolicyDistributor:
         desired = readiness.desired_status(entry.message, problem, self._clock())
         if desired is None:
             return None
-        return Intent(
-            IntentVerb.UPDATE, "nodes", "", node, desired, "status", expect_revision=entry.revision
-        )
+        return Intent.update_of(entry, desired, "status")

@@ -17,6 +17,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 
+from holdfast.api import multimaps
 from holdfast.api.rpc.v1 import policies_pb2 as wire
 from holdfast.control.features.networkpolicy.index import (
     MemberChanges,
@@ -107,9 +108,9 @@ class PolicyFeeds:
         feed = self._feeds.pop(node, None)
         if feed is not None:
             for name in feed.policies:
-                _unsubscribe(self._policy_nodes, name, node)
+                multimaps.discard(self._policy_nodes, name, node)
             for group_id in feed.groups:
-                _unsubscribe(self._group_nodes, group_id, node)
+                multimaps.discard(self._group_nodes, group_id, node)
 
     def distribute(self, affected: set[str]) -> Iterator[None]:
         """Move the index's changes to the feeds, and add the nodes they concern to `affected`."""
@@ -181,7 +182,7 @@ class PolicyFeeds:
                 if new != old:
                     builder.reserve(new.message.ByteSize()).policies.append(new.message)
             elif old is not None:
-                _unsubscribe(self._policy_nodes, name, node)
+                multimaps.discard(self._policy_nodes, name, node)
                 builder.reserve().removed_policies.append(name)
             before, after = old.groups if old else (), new.groups if new else ()
             for group_id in _move_references(feed.group_references, before, after):
@@ -194,7 +195,7 @@ class PolicyFeeds:
             if group_id not in feed.group_references:
                 if group_id in feed.groups:
                     feed.groups.remove(group_id)
-                    _unsubscribe(self._group_nodes, group_id, node)
+                    multimaps.discard(self._group_nodes, group_id, node)
                     builder.reserve().removed_groups.append(group_id)
             elif group_id not in feed.groups:
                 feed.groups.add(group_id)
@@ -223,9 +224,3 @@ def _move_references(
             del references[name]
             changed.append(name)
     return changed
-
-
-def _unsubscribe(subscribers: dict[str, set[str]], name: str, node: str) -> None:
-    subscribers[name].remove(node)
-    if not subscribers[name]:
-        del subscribers[name]

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from holdfast.api import multimaps
 from holdfast.api.selectors.labels import LabelSelector, Operator
 
 _Label = tuple[str, str]
@@ -41,9 +42,7 @@ class SelectorIndex:
         """Remove a selector that is in the index."""
         del self.selectors[name]
         for label in self._filed_under.pop(name):
-            self._by_label[label].remove(name)
-            if not self._by_label[label]:
-                del self._by_label[label]
+            multimaps.discard(self._by_label, label, name)
 
     def matching(self, labels: Mapping[str, str]) -> set[str]:
         """Return the names of the selectors that match the labels."""

@@ -165,10 +165,7 @@ class ObjectiveController:
         _add_history(new, state, now)
         if new != old:
             state.written_at = now
-            message, uid = ServiceLevelObjective(status=new), objective.metadata.uid
-            actions.append(
-                WriteAction(Intent(IntentVerb.UPDATE, *entry.key, message, "status", uid=uid))
-            )
+            actions.append(WriteAction(Intent.status_of(slo.RESOURCE, objective, new)))
         warnings = [self._event(entry, info) for info in status.warnings(old, new)]
         newest = now if hanging else state.ledger.newest()
         if newest is None or not (counts.total or new.burnRates):

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
+from holdfast.api import multimaps
 from holdfast.api.features.objectives import slo
 from holdfast.api.objects import dependencies, rollouts
 from holdfast.control.controllers.deployment.revisions import REVISION
@@ -45,7 +46,9 @@ class WorkloadInventory:
                 return
         if update.old is not None:
             for label in pod_labels(update.old).items():
-                _discard(self._by_label, (update.old.key.namespace, *label), update.old.key)
+                multimaps.discard(
+                    self._by_label, (update.old.key.namespace, *label), update.old.key
+                )
         if update.new is not None:
             key = update.new.key
             for label in pod_labels(update.new).items():
@@ -57,7 +60,7 @@ class WorkloadInventory:
         if old == new:
             return []
         if old is not None and update.old is not None:
-            _discard(self._autoscalers, old, update.old.key.name)
+            multimaps.discard(self._autoscalers, old, update.old.key.name)
         if new is not None and update.new is not None:
             self._autoscalers.setdefault(new, set()).add(update.new.key.name)
         return [key for key in (old, new) if key is not None]
@@ -146,10 +149,3 @@ def _target_of(autoscaler: CacheEntry | None) -> Key | None:
     if resource not in slo.SCALABLE or not reference.apiVersion.startswith("apps/"):
         return None
     return Key(resource, autoscaler.key.namespace, reference.name)
-
-
-def _discard(index: dict[Any, set[Any]], key: object, member: object) -> None:
-    members = index.get(key, set())
-    members.discard(member)
-    if not members:
-        index.pop(key, None)

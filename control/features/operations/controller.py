@@ -33,7 +33,8 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
     own_key,
 )
-from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.controllers.updates import delete_after_ttl
+from holdfast.control.registry.intents import Intent
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -94,8 +95,7 @@ class OperationController:
         entry = view.get(operations.RESOURCE, key.namespace, key.name)
         if entry is None:
             return NOTHING
-        operation = Operation()
-        operation.CopyFrom(entry.message)
+        operation: Operation = entry.copy_message()
         operation.status.observedGeneration = operation.metadata.generation
         budgets, requeue_at = _BudgetCharges(view, key.namespace, now), None
         if not operations.is_finished(operation):
@@ -104,9 +104,9 @@ class OperationController:
         codec.normalize(operation.status)
         if operation.status == entry.message.status:
             is_finished = operations.is_finished(operation)
-            return _expire(entry, now) if is_finished else Decision(requeue_at=requeue_at)
+            return delete_after_ttl(entry, now) if is_finished else Decision(requeue_at=requeue_at)
         message = Operation(status=operation.status)
-        write = Intent(IntentVerb.UPDATE, *entry.key, message, "status", entry.revision)
+        write = Intent.update_of(entry, message, "status")
         actions = [WriteAction(intent) for intent in (write, *budgets.intents())]
         return Decision(actions, requeue_at, atomic=len(actions) > 1)
 
@@ -115,19 +115,6 @@ def _disrupting_operations(view: ClusterView, update: CacheUpdate) -> Iterable[R
     """Return the Operations that may be waiting for a pod or a budget in this namespace."""
     waiting = view.by_index(operations.RESOURCE, operations.DISRUPTING, update.entry.key.namespace)
     return [ReconcileKey(operation.key.namespace, operation.key.name) for operation in waiting]
-
-
-def _expire(entry: CacheEntry, now: float) -> Decision:
-    """Delete a finished Operation once its TTL has passed."""
-    operation = entry.message
-    has_ttl = operation.spec.HasField("ttlSecondsAfterFinished")
-    if not has_ttl or operation.metadata.HasField("deletionTimestamp"):
-        return NOTHING
-    expires_at = operation.status.completionTime.seconds + operation.spec.ttlSecondsAfterFinished
-    if now < expires_at:
-        return Decision(requeue_at=expires_at)
-    delete = Intent(IntentVerb.DELETE, *entry.key, uid=operation.metadata.uid)
-    return Decision([WriteAction(delete)])
 
 
 class _BudgetCharges:
@@ -158,8 +145,7 @@ class _BudgetCharges:
     def intents(self) -> list[Intent]:
         """Return the writes of the charged budgets."""
         return [
-            Intent(IntentVerb.UPDATE, *entry.key, budget, "status", entry.revision)
-            for entry, budget in self._charged.items()
+            Intent.update_of(entry, budget, "status") for entry, budget in self._charged.items()
         ]
 
 

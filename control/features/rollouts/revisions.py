@@ -5,13 +5,13 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api.objects import rollouts
 from holdfast.api.rollout import status
 from holdfast.control.controllers import history
 from holdfast.control.controllers.reconcile import WriteAction
-from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.registry.intents import Intent
 
 if TYPE_CHECKING:
     from holdfast.api.objects.rollouts import RevisionRecord
@@ -39,7 +39,7 @@ def annotate(
     annotations = revision.message.metadata.annotations
     if not number and all(annotations.get(key) == value for key, value in values.items()):
         return []
-    changed = _copy(revision)
+    changed = revision.copy_message()
     for key, value in values.items():
         if value is None:
             changed.metadata.annotations.pop(key, None)
@@ -49,23 +49,11 @@ def annotate(
         changed.revision = number
     elif number:
         changed.metadata.annotations[status.REVISION] = str(number)
-    return [_update(revision, changed)]
+    return [WriteAction(Intent.update_of(revision, changed))]
 
 
 def remove_action(workload: CacheEntry) -> WriteAction:
     """Return the write that removes a workload's action annotation."""
-    changed = _copy(workload)
+    changed = workload.copy_message()
     changed.metadata.annotations.pop(rollouts.ACTION, None)
-    return _update(workload, changed)
-
-
-def _copy(entry: CacheEntry) -> Any:
-    message = type(entry.message)()
-    message.CopyFrom(entry.message)
-    return message
-
-
-def _update(entry: CacheEntry, message: Any) -> WriteAction:
-    return WriteAction(
-        Intent(IntentVerb.UPDATE, *entry.key, message, expect_revision=entry.revision)
-    )
+    return WriteAction(Intent.update_of(workload, changed))

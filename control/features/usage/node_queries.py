@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping
 
 from google.protobuf.message import DecodeError
 
+from holdfast.api import phrases
 from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1.sessions_pb2 import Ticket
@@ -93,8 +94,6 @@ def _warnings(problems: Mapping[str, str]) -> list[str]:
         nodes_by_problem.setdefault(problem, []).append(node)
     warnings = []
     for problem, nodes in nodes_by_problem.items():
-        names = ", ".join(f'"{node}"' for node in nodes[:NAMED_NODES_MAX])
-        if len(nodes) > NAMED_NODES_MAX:
-            names += f" and {len(nodes) - NAMED_NODES_MAX} more"
+        names = phrases.join_first([f'"{node}"' for node in nodes], NAMED_NODES_MAX)
         warnings.append(f"no data from node{'s' if len(nodes) > 1 else ''} {names}: {problem}")
     return warnings

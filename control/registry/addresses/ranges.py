@@ -6,10 +6,10 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from ipaddress import IPv4Network, ip_address
+from ipaddress import IPv4Network
 
 from holdfast.api import ip_families
-from holdfast.api.ip_families import IpRange
+from holdfast.api.ip_families import IpRange, parse_address
 from holdfast.api.network_defaults import CLUSTER_DNS_IP, POD_CIDR, SERVICE_CIDR
 
 PREFIX_MAX = 28
@@ -32,9 +32,7 @@ def host_count(network: IpRange) -> int:
 
 def is_host_address(network: IpRange, text: str) -> bool:
     """Return whether `text` is one of the addresses that `host_count` counts."""
-    try:
-        address = ip_address(text)
-    except ValueError:
+    if (address := parse_address(text)) is None:
         return False
     offset = int(address) - int(network.network_address)
     return address.version == network.version and 0 < offset <= host_count(network)
@@ -126,9 +124,7 @@ class AddressRanges:
 
     def block_of(self, text: str) -> str:
         """Return the pod CIDR that contains an address, or "" if it is outside the pod ranges."""
-        try:
-            address = ip_address(text)
-        except ValueError:
+        if (address := parse_address(text)) is None:
             return ""
         for pods in self.pod_ranges:
             if address in pods:

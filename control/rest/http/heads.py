@@ -6,10 +6,11 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from functools import lru_cache
 from http import HTTPStatus
 
+from holdfast.api import phrases
 from holdfast.control.rest.messages import RestResponse
 
 CHUNKED = b"Transfer-Encoding: chunked\r\n"
@@ -34,7 +35,7 @@ def serialize_head(response: RestResponse, framing: bytes, date: str) -> bytes:
         lines = [_line(*header) for header in response.headers.items()]
         lines += [
             _line("Warning", f'299 - "{_escape_warning(text)}"')
-            for text in _cap_warnings(response.warnings)
+            for text in phrases.list_first(response.warnings, WARNINGS_MAX)
         ]
         framing += b"".join(lines)
     return b"%s%s\r\n" % (_start(response.status, response.content_type, date), framing)
@@ -51,11 +52,6 @@ def _start(status: int, content_type: str, date: str) -> bytes:
     """Return the status line with the Content-Type and Date headers."""
     first = f"HTTP/1.1 {status} {_PHRASES.get(status, '')}\r\n".encode()
     return first + _line("Content-Type", content_type) + (_line("Date", date) if date else b"")
-
-
-def _cap_warnings(warnings: Sequence[str]) -> Sequence[str]:
-    omitted = len(warnings) - WARNINGS_MAX
-    return (*warnings[:WARNINGS_MAX], f"and {omitted} more") if omitted > 0 else warnings
 
 
 def _line(name: str, value: str) -> bytes:

@@ -9,7 +9,7 @@ import grpc
 
 from holdfast.api import grpc_status as errors
 from holdfast.api.client import Client
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1 import sessions_pb2_grpc
@@ -55,11 +55,8 @@ class PodStreamDialer:
         self, request: PodStreamRequest, identity: Identity, credentials: RequestCredentials
     ) -> FrameStream:
         """Open a stream. A follower forwards the caller's `credentials`. Raises ApiError."""
-        try:
+        with tolerating(Reason.NOT_LEADER):
             return await self._pods.open(request, identity)
-        except ApiError as error:
-            if error.reason is not Reason.NOT_LEADER:
-                raise
         return await _open_through_leader(self._leader.as_caller(credentials), request)
 
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import orjson
 
-from holdfast.api.errors import ApiError, Reason, not_found
+from holdfast.api.errors import ApiError, Reason, not_found, tolerating
 from holdfast.api.rpc.v1 import usage_pb2 as wire
 from holdfast.control.rest import negotiation
 from holdfast.control.rest.documents import reencode
@@ -106,11 +106,8 @@ class MetricsApiHandler:
     async def _list_usage(
         self, resource_request: ResourceRequest, message: wire.UsageRequest
     ) -> wire.UsageReply:
-        try:
+        with tolerating(Reason.NOT_LEADER):
             return await self._usage.list(message, resource_request.identity)
-        except ApiError as error:
-            if error.reason is not Reason.NOT_LEADER:
-                raise
         credentials = resource_request.request.credentials
         reply: wire.UsageReply = await self._leader.call(
             _LIST, message, wire.UsageReply, credentials

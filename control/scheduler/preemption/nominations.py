@@ -11,6 +11,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
+from holdfast.api import multimaps
+
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 
@@ -79,9 +81,9 @@ class Nominations:
         if nomination is None:
             return None
         for victim in self._victims_by_pod.pop(pod):
-            _drop(self._pods_by_victim, victim, pod)
-        _drop(self._by_node, nomination.node, pod)
-        _drop(self._by_shape, nomination.pod.shape, pod)
+            multimaps.discard(self._pods_by_victim, victim, pod)
+        multimaps.discard(self._by_node, nomination.node, pod)
+        multimaps.discard(self._by_shape, nomination.pod.shape, pod)
         return nomination
 
     def waiting_for(self, pod: PodKey) -> list[Nomination]:
@@ -97,16 +99,9 @@ class Nominations:
         for waiting in [*self._pods_by_victim.get(pod, ())]:
             awaited = self._victims_by_pod[waiting]
             del awaited[pod]
-            _drop(self._pods_by_victim, pod, waiting)
+            multimaps.discard(self._pods_by_victim, pod, waiting)
             if not awaited:
                 nomination = self.remove(waiting)
                 assert nomination is not None
                 ready.append(nomination)
         return ready
-
-
-def _drop(index: dict[Key, dict[PodKey, None]], key: Key, pod: PodKey) -> None:
-    pods = index[key]
-    del pods[pod]
-    if not pods:
-        del index[key]

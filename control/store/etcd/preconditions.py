@@ -13,19 +13,16 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from holdfast.control.store.commands import (
-    ABSENT,
     ANY,
     Commit,
     CommitResult,
     Key,
-    StoreRow,
-    StoreWrite,
     StoreWriteOutcome,
     WriteRejection,
 )
 from holdfast.control.store.etcd.replica_state import EtcdReplicaState
 from holdfast.control.store.etcd.values import placeholder_revision
-from holdfast.control.store.state import reject_all
+from holdfast.control.store.state import check_precondition, reject_all
 
 
 class PlannedChange(NamedTuple):
@@ -75,14 +72,3 @@ def _evaluate(
         else:
             outcomes.append(rejection)
     return outcomes, changes
-
-
-def check_precondition(write: StoreWrite, row: StoreRow | None) -> StoreWriteOutcome | None:
-    """Return the rejection of a write given the current `row`, or None if it can be applied."""
-    if row is None:
-        missing = write.value is None or write.expect > 0
-        return StoreWriteOutcome(0, WriteRejection.MISSING) if missing else None
-    if write.expect in (ANY, row.revision):
-        return None
-    rejection = WriteRejection.EXISTS if write.expect == ABSENT else WriteRejection.STALE
-    return StoreWriteOutcome(0, rejection, row.revision)

@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from holdfast.api import phrases
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups, restores
@@ -289,5 +290,4 @@ def claim_text(key: BulkKey) -> str:
 
 def limited(warnings: Sequence[str]) -> list[str]:
     """Return as many warnings as a status holds, and the number of the others."""
-    surplus = len(warnings) - WARNINGS_MAX
-    return [*warnings[:WARNINGS_MAX], *([f"and {surplus} more"] if surplus > 0 else [])]
+    return phrases.list_first(warnings, WARNINGS_MAX)

@@ -251,8 +251,8 @@ def _exported_service_changed(_view: ClusterView, update: CacheUpdate) -> Iterab
 
 
 def _custom_object_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    entry = update.new or update.old
-    if entry is None or entry.key.resource not in (EXPORTS, IMPORTS):
+    entry = update.entry
+    if entry.key.resource not in (EXPORTS, IMPORTS):
         return ()
     return (ReconcileKey(entry.key.namespace, entry.key.name),)
 

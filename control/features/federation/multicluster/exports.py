@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
-from ipaddress import ip_address, ip_network
+from ipaddress import ip_network
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
@@ -18,6 +18,7 @@ from holdfast.api.crd.objects import content_of
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.features.federation import multicluster
 from holdfast.api.features.federation.rules import validate_export_metadata
+from holdfast.api.ip_families import parse_address
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 from holdfast.api.multicluster.v1.multicluster_pb2 import ExportedService
 from holdfast.api.objects import intorstring
@@ -181,8 +182,6 @@ def _count(slices: Iterable[discovery.EndpointSlice]) -> int:
 
 @lru_cache(maxsize=16384)
 def _is_within(address: str, ranges: tuple[str, ...]) -> bool:
-    try:
-        parsed = ip_address(address)
-    except ValueError:
+    if (parsed := parse_address(address)) is None:
         return False
     return any(parsed in ip_network(cidr) for cidr in ranges)

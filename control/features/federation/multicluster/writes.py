@@ -38,8 +38,7 @@ def put(view: ClusterView, resource: str, desired: Any) -> list[WriteAction]:
     wanted.CopyFrom(metadata)
     if desired == entry.message:
         return []
-    update = Intent(IntentVerb.UPDATE, *entry.key, desired, expect_revision=entry.revision)
-    return [WriteAction(update)]
+    return [WriteAction(Intent.update_of(entry, desired))]
 
 
 def delete(*entries: CacheEntry | None) -> list[WriteAction]:

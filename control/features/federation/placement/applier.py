@@ -360,8 +360,7 @@ def _report_write(name: str, stored: CacheEntry | None, report: PlacedState) -> 
         return [WriteAction(Intent(IntentVerb.CREATE, placements.REPORTS, "", name, message))]
     if stored.message.report == message.report:
         return []
-    update = Intent(IntentVerb.UPDATE, *stored.key, message, expect_revision=stored.revision)
-    return [WriteAction(update)]
+    return [WriteAction(Intent.update_of(stored, message))]
 
 
 def _namespace_creation(spec: PlacedObjectSpec) -> Intent:
@@ -399,7 +398,7 @@ def _job_update(existing: CacheEntry, wanted: Any) -> Intent:
         job.spec.ClearField(field)
         if wanted.spec.HasField(field):
             setattr(job.spec, field, getattr(wanted.spec, field))
-    return Intent(IntentVerb.UPDATE, *existing.key, job, expect_revision=existing.revision)
+    return Intent.update_of(existing, job)
 
 
 def _is_autoscaled(view: ClusterView, workload: Any) -> bool:

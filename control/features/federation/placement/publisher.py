@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
 import holdfast.control.cache.served_kinds as served_kinds
-from holdfast.api import codec, kinds
+from holdfast.api import codec
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.api.event_correlator import RecordedEvent
@@ -27,6 +27,7 @@ from holdfast.control.controllers.reconcile import (
     ReconcileKey,
     WriteAction,
 )
+from holdfast.control.controllers.updates import event_about
 from holdfast.control.features.federation.placement import manifests, records, state
 from holdfast.control.features.federation.placement.records import PublishContext
 from holdfast.control.features.federation.placement.state import PeerKnowledge
@@ -192,9 +193,7 @@ class PlacementPublisher:
         if record is None:
             intent = Intent(IntentVerb.CREATE, placements.PLACED, "", state.name_of(spec), message)
         elif (record.message.spec, dict(record.message.metadata.labels)) != (message.spec, labels):
-            intent = Intent(
-                IntentVerb.UPDATE, *record.key, message, expect_revision=record.revision
-            )
+            intent = Intent.update_of(record, message)
         else:
             return []
         return [WriteAction(intent, failure_event=failure)]
@@ -253,9 +252,7 @@ def _deletion(record: CacheEntry) -> Decision:
 
 def _not_restored(record: CacheEntry, cause: str) -> RecordedEvent:
     message = f"The template cannot be restored after the takeover: {cause}"
-    info = events.EventInfo(events.EventSeverity.WARNING, "FailedRestore", message)
-    reference = events.object_reference(kinds.by_resource(placements.PLACED), record.message)
-    return RecordedEvent(reference, info, SOURCE)
+    return event_about(SOURCE, record, "FailedRestore", message, warning=True)
 
 
 def _postponed(record: CacheEntry, cause: str, now: float) -> Decision:

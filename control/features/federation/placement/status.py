@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import codec, kinds
+from holdfast.api import codec
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.federation import placements
 from holdfast.api.objects import conditions, events, template_namespaces
@@ -27,6 +27,7 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
     own_key,
 )
+from holdfast.control.controllers.updates import event_about
 from holdfast.control.features.federation.placement import state, summaries
 from holdfast.control.registry.intents import Intent, IntentVerb
 
@@ -270,13 +271,7 @@ def _placement_write(entry: CacheEntry, status: PlacementStatus) -> list[WriteAc
     for condition in status.conditions:
         is_new = not conditions.is_true(entry.message.status.conditions, condition.type)
         if is_new and condition.status == "True" and condition.type != placements.READY:
-            reference = events.object_reference(
-                kinds.by_resource(placements.RESOURCE), entry.message
-            )
-            info = events.EventInfo(
-                events.EventSeverity.WARNING, condition.reason, condition.message
-            )
-            event = RecordedEvent(reference, info, SOURCE)
+            event = event_about(SOURCE, entry, condition.reason, condition.message, warning=True)
     return _status_write(entry, Placement(status=status), event)
 
 
@@ -286,7 +281,5 @@ def _status_write(
     codec.normalize(message.status)
     if message.status == entry.message.status:
         return []
-    intent = Intent(
-        IntentVerb.UPDATE, *entry.key, message, "status", uid=entry.message.metadata.uid
-    )
-    return [WriteAction(intent, event)]
+    uid = entry.message.metadata.uid
+    return [WriteAction(Intent(IntentVerb.UPDATE, *entry.key, message, "status", uid=uid), event)]

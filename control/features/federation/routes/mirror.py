@@ -115,8 +115,7 @@ class PeerNodeMirror:
 
     def _on_updates(self, updates: Sequence[CacheUpdate]) -> None:
         for update in updates:
-            if entry := update.new or update.old:
-                self._mark(entry.key.name)
+            self._mark(update.entry.key.name)
 
     def _on_view(self, view: FederationView) -> None:
         if (routings := desired.member_routings(view)) != self._routings:
@@ -164,7 +163,7 @@ class PeerNodeMirror:
         if entry.message.spec == wanted.spec:
             return None
         wanted.metadata.CopyFrom(entry.message.metadata)
-        return Intent(IntentVerb.UPDATE, RESOURCE, "", name, wanted, expect_revision=entry.revision)
+        return Intent.update_of(entry, wanted)
 
     async def _commit(self, intents: list[Intent]) -> list[str]:
         """Write the intents, and return the names of those that failed."""

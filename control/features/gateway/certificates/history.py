@@ -17,6 +17,7 @@ from dataclasses import dataclass, field, replace
 from email.utils import parsedate_to_datetime
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
+from holdfast.api import backoff
 from holdfast.api.features.gateway.gateway import SETTINGS_NAMESPACE
 from holdfast.control.features.gateway.certificates.orders import (
     CertificateOrder,
@@ -124,7 +125,7 @@ class OrderHistory:
         for host in [host for host in order.hosts if host in error.hosts] or order.hosts:
             key = _host_key(order, host)
             times = failures.pop(key, HostFailures(0, 0)).times
-            backoff_s = min(BACKOFF_MAX_S, BACKOFF_BASE_S * 2 ** min(times, 20))
+            backoff_s = backoff.backoff_s(times, BACKOFF_BASE_S, BACKOFF_MAX_S)
             retry_at = max(now + backoff_s, min(error.retry_at, now + WEEK_S))
             failures[key] = HostFailures(times + 1, int(retry_at) + 1)
         errors = _without(self.errors, {order.identity}) | {order.identity: str(error)}

@@ -16,8 +16,9 @@ from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
 from holdfast.api.objects import template_namespaces
-from holdfast.api.objects.events import EventInfo, EventSeverity, EventSource, object_reference
+from holdfast.api.objects.events import EventInfo, EventSeverity, EventSource
 from holdfast.control.controllers.reconcile import ReconcileKey
+from holdfast.control.controllers.updates import event_about
 from holdfast.control.controllers.workqueue import ReconcileResult, WorkQueue
 from holdfast.control.features.gateway.certificates import history, issuers, requesters
 from holdfast.control.features.gateway.certificates.fulfillment import CONTROLLER, OrderFulfiller
@@ -124,10 +125,8 @@ class CertificateLoop:
             return [key]
         if (resource, namespace) == ("configmaps", gateway.SETTINGS_NAMESPACE):
             if name == issuers.SETTINGS_NAME:
-                about = object_reference(kinds.by_resource(resource), entry.message)
                 for error in issuers.settings_errors(self._cache)[:EVENTS_MAX]:
-                    info = EventInfo(EventSeverity.WARNING, "InvalidIssuer", error)
-                    self._record(RecordedEvent(about, info, SOURCE))
+                    self._record(event_about(SOURCE, entry, "InvalidIssuer", error, warning=True))
                 return self._index.secrets()
             if name.startswith(history.NAME_PREFIX) and update.new is None:
                 return self._index.secrets(name.removeprefix(history.NAME_PREFIX))

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import names
+from holdfast.api import multimaps, names
 from holdfast.api.core.v1.core_pb2 import ObjectReference
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress import claims
@@ -92,9 +92,7 @@ class RequesterIndex:
         affected = []
         if old := self._by_object.pop(key, None):
             for secret in (affected := old.secret_keys):
-                del self._by_secret[secret][key]
-                if not self._by_secret[secret]:
-                    del self._by_secret[secret]
+                multimaps.discard(self._by_secret, secret, key)
         if update.new and (new := parse_requester(update.new)):
             self._by_object[key] = new
             for secret in new.secret_keys:

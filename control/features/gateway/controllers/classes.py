@@ -72,8 +72,8 @@ class BuiltInClassesController:
 
 
 def _affected_keys(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    entry = update.new or update.old
-    return _KEYS_BY_OBJECT.get((entry.key.resource, entry.key.name), ()) if entry else ()
+    entry = update.entry
+    return _KEYS_BY_OBJECT.get((entry.key.resource, entry.key.name), ())
 
 
 def _ingress_class(view: ClusterView) -> networking.IngressClass:

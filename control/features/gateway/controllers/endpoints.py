@@ -18,10 +18,9 @@ from typing import TYPE_CHECKING
 from holdfast.api import ip_families, kinds
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.gateway import gateway
 from holdfast.api.kinds.indexes import SERVICE
-from holdfast.api.objects import events, owners
+from holdfast.api.objects import owners
 from holdfast.api.objects.conditions import set_condition
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.objects.rules.endpoints import ENDPOINTS_MAX
@@ -41,7 +40,11 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
     accepts_new_objects,
 )
-from holdfast.control.controllers.updates import remove_conditions, update_object
+from holdfast.control.controllers.updates import (
+    event_about,
+    remove_conditions,
+    update_object,
+)
 from holdfast.control.features.gateway.controllers.inventory import (
     NO_GATEWAY_NODES,
     SOURCE,
@@ -225,9 +228,8 @@ class GatewayEndpointsController:
             self._next_event_at.pop(node, None)
             return NOTHING
         next_at = self._next_event_at[node] = now + EVENT_INTERVAL_S
-        reference = events.object_reference(kinds.by_resource("nodes"), entry.message)
-        info = events.EventInfo(events.EventSeverity.WARNING, "GatewayProblem", state.problem)
-        return Decision(requeue_at=next_at, events=[RecordedEvent(reference, info, SOURCE)])
+        event = event_about(SOURCE, entry, "GatewayProblem", state.problem, warning=True)
+        return Decision(requeue_at=next_at, events=[event])
 
 
 def _is_ours(entry: CacheEntry) -> bool:

@@ -93,8 +93,7 @@ def _existing(view: ClusterView, entry: CacheEntry, request: ExposureRequest) ->
         return Exposure(actions=[WriteAction(delete)], problem="The Service is being replaced")
     actions = []
     if (desired := _desired(service, request)) != service:
-        update = Intent(IntentVerb.UPDATE, *entry.key, desired, expect_revision=entry.revision)
-        actions.append(WriteAction(update))
+        actions.append(WriteAction(Intent.update_of(entry, desired)))
     node_ports = {port.port: port.nodePort for port in service.spec.ports if port.nodePort}
     listening = _listening_ports(view, service)
     addresses = [item.ip or item.hostname for item in service.status.loadBalancer.ingress]

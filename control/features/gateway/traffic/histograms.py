@@ -15,7 +15,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from holdfast.api import selectors
+from holdfast.api import multimaps, selectors
 from holdfast.api.features.objectives import slo
 from holdfast.api.objects import owners, readiness, scrape_annotations
 from holdfast.api.rpc.v1.usage_pb2 import Followed, HistogramTotals
@@ -181,8 +181,8 @@ class HistogramCollector:
                     yield FinishedRequests(_labels(objective), now - 1, now, {}, 0)
 
     def _pod_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-        entry = update.new or update.old
-        if entry is None or not (objectives := self._objectives.get(entry.key.namespace)):
+        entry = update.entry
+        if not (objectives := self._objectives.get(entry.key.namespace)):
             return ()
         return [
             ReconcileKey(entry.key.namespace, name)
@@ -221,16 +221,12 @@ class HistogramCollector:
         del self._by_pod[uid][objective.message.metadata.name]
         if not self._by_pod[uid]:
             del self._by_pod[uid]
-            self._pods_by_node[node].remove(uid)
-            if not self._pods_by_node[node]:
-                del self._pods_by_node[node]
+            multimaps.discard(self._pods_by_node, node, uid)
 
     def _forget(self, key: ReconcileKey, objective: _HistogramObjective) -> None:
         for uid in list(objective.pods):
             self._remove_pod(objective, uid)
-        del self._objectives[key.namespace][key.name]
-        if not self._objectives[key.namespace]:
-            del self._objectives[key.namespace]
+        multimaps.discard(self._objectives, key.namespace, key.name)
 
 
 def _objective_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:

@@ -9,6 +9,7 @@ from bisect import bisect_left
 from collections import Counter, deque
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api import multimaps
 from holdfast.control.sessions.request_metrics import WINDOW_S, SeriesLabels
 
 if TYPE_CHECKING:
@@ -159,9 +160,7 @@ class SeriesTable:
                 continue
             del self.series[labels]
             for namespace in {labels.namespace, labels.service_namespace}:
-                self._by_namespace[namespace].remove(labels)
-                if not self._by_namespace[namespace]:
-                    del self._by_namespace[namespace]
+                multimaps.discard(self._by_namespace, namespace, labels)
 
     def _series_of(self, item: SeriesReport) -> RequestSeries | None:
         """Return a series, creating it if there is room. All revisions share one."""

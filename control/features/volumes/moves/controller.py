@@ -176,13 +176,7 @@ def _expire(entry: CacheEntry, now: float) -> Decision:
     move = entry.message
     if moves.FINALIZER in move.metadata.finalizers:
         return updates.remove_finalizer(entry, moves.FINALIZER)
-    has_ttl = move.spec.HasField("ttlSecondsAfterFinished")
-    if not has_ttl or move.metadata.HasField("deletionTimestamp"):
-        return NOTHING
-    expires_at = move.status.completionTime.seconds + move.spec.ttlSecondsAfterFinished
-    if now < expires_at:
-        return Decision(requeue_at=expires_at)
-    return Decision([WriteAction(Intent(IntentVerb.DELETE, *entry.key, uid=move.metadata.uid))])
+    return updates.delete_after_ttl(entry, now)
 
 
 class _MoveReconcile:
@@ -222,7 +216,7 @@ class _MoveReconcile:
                 self._entry, status.phase, status.message, warning=is_warning
             )
         message = VolumeMove(status=status)
-        write = Intent(IntentVerb.UPDATE, *self._entry.key, message, "status", self._entry.revision)
+        write = Intent.update_of(self._entry, message, "status")
         actions = [WriteAction(write, success_event=event), *self._volume_writes()]
         return Decision(actions, requeue_at, atomic=len(actions) > 1)
 

@@ -9,7 +9,7 @@ import copy
 from collections.abc import Mapping
 from functools import partial
 
-from holdfast.api import kinds
+from holdfast.api import kinds, phrases
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.features.backups.restore import exclusions, rewriting
 from holdfast.api.features.backups.restore.copies import helm, isolation
@@ -128,5 +128,4 @@ def disown(tree: JsonObject) -> list[str]:
 
 
 def _listed(names: list[str]) -> str:
-    surplus = len(names) - NAMED_MAX
-    return ", ".join(names[:NAMED_MAX]) + (f" and {surplus} more" if surplus > 0 else "")
+    return phrases.join_first(names, NAMED_MAX)

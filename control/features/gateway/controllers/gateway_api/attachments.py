@@ -9,6 +9,8 @@ from collections import Counter
 from itertools import islice
 from typing import TYPE_CHECKING
 
+from holdfast.api import multimaps
+
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
@@ -70,7 +72,4 @@ class AttachedRoutes:
 
     def _remove_outdated(self, route: ReconcileKey) -> None:
         for parent in self._parents.get(route, ()):
-            routes = self._outdated.get(parent, {})
-            routes.pop(route, None)
-            if not routes:
-                self._outdated.pop(parent, None)
+            multimaps.discard(self._outdated, parent, route)

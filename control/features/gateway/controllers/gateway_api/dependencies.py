@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from holdfast.api import multimaps
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -67,10 +69,7 @@ class DependencyIndex:
     def forget(self, reader: ReconcileKey) -> None:
         """Remove the reader's sources."""
         for source in self._sources.pop(reader, ()):
-            readers = self._readers[source]
-            del readers[reader]
-            if not readers:
-                del self._readers[source]
+            multimaps.discard(self._readers, source, reader)
 
     def outdate(self, source: Source) -> list[ReconcileKey]:
         """Forget the readers of a source that has changed, and return them."""

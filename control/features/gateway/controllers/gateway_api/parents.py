@@ -11,6 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from holdfast.api import multimaps
 from holdfast.api.features.gateway.gateway import (
     CONTROLLER_NAME,
     GATEWAY_CLASSES,
@@ -107,9 +108,7 @@ class ParentIndex:
         if (old := self._parents.pop(key, None)) is not None:
             gateways.append(old.gateway)
             if key != old.gateway:
-                del self._listener_sets[old.gateway][key]
-                if not self._listener_sets[old.gateway]:
-                    del self._listener_sets[old.gateway]
+                multimaps.discard(self._listener_sets, old.gateway, key)
         if entry is not None and (new := _parse(entry)) is not None:
             gateways.append(new.gateway)
             self._parents[key] = new

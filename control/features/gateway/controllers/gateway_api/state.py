@@ -113,8 +113,8 @@ class GatewayApiState:
 
     def on_object(self, _view: ClusterView, update: CacheUpdate) -> Sequence[ReconcileKey]:
         """Handle an update of a resource whose every change matters to its readers."""
-        entry = update.new or update.old
-        return self._outdate(entry.key) + self._outdate((entry.key.resource,)) if entry else ()
+        entry = update.entry
+        return self._outdate(entry.key) + self._outdate((entry.key.resource,))
 
     def on_service(self, view: ClusterView, update: CacheUpdate) -> Sequence[ReconcileKey]:
         """Handle an update of a Service. Of a backend, only the spec matters."""

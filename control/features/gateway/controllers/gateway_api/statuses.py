@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.codec.special_types import json_text
 from holdfast.control.controllers.reconcile import WriteAction
-from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.registry.intents import Intent
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -74,8 +74,6 @@ def write_status(entry: CacheEntry, content: Tree, fields: Tree) -> list[WriteAc
     status = previous | fields
     if status == previous:
         return []
-    message = type(entry.message)()
-    message.CopyFrom(entry.message)
+    message = entry.copy_message()
     message.json = json_text(content | {"status": status})
-    update = Intent(IntentVerb.UPDATE, *entry.key, message, "status", entry.revision)
-    return [WriteAction(update)]
+    return [WriteAction(Intent.update_of(entry, message, "status"))]

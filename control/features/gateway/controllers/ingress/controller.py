@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from holdfast.api import identity, kinds
+from holdfast.api import identity
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.gateway.ingress import claims
 from holdfast.api.features.gateway.ingress.annotations import parse_options
@@ -33,12 +33,13 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
+from holdfast.control.controllers.updates import event_about
 from holdfast.control.features.gateway.controllers.ingress import frontends, reachability, status
 from holdfast.control.features.gateway.controllers.ingress.index import Dependency, IngressIndex
 from holdfast.control.features.gateway.controllers.ingress.inputs import IngressInputs
 from holdfast.control.features.gateway.controllers.ingress.translation import translate
 from holdfast.control.features.gateway.ingress_claims import stored_classes
-from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.registry.intents import Intent
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate
@@ -199,10 +200,8 @@ class IngressController:
             return []
         reported = self._reported.get(key, set())
         self._reported[key] = reported | {(entry.created, message) for message in reasons}
-        reference = events.object_reference(kinds.by_resource(INGRESSES), entry.message)
-        warning = events.EventSeverity.WARNING
         return [
-            RecordedEvent(reference, events.EventInfo(warning, reason, message), SOURCE)
+            event_about(SOURCE, entry, reason, message, warning=True)
             for message, reason in reasons.items()
             if (entry.created, message) not in reported
         ]
@@ -221,10 +220,7 @@ def _write_status(
     if entry.message.status.loadBalancer == desired:
         return []
     updated = networking.Ingress(status=networking.IngressStatus(loadBalancer=desired))
-    intent = Intent(
-        IntentVerb.UPDATE, *entry.key, updated, "status", expect_revision=entry.revision
-    )
-    return [WriteAction(intent)]
+    return [WriteAction(Intent.update_of(entry, updated, "status"))]
 
 
 REGISTRATION = ControllerRegistration(create=lambda _: IngressController(), runs_in_plan=False)

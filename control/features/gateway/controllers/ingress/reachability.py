@@ -10,10 +10,10 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1.core_pb2 import Pod, Service
+from holdfast.api.ip_families import parse_address
 from holdfast.api.objects import connectivity, network_policy, owners
 from holdfast.api.objects.connectivity import ConnectionEnd, PolicyConnection, PolicyEvaluator
 from holdfast.control.controllers.endpointslice.controller import RESOURCE as SLICES
@@ -99,9 +99,7 @@ def _future_pods(inputs: IngressInputs, service: Service) -> Iterator[Connection
 
 def _ends(inputs: IngressInputs, namespace: str, endpoint: Endpoint) -> list[ConnectionEnd]:
     """Return the pods at an endpoint's address, or else the address itself."""
-    try:
-        address = ip_address(endpoint.addresses[0])
-    except ValueError:
+    if (address := parse_address(endpoint.addresses[0])) is None:
         return []  # The gateway does not resolve names.
     labels, name = _namespace_labels(inputs, namespace), endpoint.targetRef.name
     if name:

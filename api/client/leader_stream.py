@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import random
 from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import grpc.aio
 import structlog
@@ -13,6 +14,12 @@ import structlog
 from holdfast.api.client import Client
 from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.errors import ApiError, Reason
+
+if TYPE_CHECKING:
+    from holdfast.api.rpc.v1.gateways_pb2 import RoutingUpdate
+    from holdfast.api.rpc.v1.policies_pb2 import PolicyUpdate
+
+Update = TypeVar("Update", "PolicyUpdate", "RoutingUpdate")
 
 RETRY_MIN_S = 0.05
 RETRY_MAX_S = 2.0
@@ -31,14 +38,14 @@ async def follow_leader(
     """Call `run_stream` again whenever it ends, until cancelled. `name` is for the log.
 
     `run_stream` makes one call on `client.channel`, and may raise AioRpcError or ApiError.
-    `on_forbidden` gets the message with which the leader denies this gateway.
+    `on_forbidden` gets the message with which the leader denies this caller.
     """
     clock = asyncio.get_running_loop().time
     backoff = JitteredBackoff(RETRY_MIN_S, RETRY_MAX_S)
     last_message = ""
     while True:
         started_at = clock()
-        error = await _try_stream(client, run_stream)
+        error = await try_stream(client, run_stream)
         if clock() - started_at >= STABLE_S:
             backoff.reset()
             last_message = ""
@@ -51,7 +58,7 @@ async def follow_leader(
         await asyncio.sleep(backoff.next_s(random.random()))  # noqa: S311
 
 
-async def _try_stream(
+async def try_stream(
     client: Client, run_stream: Callable[[Client], Awaitable[None]]
 ) -> ApiError | None:
     """Run one stream, point the client to the best control node, and return the error, if any."""
@@ -69,4 +76,18 @@ async def _try_stream(
             with contextlib.suppress(ApiError):
                 await client.find_leader()
         return rejection
+    return None
+
+
+async def read_update(stream: Any, update_type: type[Update], bytes_max: int) -> Update | None:
+    """Return the next update with all its parts merged, or None at the end of the stream."""
+    update, size_bytes = update_type(), 0
+    while (part := await stream.read()) is not grpc.aio.EOF:
+        size_bytes += part.ByteSize()
+        if size_bytes > bytes_max:
+            raise ApiError(Reason.TOO_LARGE, f"an update exceeds {bytes_max} bytes")
+        update.MergeFrom(part)
+        if not part.continued:
+            update.continued = False
+            return update
     return None

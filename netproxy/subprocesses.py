@@ -1,0 +1,29 @@
+"""Run a short command to its end, without blocking the event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from collections.abc import Sequence
+from subprocess import PIPE, CompletedProcess
+
+
+async def run(argv: Sequence[str], stdin: str = "") -> CompletedProcess[str]:
+    """Return a command's exit code and output. Raises OSError if it cannot be started.
+
+    If the call is cancelled, as by a timeout, the command is killed and waited for.
+    """
+    # Use a memory file, not a pipe, because the command may exit before it has read its input.
+    with os.fdopen(os.memfd_create("stdin"), "w+b") as file:
+        file.write(stdin.encode())
+        file.seek(0)
+        child = await asyncio.create_subprocess_exec(*argv, stdin=file, stdout=PIPE, stderr=PIPE)
+    try:
+        output, errors = (data.decode(errors="replace") for data in await child.communicate())
+    finally:
+        if child.returncode is None:
+            with contextlib.suppress(ProcessLookupError):
+                child.kill()
+            await child.wait()
+    return CompletedProcess(argv, child.returncode or 0, output, errors)

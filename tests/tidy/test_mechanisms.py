@@ -1,0 +1,36 @@
+"""Each mechanism is written once. These patterns find the usual shapes of a private copy."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from tests.tidy.source import product
+
+COPIES = {
+    "api/atomic_files.py": r"os\.fsync\(|\btemp\w*\.(replace|rename)\(",
+    "api/backoff.py": r"2(\.0)? \*\* min\(",
+    "api/concurrency.py": (
+        r"task\.cancel\(\)\s+await asyncio\.gather\(\*"
+        r"|add_done_callback\(\S+\.discard\)"
+        r"|suppress\(TimeoutError\):\s+async with asyncio\.timeout\(.*\s+await \S+\.wait\(\)"
+    ),
+    "api/times.py": r'"h": 3_?600',
+    "control/dispatcher.py": r"(\]|\.task) = (?!asyncio|\S*loop)\S+\.create_task\(",
+}
+"""For each shared module, what a copy of its mechanism looks like."""
+EXCEPTIONS = {
+    "api/atomic_files.py": {
+        "cli/features/backups/download.py",  # Locks its file against a second writer.
+        "control/features/backups/relay/backend.py",  # Follows restic, on shared file systems.
+        "control/store/directory.py",  # SQLite writes the file.
+    },
+    "api/times.py": {"control/cel/functions/times.py"},  # CEL defines the limits and the errors.
+}
+
+
+@pytest.mark.parametrize("shared", COPIES)
+def test_there_is_no_private_copy(shared: str) -> None:
+    found = {str(source.path) for source in product() if re.search(COPIES[shared], source.text)}
+    assert found - {shared} == EXCEPTIONS.get(shared, set()), f"use {shared}"
