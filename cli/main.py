@@ -12,13 +12,16 @@ import importlib
 import os
 import sys
 from collections.abc import Sequence
+from functools import cache
 from typing import Any, NoReturn
 
 import click
 from click.shell_completion import CompletionItem
 
 from holdfast import import_hook
+from holdfast.api.feature_table import register_features
 from holdfast.cli import programs, session
+from holdfast.cli.extensions import CommandTable, ExtensibleCommand
 from holdfast.cli.input import discovery, pflag
 from holdfast.cli.output import terminal_guard
 from holdfast.cli.program_table import PROGRAMS
@@ -30,9 +33,7 @@ At the default, collections during imports take a tenth of a short command's run
 nothing.
 """
 
-# Maps each command to its module and its line in --help. The module exports a click command called
-# `command`, or the attribute that follows a colon.
-COMMANDS: dict[str, tuple[str, str]] = {
+_COMMANDS: CommandTable = {
     "annotate": ("holdfast.cli.commands.label:annotate", "Set or remove annotations."),
     "api-resources": (
         "holdfast.cli.commands.api_resources",
@@ -42,14 +43,9 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "attach": ("holdfast.cli.commands.attach", "Attach to the main process of a container."),
     "auth": ("holdfast.cli.commands.auth", "Inspect authorization."),
     "autoscale": ("holdfast.cli.commands.autoscale", "Create an autoscaler for a workload."),
-    "backup": ("holdfast.cli.features.backups.backup", "Take, schedule and verify backups."),
     "certificate": (
         "holdfast.cli.commands.certificate",
         "Approve, deny or revoke certificates.",
-    ),
-    "changes": (
-        "holdfast.cli.features.changes.history:changes",
-        "List who changed what in a namespace.",
     ),
     "check": ("holdfast.cli.commands.check", "Check this machine and the cluster for problems."),
     "cluster": (
@@ -59,10 +55,6 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "completion": (
         "holdfast.cli.commands.completion",
         "Print shell completion for bash, zsh or fish.",
-    ),
-    "compose": (
-        "holdfast.cli.features.compose.compose",
-        "Run a Docker Compose project on the cluster.",
     ),
     "config": ("holdfast.cli.commands.config", "View and modify kubeconfig files."),
     "cordon": ("holdfast.cli.commands.cordon:cordon", "Mark a node as unschedulable."),
@@ -75,10 +67,6 @@ COMMANDS: dict[str, tuple[str, str]] = {
         "Create debugging containers for pods and nodes.",
     ),
     "delete": ("holdfast.cli.commands.delete", "Delete resources."),
-    "deps": (
-        "holdfast.cli.features.dependencies.deps",
-        "Show what workloads depend on and wait for.",
-    ),
     "describe": (
         "holdfast.cli.commands.describe",
         "Show the details and events of resources.",
@@ -97,15 +85,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
         "Show the documentation of a resource's fields.",
     ),
     "expose": ("holdfast.cli.commands.expose", "Create a Service for a workload."),
-    "federation": (
-        "holdfast.cli.features.federation.federation",
-        "Manage a federation of clusters.",
-    ),
     "get": ("holdfast.cli.commands.get", "Display resources."),
-    "history": (
-        "holdfast.cli.features.changes.history:history",
-        "List who changed an object, and how.",
-    ),
     "image": (
         "holdfast.cli.commands.image",
         "Import images into nodes, or manage this machine's images.",
@@ -113,10 +93,6 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "label": ("holdfast.cli.commands.label:label", "Set or remove labels."),
     "logs": ("holdfast.cli.commands.logs", "Print the logs of containers."),
     "member": ("holdfast.cli.commands.member", "Manage the control nodes."),
-    "operation": (
-        "holdfast.cli.features.operations.operation",
-        "Run a command, restart or signal once in each of some pods.",
-    ),
     "patch": ("holdfast.cli.commands.patch", "Update fields of a resource."),
     "plan": (
         "holdfast.cli.commands.plan",
@@ -129,14 +105,9 @@ COMMANDS: dict[str, tuple[str, str]] = {
         "Recover a cluster that lost most of its control nodes.",
     ),
     "replace": ("holdfast.cli.commands.replace", "Replace resources from files."),
-    "restore": (
-        "holdfast.cli.features.backups.restore",
-        "Restore objects and volume data from a backup.",
-    ),
     "rollout": ("holdfast.cli.commands.rollout", "Manage the rollout of a workload."),
     "run": ("holdfast.cli.commands.run", "Run an image in a new pod."),
     "scale": ("holdfast.cli.commands.scale", "Set the number of replicas."),
-    "standby": ("holdfast.cli.features.backups.standby", "Keep restoring backups, and take over."),
     "set": ("holdfast.cli.commands.set", "Change images, environment or resources."),
     "store": (
         "holdfast.cli.commands.store",
@@ -144,21 +115,21 @@ COMMANDS: dict[str, tuple[str, str]] = {
     ),
     "taint": ("holdfast.cli.commands.taint", "Set or remove taints of nodes."),
     "token": ("holdfast.cli.commands.token", "Create, list and revoke join tokens."),
-    "top": ("holdfast.cli.commands.top", "Display the usage of nodes, pods and workloads."),
-    "trace": ("holdfast.cli.features.tracing.trace", "Show how long each step of a change took."),
     "uncordon": ("holdfast.cli.commands.cordon:uncordon", "Mark a node as schedulable again."),
     "up": ("holdfast.cli.commands.up", "Start a cluster on this machine."),
     "version": ("holdfast.cli.commands.version", "Print the client and server versions."),
-    "volume": (
-        "holdfast.cli.features.volumes.volume",
-        "List built-in volumes, or move one to another node.",
-    ),
     "wait": ("holdfast.cli.commands.wait", "Wait for a condition on resources."),
     "why": (
         "holdfast.cli.commands.why",
         "Explain why an object is not working, and suggest fixes.",
     ),
 }
+
+
+@cache
+def all_commands() -> CommandTable:
+    """Add the features' commands to the table, and return it."""
+    return register_features("cli", "commands", _COMMANDS)
 
 
 class LazyCommandGroup(click.Group):
@@ -172,11 +143,13 @@ class LazyCommandGroup(click.Group):
         """Import and return a command, or return None if there is none of that name."""
         if name in PROGRAMS:
             return programs.command(name)
-        if name not in COMMANDS:
+        if name not in _COMMANDS and name not in all_commands():
             return None
-        path, _, attribute = COMMANDS[name][0].partition(":")
+        path, _, attribute = _COMMANDS[name][0].partition(":")
         module = importlib.import_module(path)
         command: click.Command = getattr(module, attribute or "command")
+        if isinstance(command, ExtensibleCommand):
+            command.extend()
         return command
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002
@@ -240,7 +213,7 @@ def _check_text(args: Sequence[str]) -> None:
 
 
 def _summaries() -> dict[str, str]:
-    verbs = {name: text for name, (_module, text) in COMMANDS.items()}
+    verbs = {name: text for name, (_module, text) in all_commands().items()}
     return verbs | {name: program.summary for name, program in PROGRAMS.items()}
 
 

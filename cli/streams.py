@@ -6,7 +6,7 @@ the node, because every node keeps its connection open to the leader.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator
 from typing import TYPE_CHECKING, Any
 
 import grpc
@@ -14,7 +14,8 @@ import grpc
 from holdfast.api import grpc_status
 from holdfast.api.errors import ApiError, Reason, from_status
 from holdfast.api.meta.v1 import meta_pb2
-from holdfast.api.rpc.v1 import sessions_pb2, sessions_pb2_grpc
+from holdfast.api.rpc.v1 import log_search_pb2, log_search_pb2_grpc, sessions_pb2, sessions_pb2_grpc
+from holdfast.cli import session
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -125,3 +126,28 @@ def _raise_if_error(frame: sessions_pb2.Frame) -> None:
     status = meta_pb2.Status.FromString(frame.error)
     error = from_status(status)
     raise ApiError(error.reason or Reason.INTERNAL, error.message, error.kind, error.name)
+
+
+async def read_matches(
+    client: Client, request: log_search_pb2.LogSearchRequest
+) -> list[log_search_pb2.LogLine]:
+    """Return the lines of a search that has `tail_lines` and does not follow. Raises ApiError."""
+    return [line async for reply in search_logs(client, request) for line in reply.lines]
+
+
+async def search_logs(
+    client: Client, request: log_search_pb2.LogSearchRequest
+) -> AsyncGenerator[log_search_pb2.LogSearchReply]:
+    """Yield the replies of one log search. Raises ApiError."""
+    await client.find_leader()
+    address, stub = client.address, log_search_pb2_grpc.LogSearchStub(client.channel)
+    call = stub.Search(request, metadata=client.metadata())
+    try:
+        async for reply in call:
+            yield reply
+    except grpc.aio.AioRpcError as error:
+        if error.code() is grpc.StatusCode.UNIMPLEMENTED:
+            raise session.unsupported(client, "logs --search") from None
+        raise client.refusal(error, address) from None
+    finally:
+        call.cancel()

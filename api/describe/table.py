@@ -15,6 +15,9 @@ from holdfast.api.kinds import Kind
 
 GAP = "   "
 
+Table = tuple[list[str], list[list[str]]]
+"""A header and its rows."""
+
 
 def format_table(
     header: Sequence[str], rows: Sequence[Sequence[str]], min_widths: Sequence[int] = ()

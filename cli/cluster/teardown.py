@@ -14,7 +14,6 @@ import shutil
 import time
 from collections.abc import Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from holdfast.api import gateway_files, host_ipv6, podstop
 from holdfast.api.errors import ApiError, Reason
@@ -23,12 +22,10 @@ from holdfast.cli.cluster.console import StopReporter, print_line
 from holdfast.cli.cluster.plan import BRIDGE, ProcessSpec
 from holdfast.cli.cluster.processes import run
 from holdfast.cli.cluster.settings import LocalClusterSettings
+from holdfast.cli.cluster.stop_order import StopSequence, all_waves
 from holdfast.cli.cluster.supervisor import ProcessSupervisor, command
 from holdfast.cli.program_table import GATEWAY, NODE, RUNTIME
 from holdfast.cli.programs import module_argv
-
-if TYPE_CHECKING:
-    from holdfast.cli.cluster.stop_order import StopSequence
 
 CGROUPS = Path("/sys/fs/cgroup")
 POLL_S = 0.1
@@ -71,12 +68,10 @@ async def _start_sequence(
     settings: LocalClusterSettings, supervisor: ProcessSupervisor
 ) -> StopSequence:
     """Tell the agents which pods must keep running until their dependants have stopped."""
-    from holdfast.cli.cluster import stop_order  # It loads the API client.
-
     nodes = [node for node in settings.node_names if supervisor.send_signal(node, 0)]
     limit_s = podstop.grace_limit_s(settings.node_dir(nodes[0])) if nodes else 0
-    waves = [] if settings.hollow or limit_s == 0 else await stop_order.fetch_waves(settings)
-    sequence = stop_order.StopSequence(waves, limit_s, time.time())
+    waves = [] if settings.hollow or limit_s == 0 else await all_waves(settings)
+    sequence = StopSequence(waves, limit_s, time.time())
     if waves:
         _hold(settings, sequence.held())
     return sequence

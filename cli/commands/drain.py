@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -11,9 +10,9 @@ import click
 
 from holdfast.api import drain
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects.storage import claims
 from holdfast.cli import completers, session
 from holdfast.cli.commands import cordon
+from holdfast.cli.extensions import ExtensibleCommand
 from holdfast.cli.input import node_args
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
@@ -21,11 +20,10 @@ from holdfast.cli.waits import parse_duration
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+    from holdfast.api.core.v1.core_pb2 import Node, Pod
 
-_NAMED_CLAIMS_MAX = 5
 
-
-@click.command("drain")
+@click.command("drain", cls=ExtensibleCommand)
 @click.argument("names", metavar="[NODE...]", nargs=-1, shell_complete=completers.names_of("nodes"))
 @session.flags
 @click.option("-l", "--selector", default="", help="Label selector for the nodes.")
@@ -53,11 +51,6 @@ _NAMED_CLAIMS_MAX = 5
     help="Delete pods instead of evicting them, which bypasses PodDisruptionBudgets.",
 )
 @click.option(
-    "--move-volumes",
-    is_flag=True,
-    help="First move the node's built-in volumes to other nodes, so that their pods can run there.",
-)
-@click.option(
     "--timeout",
     type=parse_duration,
     metavar="DURATION",
@@ -78,123 +71,73 @@ def command(target: ClusterTarget, names: tuple[str, ...], **opts: Any) -> None:
     command first warns about pods that no other node can take, and waits until all pods are
     deleted.
     """
-    options = drain.DrainOptions(
-        pod_selector=opts["pod_selector"],
-        force=opts["force"],
-        delete_emptydir_data=opts["delete_emptydir_data"],
-        ignore_daemonsets=opts["ignore_daemonsets"],
-        grace_period_s=None if opts["grace_period"] < 0 else opts["grace_period"],
-        disable_eviction=opts["disable_eviction"],
-    )
-    moves_volumes: bool = opts["move_volumes"]
+    NodeDrainer(opts).run(target, names)
 
-    async def work(client: Client) -> None:
-        nodes = await node_args.resolve_nodes(client, names, opts["selector"])
-        if opts["dry_run"] != "none":
-            await _dry_run(client, [node.metadata.name for node in nodes], options, moves_volumes)
-            return
-        if moves_volumes and len(nodes) > 1:  # No volume may move to a node that is drained next.
-            for node in nodes:
-                await drain.set_unschedulable(client, node, True)
+
+class NodeDrainer:
+    """One run of the command. A variant overrides the steps that it changes."""
+
+    def __init__(self, opts: dict[str, Any]) -> None:
+        self._opts = opts
+        self.options = drain.DrainOptions(
+            pod_selector=opts["pod_selector"],
+            force=opts["force"],
+            delete_emptydir_data=opts["delete_emptydir_data"],
+            ignore_daemonsets=opts["ignore_daemonsets"],
+            grace_period_s=None if opts["grace_period"] < 0 else opts["grace_period"],
+            disable_eviction=opts["disable_eviction"],
+        )
+
+    def run(self, target: ClusterTarget, names: tuple[str, ...]) -> None:
+        """Drain the named or selected nodes, or print what that would do."""
+
+        async def work(client: Client) -> None:
+            nodes = await node_args.resolve_nodes(client, names, self._opts["selector"])
+            if self._opts["dry_run"] == "none":
+                await self.drain_all(client, nodes)
+            else:
+                await self._dry_run(client, [node.metadata.name for node in nodes])
+
+        session.run(target, work, "kubectl-drain")
+
+    async def drain_all(self, client: Client, nodes: list[Node]) -> None:
+        """Drain the nodes one after the other. Raises ApiError."""
         for node in nodes:
-            await _drain(client, node, options, opts["timeout"], moves_volumes)
+            name, timeout_s = node.metadata.name, self._opts["timeout"]
+            await cordon.set_unschedulable(client, node, True)
+            pods = await drain.pods_to_evict(client, name, self.options)
+            try:
+                async with asyncio.timeout(timeout_s or None):
+                    await self.evict(client, name, pods)
+            except TimeoutError:
+                message = f"node/{name} was not drained within {timeout_s:g} s"
+                raise ApiError(Reason.TIMEOUT, message) from None
+            click.echo(f"node/{name} drained")
 
-    session.run(target, work, "kubectl-drain")
+    async def evict(self, client: Client, node: str, pods: list[Pod]) -> None:
+        """Evict the pods of a cordoned node, and wait until they are deleted. Raises ApiError."""
+        await self.warn(client, {node: pods})
+        async with StatusLine(f"node/{node}: waiting for {len(pods)} pods to be deleted") as line:
+            await drain.evict_pods(client, pods, self.options, _DrainPrinter(node, line))
 
+    async def warn(self, client: Client, by_node: dict[str, list[Pod]]) -> None:
+        """Warn about the pods that no other node can take."""
+        warnings = session.WarningPrinter()
+        evicted = [pod for pods in by_node.values() for pod in pods]
+        for text in await drain.capacity_warnings(client, list(by_node), evicted):
+            warnings.warn(text)
 
-async def _drain(
-    client: Client, node: Any, options: drain.DrainOptions, timeout_s: float, moves_volumes: bool
-) -> None:
-    name = node.metadata.name
-    await cordon.set_unschedulable(client, node, True)
-    pods = await drain.pods_to_evict(client, name, options)
-    try:
-        async with asyncio.timeout(timeout_s or None):
-            if moves_volumes:
-                await _move_volumes(client, name, pods, options)
-                pods = await drain.pods_to_evict(client, name, options)
-            await _print_warnings(client, [name], pods)
-            if not moves_volumes:
-                await _offer_moves(client, name, pods)
-            waiting = f"node/{name}: waiting for {len(pods)} pods to be deleted"
-            async with StatusLine(waiting) as progress:
-                await drain.evict_pods(client, pods, options, _DrainPrinter(name, progress))
-    except TimeoutError:
-        message = f"node/{name} was not drained within {timeout_s:g} s"
-        raise ApiError(Reason.TIMEOUT, message) from None
-    click.echo(f"node/{name} drained")
+    async def preview(self, client: Client, by_node: dict[str, list[Pod]]) -> None:
+        """Print what a dry run shows before it lists the pods."""
+        await self.warn(client, by_node)
 
-
-async def _move_volumes(
-    client: Client, node: str, pods: list[Any], options: drain.DrainOptions
-) -> None:
-    """Move the claims one after the other. Raises ApiError at the first that fails."""
-    from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMoveSpec
-    from holdfast.cli.features.volumes.volume import move_and_report
-
-    moved: set[tuple[str, str]] = set()
-    for namespace, claim in await _claims_to_move(client, node, pods, options):
-        if (namespace, claim) not in moved:
-            click.echo(f"moving claim {namespace}/{claim}")
-            spec = VolumeMoveSpec(claimName=claim, force=options.force or None)
-            move = await move_and_report(client, namespace, spec)
-            moved.update((namespace, volume.claimName) for volume in move.status.volumes)
-
-
-async def _claims_to_move(
-    client: Client, node: str, pods: list[Any], options: drain.DrainOptions
-) -> list[tuple[str, str]]:
-    from holdfast.api.features.volumes import volume_moves
-
-    include_unused = not options.pod_selector
-    return await volume_moves.claims_to_move(client, node, pods, include_unused=include_unused)
-
-
-async def _offer_moves(client: Client, node: str, pods: list[Any]) -> None:
-    """Name the claims that would keep the replacements of these pods from running elsewhere."""
-    if not any(name for pod in pods for name in claims.used_by(pod)):
-        return
-    from holdfast.api.features.volumes import volume_moves
-
-    with contextlib.suppress(ApiError):  # A drain needs no permission to list volumes.
-        if stranded := await volume_moves.claims_to_move(client, node, pods, include_unused=False):
-            names = ", ".join(map("/".join, stranded[:_NAMED_CLAIMS_MAX]))
-            more = ", ..." if len(stranded) > _NAMED_CLAIMS_MAX else ""
-            session.WarningPrinter().warn(
-                f"the data of these claims stays on node/{node}: {names}{more}. To take it to "
-                "other nodes, add --move-volumes"
-            )
-
-
-async def _dry_run(
-    client: Client, nodes: list[str], options: drain.DrainOptions, moves_volumes: bool
-) -> None:
-    by_node = {node: await drain.pods_to_evict(client, node, options) for node in nodes}
-    moved: set[tuple[str, str]] = set()
-    if moves_volumes:
+    async def _dry_run(self, client: Client, nodes: list[str]) -> None:
+        by_node = {node: await drain.pods_to_evict(client, node, self.options) for node in nodes}
+        await self.preview(client, by_node)
         for node, pods in by_node.items():
-            moved.update(await _claims_to_move(client, node, pods, options))
-    for namespace, claim in sorted(moved):
-        click.echo(f"moving claim {namespace}/{claim} (server dry run)")
-    others = [
-        pod
-        for pods in by_node.values()
-        for pod in pods
-        if not any((pod.metadata.namespace, claim) in moved for claim in claims.used_by(pod))
-    ]
-    await _print_warnings(client, nodes, others)
-    for node, pods in by_node.items():
-        if not moves_volumes:
-            await _offer_moves(client, node, pods)
-        for meta in (pod.metadata for pod in pods):
-            click.echo(f"evicting pod {meta.namespace}/{meta.name} (server dry run)")
-        click.echo(f"node/{node} drained (server dry run)")
-
-
-async def _print_warnings(client: Client, nodes: list[str], pods: list[Any]) -> None:
-    warnings = session.WarningPrinter()
-    for text in await drain.capacity_warnings(client, nodes, pods):
-        warnings.warn(text)
+            for meta in (pod.metadata for pod in pods):
+                click.echo(f"evicting pod {meta.namespace}/{meta.name} (server dry run)")
+            click.echo(f"node/{node} drained (server dry run)")
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,4 @@
-"""`holdfast expose`: create a Service for a workload, a pod or another Service.
-
-With --host, it also creates an Ingress.
-"""
+"""`holdfast expose`: create a Service for a workload, a pod or another Service."""
 
 from __future__ import annotations
 
@@ -9,9 +6,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import names, selectors
+from holdfast.api import selectors
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import completers, creation, session
+from holdfast.cli.extensions import ExtensibleCommand
 from holdfast.cli.input import generators, targets
 from holdfast.cli.output import write_results
 from holdfast.cli.session import ClusterTarget
@@ -19,14 +17,16 @@ from holdfast.cli.session import ClusterTarget
 if TYPE_CHECKING:
     from holdfast.api.client import Client
 
+
 TYPES = ["ClusterIP", "NodePort", "LoadBalancer"]
 EXPOSABLE = ("deployments.apps", "replicasets.apps", "replicationcontrollers", "pods", "services")
+MANAGER = "kubectl-expose"
 PORT_MAX = 65535
 PROTOCOLS = ["TCP", "UDP", "SCTP"]
 AFFINITIES = ["None", "ClientIP"]
 
 
-@click.command("expose")
+@click.command("expose", cls=ExtensibleCommand)
 @click.argument(
     "words",
     metavar="[TYPE NAME... | TYPE/NAME...]",
@@ -79,61 +79,45 @@ AFFINITIES = ["None", "ClientIP"]
     type=click.Choice(AFFINITIES),
     help="Session affinity of the Service. ClientIP sends each client to one pod.",
 )
-@click.option(
-    "--host",
-    default="",
-    help="Also create an Ingress for this host name. An existing Service is reused if it fits.",
-)
-@click.option("--path", default="", help="Path prefix of the Ingress. Defaults to /.")
-@click.option(
-    "--issuer",
-    default="",
-    help="Serve the host with HTTPS, with a certificate from this issuer, such as letsencrypt, "
-    "letsencrypt-staging or cluster-ca.",
-)
 @write_results.flags
 def command(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
     """Expose a workload, pod or Service as a new Service, as in `expose deployment/web
     --port=80`, or under a host name, as in `expose deployment/web --host shop.example`.
     """
+    keys = parse_arguments(target, words, opts)
+
+    async def work(client: Client) -> None:
+        services = [await service_for(client, key, opts) for key in keys]
+        await creation.create_and_print(client, target.namespace, services, opts)
+
+    session.run(target, work, MANAGER)
+
+
+def parse_arguments(
+    target: ClusterTarget, words: tuple[str, ...], opts: dict[str, Any]
+) -> list[tuple[str, str, str]]:
+    """Return the resource, namespace and name of each object to expose."""
     resource_args = targets.resolve(target, words, opts)
     for resource_arg in resource_args:
         if resource_arg.kind.resource not in EXPOSABLE:
             raise ApiError(Reason.BAD_REQUEST, f"{resource_arg.kind.plural} cannot be exposed")
         if not resource_arg.names:
             raise click.UsageError(f"name the {resource_arg.kind.singular} to expose")
-    _check_host_flags(opts, sum(len(resource_arg.names) for resource_arg in resource_args))
-
-    async def work(client: Client) -> None:
-        services = []
-        for resource_arg in resource_args:
-            for name in resource_arg.names:
-                namespace = resource_arg.namespace or target.namespace
-                exposed = await client.get(resource_arg.kind.resource, name, namespace)
-                tree = _service(exposed, resource_arg.kind.resource, opts)
-                tree["metadata"]["namespace"] = namespace
-                services.append(creation.from_tree(tree))
-        if opts["host"]:
-            from holdfast.cli.features.gateway.exposed_hosts import expose_host
-
-            await expose_host(client, services[0], opts)
-        else:
-            await creation.create_and_print(client, target.namespace, services, opts)
-
-    session.run(target, work, "kubectl-expose")
+    return [
+        (item.kind.resource, item.namespace or target.namespace, name)
+        for item in resource_args
+        for name in item.names
+    ]
 
 
-def _check_host_flags(opts: dict[str, Any], object_count: int) -> None:
-    if not opts["host"]:
-        if opts["path"] or opts["issuer"]:
-            raise click.UsageError("--path and --issuer need --host")
-        return
-    if object_count != 1:
-        raise click.UsageError("--host needs exactly one object to expose")
-    if names.subdomain(opts["host"].removeprefix("*.")) or not names.ip(opts["host"]):
-        raise click.UsageError(f'--host: "{opts["host"]}" is not a lowercase DNS name')
-    if opts["path"] and not opts["path"].startswith("/"):
-        raise click.UsageError(f'--path: "{opts["path"]}" does not start with "/"')
+async def service_for(
+    client: Client, key: tuple[str, str, str], opts: dict[str, Any]
+) -> creation.NewObject:
+    """Fetch an object, and return the Service that would expose it. Raises ApiError."""
+    resource, namespace, name = key
+    tree = _service(await client.get(resource, name, namespace), resource, opts)
+    tree["metadata"]["namespace"] = namespace
+    return creation.from_tree(tree)
 
 
 def _service(exposed: Any, resource: str, opts: dict[str, Any]) -> dict[str, Any]:

@@ -12,6 +12,7 @@ import click
 from holdfast.api.describe.table import KindTable, column_widths, format_table
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import completers, session
+from holdfast.cli.extensions import ExtensibleCommand
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import targets
 from holdfast.cli.input.resource_args import ResourceArgument
@@ -39,7 +40,7 @@ class GetFlags:
     ignore_not_found: bool
 
 
-@click.command("get")
+@click.command("get", cls=ExtensibleCommand)
 @click.argument(
     "words",
     metavar="[TYPE [NAME...] | TYPE/NAME...]",
@@ -50,11 +51,6 @@ class GetFlags:
 @session.flags
 @printer.flag
 @click.option("-A", "--all-namespaces", is_flag=True, help="Include objects in all namespaces.")
-@click.option(
-    "--all-clusters",
-    is_flag=True,
-    help="Include the other clusters of the federation, using your kubeconfig's contexts for them.",
-)
 @click.option(
     "-l", "--selector", default="", help="Label selector to filter on, such as app=web,tier!=db."
 )
@@ -89,6 +85,23 @@ def command(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
     For example, `get pods` or `get deploy/web`.
     """
     failures = ErrorCollector()
+    resource_args, get_flags = parse_arguments(target, words, opts, failures)
+    if opts["watch"] or opts["watch_only"]:
+        if len(resource_args) != 1 or len(resource_args[0].names) > 1:
+            raise click.UsageError("-w can watch only one type or one object")
+        watch_only = bool(opts["watch_only"])
+        session.run(
+            target, lambda client: watch(client, resource_args[0], get_flags, only=watch_only)
+        )
+        return
+    session.run(target, lambda client: show(client, resource_args, get_flags, failures))
+    failures.exit_if_failed()
+
+
+def parse_arguments(
+    target: ClusterTarget, words: tuple[str, ...], opts: dict[str, Any], failures: ErrorCollector
+) -> tuple[Sequence[ResourceArgument], GetFlags]:
+    """Return what to get, and how. Raises click.UsageError."""
     resource_args = targets.resolve(target, words, opts, failures)
     get_flags = GetFlags(
         namespace="" if opts["all_namespaces"] else target.namespace,
@@ -106,26 +119,7 @@ def command(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
         raise click.UsageError("name objects or give a selector, not both")
     if has_names and opts["all_namespaces"]:
         raise click.UsageError("an object cannot be named across all namespaces: give -n, not -A")
-    if opts["all_clusters"]:
-        from holdfast.cli.features.federation.get_all_clusters import show as show_all
-
-        if opts["watch"] or opts["watch_only"]:
-            raise click.UsageError("--all-clusters cannot be combined with -w")
-        session.run(
-            target, lambda client: show_all(client, target, resource_args, get_flags, failures)
-        )
-        failures.exit_if_failed()
-        return
-    if opts["watch"] or opts["watch_only"]:
-        if len(resource_args) != 1 or len(resource_args[0].names) > 1:
-            raise click.UsageError("-w can watch only one type or one object")
-        watch_only = bool(opts["watch_only"])
-        session.run(
-            target, lambda client: watch(client, resource_args[0], get_flags, only=watch_only)
-        )
-        return
-    session.run(target, lambda client: show(client, resource_args, get_flags, failures))
-    failures.exit_if_failed()
+    return resource_args, get_flags
 
 
 async def show(

@@ -1,4 +1,4 @@
-"""`holdfast logs`: print, follow or search the logs of one or more containers."""
+"""`holdfast logs`: print or follow the logs of one or more containers."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ import click
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import completers, session
+from holdfast.cli.extensions import ExtensibleCommand
 from holdfast.cli.failures import ErrorCollector, print_error
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import parse_duration
@@ -27,7 +28,7 @@ SELECTOR_TAIL = 10
 """The default of --tail when a selector is given, as in kubectl."""
 
 
-@click.command("logs")
+@click.command("logs", cls=ExtensibleCommand)
 @click.argument(
     "word",
     metavar="[POD | TYPE/NAME]",
@@ -82,62 +83,39 @@ SELECTOR_TAIL = 10
     help=f"Maximum number of logs to follow concurrently. Defaults to {STREAMS_MAX}.",
 )
 @click.option("--prefix", is_flag=True, help="Prefix each line with the pod and container name.")
-@click.option(
-    "--search",
-    is_flag=True,
-    help="Merge by time the logs of all selected pods, including deleted pods and previous runs.",
-)
-@click.option(
-    "--grep",
-    metavar="PATTERN",
-    help="Print only the lines that match this regular expression (RE2). Implies --search.",
-)
-@click.option("-i", "--ignore-case", is_flag=True, help="Ignore case in the pattern of --grep.")
 def command(target: ClusterTarget, word: str, container_word: str, **opts: Any) -> None:
     """Print the logs of a container in POD, in deployment/NAME, or in the pods of -l SELECTOR.
 
     CONTAINER is the name of the container, the same as -c.
-
-    For ingress/NAME, httproute/NAME, grpcroute/NAME and tlsroute/NAME, print the recent requests
-    from all gateways.
-
-    With --grep or --search, search all nodes for the logs of POD, TYPE/NAME, -l SELECTOR or else
-    the whole namespace. Each line is prefixed with its pod, and -f also follows new pods.
     """
-    is_search = opts["search"] or opts["grep"] is not None
-    if opts["ignore_case"] and opts["grep"] is None:
-        raise click.UsageError("--ignore-case needs --grep")
-    if is_search and opts["previous"]:
-        raise click.UsageError("--previous cannot be used in a search, which includes all runs")
-    if not is_search and bool(word) == bool(opts["selector"]):
+    require_one_source(word, opts["selector"])
+    if opts["tail"] is None and opts["selector"]:
+        opts["tail"] = SELECTOR_TAIL
+    normalize_options(container_word, opts)
+    session.run(target, lambda client: _show(client, target, word, opts))
+
+
+def require_one_source(word: str, selector: str) -> None:
+    """Raise click.UsageError unless there is either a name or a selector."""
+    if bool(word) == bool(selector):
         raise click.UsageError("name a pod (or deployment/NAME) or give -l SELECTOR")
+
+
+def normalize_options(container_word: str, opts: dict[str, Any]) -> None:
+    """Replace the container, start time and tail with the values to use. Raises UsageError."""
     if opts["all_containers"] and (opts["container"] or container_word):
         raise click.UsageError("--all-containers and -c cannot be used together")
     if opts["since"] and opts["since_time"]:
         raise click.UsageError("--since and --since-time cannot be used together")
     opts["since_time"] = _parse_time(opts["since_time"]) if opts["since_time"] else None
     opts["container"] = opts["container"] or container_word
-    tail = opts["tail"]
-    if tail is None and opts["selector"] and not is_search:
-        tail = SELECTOR_TAIL
-    opts["tail"] = None if tail is None or tail < 0 else tail
-    if is_search:
-        from holdfast.cli import log_search
-
-        request = log_search.build_request(word, target.namespace, opts)
-        session.run(target, lambda client: log_search.print_matches(client, request, opts))
-    else:
-        session.run(target, lambda client: _show(client, target, word, opts))
+    if opts["tail"] is not None and opts["tail"] < 0:
+        opts["tail"] = None
 
 
 async def _show(
     client: Client, target: ClusterTarget, pod_argument: str, opts: dict[str, Any]
 ) -> None:
-    from holdfast.cli.features.gateway import route_logs
-
-    if route := route_logs.parse_route(pod_argument, target.namespace):
-        await route_logs.print_log(client, route, opts)
-        return
     if opts["selector"]:
         listing = await client.list("pods", target.namespace, labels=opts["selector"])
         selected_pods = listing.objects

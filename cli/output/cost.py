@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
     from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.api.describe.table import Table
     from holdfast.api.rpc.v1.usage_pb2 import Amounts
-    from holdfast.cli.output.usage import Table
 
 NONE = "<none>"
 _ROUNDING = 1e-9

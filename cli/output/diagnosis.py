@@ -109,7 +109,7 @@ async def fetch_log_excerpts(client: Client, reply: wire.WhyReply) -> LogExcerpt
 
 async def _job_excerpt(client: Client, job: wire.JobLog) -> list[str]:
     from holdfast.api.rpc.v1.log_search_pb2 import LogSearchRequest
-    from holdfast.cli import log_search
+    from holdfast.cli import streams
 
     request = LogSearchRequest(
         namespace=job.namespace,
@@ -120,7 +120,7 @@ async def _job_excerpt(client: Client, job: wire.JobLog) -> list[str]:
     )
 
     async def read() -> bytes:
-        return b"\n".join(line.text for line in await log_search.read_matches(client, request))
+        return b"\n".join(line.text for line in await streams.read_matches(client, request))
 
     command = f"holdfast logs job/{job.name} --search -n {job.namespace}"
     return await _last_lines(read(), command, "its pods are gone, and no log of them was found")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from holdfast.api.rpc.v1.log_search_pb2 import LogLine, LogSearchRequest
-from holdfast.cli.log_cursor import POSITIONS_MAX, LogCursor
+from holdfast.cli.features.log_search.cursor import POSITIONS_MAX, LogCursor
 
 SECOND_NS = 10**9
 NOW_NS = 10_000 * SECOND_NS

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.cli import completers, session, waits
+from holdfast.cli.features.changes.output import format_changes, to_json
 from holdfast.cli.input import resource_args
-from holdfast.cli.output import changes as output
 from holdfast.cli.output import printer
 from holdfast.cli.output.diagnosis import format_time
 from holdfast.cli.session import ClusterTarget
@@ -103,11 +103,11 @@ def _show(target: ClusterTarget, scope: str, opts: dict[str, Any], **selection: 
         reply = await session.call(client, _LIST, request, wire.ChangeHistoryReply, command)
         oldest_first, now = [*reversed(reply.changes)], time.time()
         if opts["output"]:
-            items = [output.to_json(change) for change in oldest_first]
+            items = [to_json(change) for change in oldest_first]
             tree = {"changes": items, "more": reply.more}
             printer.print_json_value(tree, printer.parse(opts["output"]))
         elif oldest_first:
-            lines = output.format_changes(oldest_first, namespaces=not request.namespace)
+            lines = format_changes(oldest_first, namespaces=not request.namespace)
             click.echo("\n".join(lines))
         else:
             author = f" by {request.user}" if request.user else ""

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.dependencies import DEPENDS_ON
-from holdfast.cli.cluster.stop_order import KILL_S, StopSequence, StopWave, waves_of
+from holdfast.cli.cluster.stop_order import KILL_S, StopSequence, StopWave
 from holdfast.cli.features.dependencies.dependency_graph import ListedNamespace
+from holdfast.cli.features.dependencies.stop_order import waves_of
 from holdfast.node.agent.shutdown import CRITICAL
 
 

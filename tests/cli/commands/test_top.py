@@ -17,7 +17,7 @@ import pytest
 from holdfast.api.describe.table import format_table
 from holdfast.api.rpc.v1 import usage_pb2 as wire
 from holdfast.api.rpc.v1.usage_history_pb2 import UsageSeries
-from holdfast.cli.output import usage, usage_history
+from holdfast.cli.features.usage import history_tables, tables
 from tests.cli.harness import NODES, Cluster
 
 
@@ -62,7 +62,7 @@ def test_unknown_usage_is_marked_and_sorted_last() -> None:
         ),
     ]
     node_sizes = {"c": {"cpu": 1000, "memory": 1}}
-    _, rows = usage.node_table(items, node_sizes, "cpu", wide=False)
+    _, rows = tables.node_table(items, node_sizes, "cpu", wide=False)
     assert rows == [
         ["c", "3m", "0%", "0Mi", "0%"],
         ["b", "1m", "0%", "0Mi", "0%"],
@@ -124,17 +124,17 @@ def test_invalid_history_arguments_are_rejected(local_cluster: Cluster) -> None:
 
 
 def test_sparklines_start_at_zero_and_mark_gaps() -> None:
-    assert usage_history.sparkline([float("nan"), 0, 3, 7]) == "·▁▄█"
-    assert usage_history.sparkline([0, 0]) == "▁▁"
+    assert history_tables.sparkline([float("nan"), 0, 3, 7]) == "·▁▄█"
+    assert history_tables.sparkline([0, 0]) == "▁▁"
 
 
 @pytest.mark.parametrize(("columns", "graphs"), [(80, 0), (100, 1), (120, 2)])
 def test_graphs_fit_the_terminal(columns: int, graphs: int) -> None:
-    points = [1 << 30] * usage_history.detail_points(columns)
+    points = [1 << 30] * history_tables.detail_points(columns)
     item = UsageSeries(name="web", memory_bytes=points, memory_peak_bytes=points)
-    detail = usage_history.detail_table(item, "LAST 60m", graphs=True)
+    detail = history_tables.detail_table(item, "LAST 60m", graphs=True)
     assert max(map(len, format_table(*detail))) <= columns
     item = UsageSeries(name="web", cpu_cores=[1] * 20, memory_peak_bytes=[1] * 20)
-    table = usage_history.list_table([item], "", namespaces=False, wide=False, graphs=True)
-    header, _ = usage_history.without_wide_graphs(table, columns)
+    table = history_tables.list_table([item], "", namespaces=False, wide=False, graphs=True)
+    header, _ = history_tables.without_wide_graphs(table, columns)
     assert header[6:] == ["CPU", "MEMORY"][:graphs]

@@ -14,6 +14,7 @@ from holdfast.cli.output.diagnosis import format_time, format_utc, sanitize_line
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1 import changes_pb2 as wire
 
+
 _OPERATIONS = {"eviction": "evicted", "rollback": "rolled back", "scale": "scaled"}
 
 

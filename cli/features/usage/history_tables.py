@@ -9,10 +9,10 @@ import math
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
-from holdfast.api.describe.table import format_table
+from holdfast.api.describe.table import Table, format_table
 from holdfast.api.kinds import cells
 from holdfast.api.rpc.v1 import usage_history_pb2 as wire
-from holdfast.cli.output.usage import UNKNOWN, Table
+from holdfast.cli.features.usage.tables import UNKNOWN
 
 _BARS = "▁▂▃▄▅▆▇█"
 _GRAPHS = ["CPU", "MEMORY"]

@@ -12,9 +12,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.describe.table import Table
 from holdfast.api.objects import requests
 from holdfast.api.rpc.v1 import usage_pb2 as wire
-from holdfast.api.rpc.v1.traffic_pb2 import RouteUsage
 
 ORDERS = ("cpu", "memory")
 UNKNOWN = "<unknown>"
@@ -22,10 +22,7 @@ _NODE = ["NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)"]
 _NODE_WIDE = ["DISK(bytes)", "DISK(%)", "RECEIVED/s", "SENT/s"]
 _POD = ["NAME", "CPU(cores)", "MEMORY(bytes)"]
 _POD_WIDE = ["DISK(bytes)", "RECEIVED/s", "SENT/s"]
-_TRAFFIC = ["REQUESTS/s", "ERRORS", "IN-FLIGHT", "P50", "P99"]
 _TOTAL_SEPARATOR = "________"
-
-Table = tuple[list[str], list[list[str]]]
 
 
 def node_table(
@@ -93,25 +90,6 @@ def pod_table(
         blank = [""] * (len(prefix_headers) + 1)
         rows.append(blank + [_TOTAL_SEPARATOR] * (len(header) - len(blank)))
         rows.append(blank + _usage_cells(wire.Used(amounts=_sum(items)), wide=wide))
-    return header, rows
-
-
-def route_table(items: Iterable[RouteUsage], *, wide: bool, namespaces: bool) -> Table:
-    """Return the header and rows for routes. `wide` adds the controller of the pods."""
-    header = ["NAMESPACE"] * namespaces + ["ROUTE", "SERVICE"] + ["CONTROLLER"] * wide + _TRAFFIC
-    rows = []
-    for item in items:
-        route, service = item.route, item.service or "<none>"
-        if item.service_namespace not in ("", route.namespace):
-            service = f"{item.service_namespace}/{service}"
-        errors = p50 = p99 = "-"
-        if item.HasField("error_ratio"):
-            errors, p50, p99 = f"{item.error_ratio:.1%}", f"{item.p50_ms}ms", f"{item.p99_ms}ms"
-        row = [route.namespace] * namespaces + [f"{route.kind.lower()}/{route.name}", service]
-        row += [item.controller or "<none>"] * wide
-        rows.append(
-            [*row, f"{item.requests_per_second:.1f}", errors, str(item.in_flight), p50, p99]
-        )
     return header, rows
 
 

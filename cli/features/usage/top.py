@@ -1,4 +1,4 @@
-"""`holdfast top`: show present and past usage, the traffic of routes, and advice on requests."""
+"""`holdfast top`: show present and past usage, and advice on requests."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ import click
 from holdfast.api import kinds
 from holdfast.api.errors import ApiError
 from holdfast.cli import completers, session, waits
+from holdfast.cli.extensions import ExtensibleCommand
 from holdfast.cli.input import resource_args
 from holdfast.cli.input.pflag import KindGroup
 from holdfast.cli.session import ClusterTarget
@@ -22,8 +23,8 @@ if TYPE_CHECKING:
     from holdfast.api.client import Client
     from holdfast.api.rpc.v1 import usage_pb2 as wire
 
+
 _LIST_USAGE_METHOD = "/holdfast.api.rpc.v1.Usage/List"
-_TOP_ROUTES_METHOD = "/holdfast.api.rpc.v1.Routes/Top"
 _HISTORY_METHOD = "/holdfast.api.rpc.v1.UsageHistory/Query"
 _ADVICE_METHOD = "/holdfast.api.rpc.v1.UsageHistory/Advise"
 _SINCE_S_MAX = 86_400
@@ -33,7 +34,7 @@ _LIST_POINTS = 20
 _DETAIL_POINTS = 60
 
 
-class TopGroup(KindGroup):
+class TopGroup(ExtensibleCommand, KindGroup):
     """Runs `workload` for `top TYPE/NAME` and `top --advice`, and `pod` for `top --since`."""
 
     def get_command(self, ctx: click.Context, name: str) -> click.Command | None:
@@ -135,7 +136,7 @@ def nodes(target: ClusterTarget, name: str, **opts: Any) -> None:
         return
 
     async def work(client: Client) -> None:
-        from holdfast.cli.output import usage
+        from holdfast.cli.features.usage import tables
 
         if name:
             node_list = [await client.get("nodes", name)]
@@ -143,8 +144,8 @@ def nodes(target: ClusterTarget, name: str, **opts: Any) -> None:
             node_list = (await client.list("nodes", labels=opts["selector"])).objects
         items = await _fetch_usage(client, "nodes", "", name, opts)
         show_capacity = opts["show_capacity"]
-        sizes = {node.metadata.name: usage.size(node, whole=show_capacity) for node in node_list}
-        table = usage.node_table(items, sizes, opts["order"] or "", wide=bool(opts["output"]))
+        sizes = {node.metadata.name: tables.size(node, whole=show_capacity) for node in node_list}
+        table = tables.node_table(items, sizes, opts["order"] or "", wide=bool(opts["output"]))
         _show(table, items, opts, "No resources found")
 
     session.run(target, work)
@@ -166,12 +167,12 @@ def pods(target: ClusterTarget, name: str, **opts: Any) -> None:
         return
 
     async def work(client: Client) -> None:
-        from holdfast.cli.output import usage
+        from holdfast.cli.features.usage import tables
 
         items = await _fetch_usage(client, "pods", namespace, name, opts)
         if name and not items:
             await client.get("pods", name, namespace)  # Raises NotFound if it does not exist.
-        table = usage.pod_table(
+        table = tables.pod_table(
             items,
             opts["order"] or "",
             wide=bool(opts["output"]),
@@ -181,41 +182,6 @@ def pods(target: ClusterTarget, name: str, **opts: Any) -> None:
         )
         suffix = f" in {namespace} namespace." if namespace else ""
         _show(table, items, opts, f"No running pods found{suffix}")
-
-    session.run(target, work)
-
-
-@command.command("routes")
-@session.flags
-@click.option("-A", "--all-namespaces", is_flag=True, help="Include objects in all namespaces.")
-@click.option("--no-headers", is_flag=True, help="Do not print headers.")
-@click.option(
-    "-o",
-    "--output",
-    type=click.Choice(["wide"]),
-    help='Output format. "wide" shows each ReplicaSet or other controller of pods separately.',
-)
-def routes(target: ClusterTarget, **opts: Any) -> None:
-    """Display the requests of Ingresses and Gateway API routes over the last 10 seconds."""
-    namespace, wide = "" if opts["all_namespaces"] else target.namespace, bool(opts["output"])
-
-    async def work(client: Client) -> None:
-        from holdfast.api.describe.table import format_table
-        from holdfast.api.rpc.v1.traffic_pb2 import RouteUsageReply, RouteUsageRequest
-        from holdfast.cli.output import usage
-
-        request = RouteUsageRequest(namespace=namespace, by_controller=wide)
-        reply = await session.call(
-            client, _TOP_ROUTES_METHOD, request, RouteUsageReply, "top routes"
-        )
-        header, rows = usage.route_table(reply.items, wide=wide, namespaces=not namespace)
-        if rows:
-            click.echo("\n".join(format_table([] if opts["no_headers"] else header, rows)))
-        else:
-            suffix = f" in {namespace} namespace" if namespace else ""
-            click.echo(f"No route{suffix} has had requests recently.", err=True)
-        if reply.incomplete:
-            session.warn(reply.incomplete)
 
     session.run(target, work)
 
@@ -264,7 +230,7 @@ async def _list_history(
 ) -> None:
     """Print a row for each node or pod, and then the total if it is requested."""
     from holdfast.api.rpc.v1.usage_history_pb2 import UsageHistoryReply, UsageHistoryRequest
-    from holdfast.cli.output import usage_history
+    from holdfast.cli.features.usage import history_tables
 
     request = UsageHistoryRequest(
         resource=resource,
@@ -281,7 +247,7 @@ async def _list_history(
         "graphs": sys.stdout.isatty(),
     }
     items = [item for item in reply.items if item.cpu_cores or not item.deleted]
-    header, rows = usage_history.list_table(items, opts["order"] or "", **layout)
+    header, rows = history_tables.list_table(items, opts["order"] or "", **layout)
     if opts.get("total"):
         request.sum = True
         total = await session.call(
@@ -290,8 +256,8 @@ async def _list_history(
         for item in total.items:
             item.name = "(total)"
             reply.items.append(item)
-        rows += usage_history.list_table(total.items, "", **layout)[1]
-    table = usage_history.without_wide_graphs((header, rows), shutil.get_terminal_size().columns)
+        rows += history_tables.list_table(total.items, "", **layout)[1]
+    table = history_tables.without_wide_graphs((header, rows), shutil.get_terminal_size().columns)
     _print_reply(reply, table, opts, _NO_USAGE)
 
 
@@ -301,11 +267,11 @@ async def _show_history(
     """Print a row for each measurement of one object."""
     from holdfast.api.kinds import cells
     from holdfast.api.rpc.v1.usage_history_pb2 import UsageHistoryReply, UsageHistoryRequest
-    from holdfast.cli.output import usage_history
+    from holdfast.cli.features.usage import history_tables
 
     points = _DETAIL_POINTS
     if sys.stdout.isatty() and not opts["output"]:
-        points = min(points, usage_history.detail_points(shutil.get_terminal_size().columns))
+        points = min(points, history_tables.detail_points(shutil.get_terminal_size().columns))
     request = UsageHistoryRequest(
         resource=resource,
         namespace=namespace,
@@ -318,7 +284,7 @@ async def _show_history(
     table: tuple[list[str], list[list[str]]] = ([], [])
     if reply.items and (reply.items[0].cpu_cores or reply.items[0].requests_s):
         period = f"LAST {cells.duration(request.since_s)}"
-        table = usage_history.detail_table(reply.items[0], period, graphs=sys.stdout.isatty())
+        table = history_tables.detail_table(reply.items[0], period, graphs=sys.stdout.isatty())
     _print_reply(reply, table, opts, _NO_USAGE)
 
 
@@ -326,12 +292,12 @@ async def _show_advice(
     client: Client, resource: str, namespace: str, name: str, opts: dict[str, Any]
 ) -> None:
     from holdfast.api.rpc.v1.usage_history_pb2 import UsageAdviceReply, UsageAdviceRequest
-    from holdfast.cli.output import usage_history
+    from holdfast.cli.features.usage import history_tables
 
     request = UsageAdviceRequest(resource=resource, namespace=namespace, name=name)
     reply = await session.call(client, _ADVICE_METHOD, request, UsageAdviceReply, "top --advice")
-    table = usage_history.advice_table(reply.items, namespaces=not namespace)
-    footer = usage_history.advice_lines(reply.items, namespaces=not namespace)
+    table = history_tables.advice_table(reply.items, namespaces=not namespace)
+    footer = history_tables.advice_lines(reply.items, namespaces=not namespace)
     suffix = f" in {namespace} namespace" if namespace else ""
     _print_reply(reply, table, opts, f"No workloads found{suffix}.", footer)
 
@@ -345,11 +311,12 @@ def _print_reply(
 ) -> None:
     """Print a reply as JSON or as a table, and its warnings on standard error."""
     from holdfast.api.describe.table import format_table
-    from holdfast.cli.output import diagnosis, printer, usage_history
+    from holdfast.cli.features.usage import history_tables
+    from holdfast.cli.output import diagnosis, printer
 
     header, rows = table
     if opts["output"] in _DATA_FORMATS:
-        tree = usage_history.to_json(reply)
+        tree = history_tables.to_json(reply)
         if "startTime" in tree:
             tree["startTime"] = diagnosis.format_utc(reply.start_time)
         printer.print_json_value(tree, printer.parse(opts["output"]))

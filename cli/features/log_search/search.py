@@ -13,19 +13,19 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
 import click
-import grpc
 
 from holdfast.api import escapes
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import log_search_pb2 as wire
-from holdfast.api.rpc.v1 import log_search_pb2_grpc
 from holdfast.cli import session, terminal
+from holdfast.cli.features.log_search.cursor import LogCursor
 from holdfast.cli.input import resource_args
-from holdfast.cli.log_cursor import LogCursor
 from holdfast.cli.output.diagnosis import sanitize_line
+from holdfast.cli.streams import search_logs
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+
 
 COLORS = ("green", "yellow", "blue", "magenta", "cyan", "bright_blue", "bright_magenta")
 RETRY_S = 30.0
@@ -76,11 +76,6 @@ async def print_matches(
         click.echo(f"No matching lines{container} found.", err=True)
 
 
-async def read_matches(client: Client, request: wire.LogSearchRequest) -> list[wire.LogLine]:
-    """Return the lines of a search that has `tail_lines` and does not follow. Raises ApiError."""
-    return [line async for reply in _call(client, request) for line in reply.lines]
-
-
 async def _search(
     client: Client, request: wire.LogSearchRequest
 ) -> AsyncGenerator[list[wire.LogLine]]:
@@ -90,7 +85,7 @@ async def _search(
     cursor, broken_at = LogCursor(request, time.time_ns()), None
     while True:
         try:
-            async with contextlib.aclosing(_call(client, request)) as replies:
+            async with contextlib.aclosing(search_logs(client, request)) as replies:
                 async for reply in replies:
                     if broken_at is not None:
                         click.echo("Reconnected.", err=True)
@@ -110,24 +105,6 @@ async def _search(
                 raise
         await asyncio.sleep(RETRY_PAUSE_S)
         request = cursor.resume(time.time_ns())
-
-
-async def _call(
-    client: Client, request: wire.LogSearchRequest
-) -> AsyncGenerator[wire.LogSearchReply]:
-    """Yield the replies of one call to the leader. Raises ApiError."""
-    await client.find_leader()
-    address, stub = client.address, log_search_pb2_grpc.LogSearchStub(client.channel)
-    call = stub.Search(request, metadata=client.metadata())
-    try:
-        async for reply in call:
-            yield reply
-    except grpc.aio.AioRpcError as error:
-        if error.code() is grpc.StatusCode.UNIMPLEMENTED:
-            raise session.unsupported(client, "logs --search") from None
-        raise client.refusal(error, address) from None
-    finally:
-        call.cancel()
 
 
 def format_lines(

@@ -1,0 +1,8 @@
+"""Registers the command `deps`."""
+
+from holdfast.cli.extensions import CommandTable
+
+
+def register(commands: CommandTable) -> None:
+    """Add the commands of this feature, without importing them."""
+    commands["deps"] = (f"{__package__}.deps", "Show what workloads depend on and wait for.")

@@ -1,0 +1,1 @@
+"""Searching the logs of many pods from the command line."""

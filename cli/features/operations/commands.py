@@ -1,0 +1,11 @@
+"""Registers the command `operation`."""
+
+from holdfast.cli.extensions import CommandTable
+
+
+def register(commands: CommandTable) -> None:
+    """Add the commands of this feature, without importing them."""
+    commands["operation"] = (
+        f"{__package__}.operation",
+        "Run a command, restart or signal once in each of some pods.",
+    )

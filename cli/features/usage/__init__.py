@@ -1,0 +1,1 @@
+"""`holdfast top`, and its tables of present and past usage."""

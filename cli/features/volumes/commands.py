@@ -1,0 +1,11 @@
+"""Registers the command `volume`."""
+
+from holdfast.cli.extensions import CommandTable
+
+
+def register(commands: CommandTable) -> None:
+    """Add the commands of this feature, without importing them."""
+    commands["volume"] = (
+        f"{__package__}.volume",
+        "List built-in volumes, or move one to another node.",
+    )
