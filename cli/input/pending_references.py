@@ -1,4 +1,4 @@
-"""Corrects the server's reference warnings for the other objects of the same `apply` or `create`.
+"""Corrects the server's reference warnings for the other objects that the same command writes.
 
 The server sees one object at a time, so it reports one that comes later as missing. On a dry run,
 it reports earlier ones too.
@@ -6,7 +6,7 @@ it reports earlier ones too.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -24,12 +24,15 @@ class PendingObject(NamedTuple):
     message: Any
 
 
-def correct_warnings(client: Client, manifests: Sequence[ObjectManifest | PendingObject]) -> None:
-    """Keep the client from printing the warnings that `manifests` make obsolete."""
+def correct_warnings(client: Client, manifests: Iterable[ObjectManifest | PendingObject]) -> None:
+    """Keep the client from printing the warnings that `manifests` make obsolete.
+
+    `manifests` is not read until the first warning arrives.
+    """
     print_warning = client.warned
     if print_warning is None:
         return
-    corrections = cache(lambda: _corrections(manifests))
+    corrections = cache(lambda: _corrections(list(manifests)))
 
     def warn(text: str) -> None:
         from holdfast.api.objects.references import SUGGESTION

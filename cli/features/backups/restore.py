@@ -7,7 +7,7 @@ import copy
 import hashlib
 import os
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -20,6 +20,7 @@ from holdfast.api.features.backups.restore.objects import RestoreScope
 from holdfast.api.objects.storage import claims
 from holdfast.cli import session
 from holdfast.cli.features.backups import repositories
+from holdfast.cli.input.pending_references import PendingObject, correct_warnings
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.waits import parse_duration
 
@@ -28,7 +29,7 @@ if TYPE_CHECKING:
     from holdfast.api.bulk.batching import BulkKey
     from holdfast.api.client import Client
     from holdfast.api.features.backups.restore.data import ClaimProgress
-    from holdfast.api.features.backups.restore.plan import RestorePlan
+    from holdfast.api.features.backups.restore.plan import RestoreItem, RestorePlan
     from holdfast.cli.session import ClusterTarget
 
 MANAGER = "holdfast-restore"
@@ -294,7 +295,9 @@ async def _run(client: Client, plan: RestorePlan, flags: _Flags) -> None:
     from holdfast.api.features.backups.restore.runner import RestoreRunner
     from holdfast.cli.features.backups import restore_output as output
 
-    total = len(plan.with_action(*WRITES))
+    to_write = plan.with_action(*WRITES)
+    total = len(to_write)
+    correct_warnings(client, _pending_objects(to_write))
     async with StatusLine("writing objects") as status:
         runner = RestoreRunner(client, plan, lambda n: status.text(f"wrote {n} of {total} objects"))
         outcome = await runner.run()
@@ -315,6 +318,17 @@ async def _run(client: Client, plan: RestorePlan, flags: _Flags) -> None:
         await _wait_for_data(client, keys, flags.timeout)
     elif keys:
         click.echo("The cluster fills the claims. Their pods start when the data is complete.")
+
+
+def _pending_objects(items: Iterable[RestoreItem]) -> Iterator[PendingObject]:
+    from holdfast.api import codec
+    from holdfast.api.kinds.table import declaration_of
+
+    for item in items:
+        if (kind := declaration_of(item.key.resource)) and kind.built:
+            message, causes = codec.from_json(kind.message, item.tree)
+            if not causes:
+                yield PendingObject(kind, item.key.namespace, message)
 
 
 async def _wait_for_data(client: Client, keys: list[BulkKey], timeout_s: float) -> None:

@@ -13,12 +13,12 @@ from holdfast.api.client import Client
 from holdfast.api.features.backups.restore import plan
 from holdfast.api.features.backups.restore.objects import BackupContents, RestoreScope
 from holdfast.api.features.backups.restore.runner import RestoreRunner
-from holdfast.cli.features.backups.restore import _backup_warnings
+from holdfast.cli.features.backups.restore import _backup_warnings, _run
 
 POD_SPEC = "{restartPolicy: Never, containers: [{name: main, image: busybox}]}"
 
 
-def restore(cluster, text, client_class=Client):
+def restore(cluster, text, client_class=Client, write=None):
     """Restore the objects of a manifest into the cluster's namespace, and return the outcome."""
     objects = {}
     for tree in yaml.safe_load_all(text):
@@ -33,7 +33,7 @@ def restore(cluster, text, client_class=Client):
             messages = await lookups.get_existing(client, objects)
             existing = {key: codec.to_json(message) for key, message in messages.items()}
             decided = plan.decide(prepared, RestoreScope(), existing, ())
-            return await RestoreRunner(client, decided).run()
+            return await (write(client, decided) if write else RestoreRunner(client, decided).run())
 
     return asyncio.run(run())
 
@@ -79,6 +79,26 @@ def test_only_the_restored_namespaces_claims_give_warnings():
     assert len(_backup_warnings(backup, RestoreScope())) == 2
     (warning,) = _backup_warnings(backup, RestoreScope({"shop": "copy"}))
     assert "shop/data" in warning
+
+
+def test_only_a_service_without_a_restored_workload_gives_a_warning(local_cluster):
+    text = f"""
+apiVersion: v1
+kind: Pod
+metadata: {{name: web, labels: {{app: web}}}}
+spec: {POD_SPEC}"""
+    for name in ("web", "orphan"):
+        spec = f"{{selector: {{app: {name}}}, ports: [{{port: 80}}]}}"
+        text += f"\n---\napiVersion: v1\nkind: Service\nmetadata: {{name: {name}}}\nspec: {spec}"
+    warnings = []
+
+    async def write(client, decided):
+        client.warned = warnings.append
+        await _run(client, decided, flags=None)  # The flags only concern claims.
+
+    restore(local_cluster, text, write=write)
+    (warning,) = warnings
+    assert "app=orphan" in warning
 
 
 def test_a_service_whose_addresses_are_taken_gets_new_ones(local_cluster):
