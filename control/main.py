@@ -127,8 +127,9 @@ async def run(config: ControlConfig) -> None:
 
 
 def import_extensions() -> None:
-    """Import the strategies, the controllers and the features' components."""
-    strategies.has_addresses("pods")
+    """Import the strategies, the controllers and what the features need to serve and to lead."""
+    strategies.all_strategies()
+    import_part("control", "auth")
     controllers.registrations()
     import_part("control", "setup")
 

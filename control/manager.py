@@ -1,9 +1,9 @@
 """Start, supervise and stop the components of a control node, like controller-runtime's manager.
 
-`control.main` adds the components. Those that run on every control node start in the order in which
-they are added and stop in reverse order. Those that need leadership run once in each term that this
-control node leads. If any component fails, the control node exits: without its scheduler, for
-example, it would look healthy and do nothing.
+`control.main` adds the components, including those that features give to `cluster.manager`. Those
+that run on every control node start in the order in which they are added and stop in reverse order.
+Those that need leadership run once in each term that this control node leads. If any component
+fails, the control node exits: without its scheduler, for example, it would only look healthy.
 """
 
 from __future__ import annotations

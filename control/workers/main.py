@@ -15,6 +15,7 @@ import time
 from typing import Any, NoReturn
 
 from holdfast.api.errors import not_leader
+from holdfast.api.feature_table import import_part
 from holdfast.api.gc_scheduler import GcScheduler
 from holdfast.api.tls import certificates, keys
 from holdfast.control.access import Authenticator, RequestCredentials
@@ -57,7 +58,8 @@ _RELAYED: Any = None
 
 async def run(stream: socket.socket, sockets: socket.socket, revision_descriptor: int) -> None:
     """Serve until the control process closes the link or asks to stop, or until SIGTERM."""
-    strategies.has_addresses("pods")  # so that no request waits for the imports
+    strategies.all_strategies()  # No request should wait for these imports.
+    import_part("control", "auth")
     gc_scheduler = GcScheduler()
     link, stopping = WorkerLink(), asyncio.Event()
     replica = ReplicaEngine(link, revision_descriptor)

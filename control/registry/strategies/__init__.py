@@ -23,11 +23,12 @@ from holdfast.api.kinds.table import declaration_of
 from holdfast.control.registry.strategies.crds import CustomResourceStrategy
 from holdfast.control.registry.strategies.generic import Strategy
 
-__all__ = ["Strategy", "for_kind", "has_addresses"]
+__all__ = ["Strategy", "all_strategies", "for_kind", "has_addresses"]
 
 
 @cache
-def _strategies() -> dict[str, Strategy]:
+def all_strategies() -> dict[str, Strategy]:
+    """Import the strategies of the core and of all features, and return them by resource."""
     strategies: dict[str, Strategy] = {}
     for module in pkgutil.walk_packages(__path__, f"{__name__}."):
         for resource, strategy in vars(import_module(module.name)).get("STRATEGIES", {}).items():
@@ -49,9 +50,9 @@ def for_kind(kind: Kind) -> Strategy:
     """Return the strategy of a kind."""
     if isinstance(kind, CustomKind):
         return CustomResourceStrategy(kind)
-    return _strategies().get(kind.resource, _GENERIC)
+    return all_strategies().get(kind.resource, _GENERIC)
 
 
 def has_addresses(resource: str) -> bool:
     """Return whether writes of a resource can allocate ClusterIPs, node ports or pod CIDRs."""
-    return _strategies().get(resource, _GENERIC).has_addresses
+    return all_strategies().get(resource, _GENERIC).has_addresses
