@@ -28,13 +28,14 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.readiness import pod_finished
 from holdfast.api.rpc.v1 import sessions_pb2
 from holdfast.api.rpc.v1.usage_pb2 import Follow, Followed, NodeUsage
+from holdfast.node.extensions import node_hooks
 from holdfast.node.machine import adoption, events, instructions
 from holdfast.node.machine.instructions import Instruction
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.metrics import hollow as hollow_metrics
 from holdfast.node.nodestatus import NodeDescription
 from holdfast.node.pod_manager import PodManager
-from holdfast.node.stats import history, history_queries, hollow_usage, subscriptions
+from holdfast.node.stats import hollow_usage, subscriptions
 from holdfast.node.streams import dial, portforward
 from holdfast.node.streams import exec as commands
 from holdfast.node.timers import TimerHeap
@@ -118,7 +119,9 @@ class HollowNode:
         self._families = tuple(map(ip_families.family_of, node_ips))
         self._subscription = Follow()
         self._meter = hollow_usage.HollowUsageMeter()
-        self._usage: NodeUsage | None = None
+        self.now = timers.now
+        self.usage: NodeUsage | None = None
+        """The usage that was last reported."""
         # Add jitter, so that a thousand nodes do not all report at once.
         timers.at(timers.now() + timings.usage_s * rng.random(), self._measure)
 
@@ -126,8 +129,8 @@ class HollowNode:
         """Report simulated usage."""
         self._timers.at(self._timers.now() + self._timings.usage_s, self._measure)
         running = {uid: machine.pod for uid, machine in self.pods.machines.items() if machine.ip}
-        self._usage = self._meter.measure(running)
-        self.uplink.report(self._usage)
+        self.usage = self._meter.measure(running)
+        self.uplink.report(self.usage)
 
     def _subscribe(self, subscription: Follow) -> None:
         """Replace the subscription, which lists the pod metrics that the control plane wants."""
@@ -160,10 +163,8 @@ class HollowNode:
 
     async def _serve_ticket(self, ticket: sessions_pb2.Ticket, stream: dial.TicketStream) -> None:
         """Serve exec, attach and port forwarding with simulated processes. There are no logs."""
-        if ticket.HasField("usage_history"):
-            now = self._timers.now()
-            simulated = history.simulated(self._usage, self.pods.machines, now)
-            await history_queries.serve(simulated, ticket.usage_history, now, stream.write)
+        if perform := node_hooks().hollow_performers.get(ticket.WhichOneof("request") or ""):
+            await perform(self, ticket, stream)
             return
         try:
             await self._connect_stream(ticket, stream)
@@ -178,8 +179,6 @@ class HollowNode:
             return
         if ticket.HasField("image_import"):
             raise ApiError(Reason.NOT_BUILT, "a hollow node has no containerd to import into")
-        if ticket.HasField("operation"):
-            raise ApiError(Reason.NOT_BUILT, "a hollow node only simulates its containers")
         if ticket.HasField("port_forward"):
             sandbox_id = dial.find_sandbox_id(self.pods.machines, ticket.port_forward)
             port = ticket.port_forward.port

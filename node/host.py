@@ -11,10 +11,9 @@ import subprocess
 from collections.abc import Iterable
 from pathlib import Path
 
-from holdfast.api.features.backups import backups
-from holdfast.api.features.volumes import moves
 from holdfast.api.objects.storage import fencing
 from holdfast.node.admission import NodeFeatures
+from holdfast.node.extensions import node_hooks
 from holdfast.node.nodestatus import NodeDescription, NodeTaint
 from holdfast.node.specs import node_allocatable
 from holdfast.node.specs.pod_dns import ClusterDns, host_dns
@@ -84,7 +83,7 @@ def node_info(
         boot_id=boot_id(),
         runtime_version=f"{runtime.name}://{runtime.version}",
         agent_version=agent_version,
-        features=(fencing.FEATURE, moves.FEATURE, backups.RELAY_FEATURE),
+        features=(fencing.FEATURE, *node_hooks().declared_features),
     )
 
 

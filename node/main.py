@@ -22,7 +22,7 @@ from typing import Any
 import structlog
 
 from holdfast.api import heap, ip_families, quantity, ready, release
-from holdfast.api.client import Client, Endpoint
+from holdfast.api.client import Client, Endpoint, Event
 from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.client.endpoint import token_listener
 from holdfast.api.concurrency import cancel_and_wait
@@ -38,7 +38,7 @@ from holdfast.node.cgroups import CgroupManager
 from holdfast.node.config import NodeConfig
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.eviction.thresholds import EvictionSignal
-from holdfast.node.features.gateway.credentials import GatewayCredentialsKeeper
+from holdfast.node.extensions import node_hooks
 from holdfast.node.hollow import HollowFleet
 from holdfast.node.metrics import relay
 from holdfast.node.metrics.runtime_operations import instrument
@@ -322,16 +322,22 @@ async def _serve_until_renewal(
         nonlocal endpoint
         endpoint = replace(endpoint, addresses=addresses, cluster_id=client.cluster_id)
         credentials.save(config.credentials, endpoint)
-        gateway.refresh()
+        for task in tasks:
+            task.refresh()
+
+    def on_node(batch: list[Event]) -> None:
+        for task in tasks:
+            task.on_node(batch)
 
     async def serve() -> None:
         async with asyncio.TaskGroup() as group:
-            group.create_task(gateway.run())
+            for task in tasks:
+                group.create_task(task.run())
             group.create_task(relay.serve(listeners, client))
-            await agent.serve(client, endpoint.ca_pem, gateway.on_node)
+            await agent.serve(client, endpoint.ca_pem, on_node)
 
     client = Client.connect(endpoint, manager="holdfast-node")
-    gateway = GatewayCredentialsKeeper(client, endpoint.ca_pem, config.directory)
+    tasks = [new(client, endpoint.ca_pem, config.directory) for new in node_hooks().connected_tasks]
     client.on_learned(save_addresses)
     serving = asyncio.create_task(serve())
     try:

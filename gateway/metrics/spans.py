@@ -10,7 +10,7 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING
 
-from holdfast.api.otlp_spans import ExportedSpan
+from holdfast.api.features.tracing.otlp_spans import ExportedSpan
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable

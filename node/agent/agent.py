@@ -14,7 +14,7 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
-from functools import cached_property, partial
+from functools import partial
 from pathlib import Path
 
 import structlog
@@ -26,7 +26,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1.sessions_pb2 import PolicyCheck, PolicyCheckResult
 from holdfast.api.rpc.v1.usage_pb2 import Followed, NodeUsage
 from holdfast.node import admission, checkpoints, directories, host
-from holdfast.node.agent import reclaim, shutdown, volume_requests
+from holdfast.node.agent import reclaim, shutdown
 from holdfast.node.agent.cni import CniConfigurator, PodNetwork
 from holdfast.node.agent.completions import CompletionGuard, EventDelivery
 from holdfast.node.agent.executor import InstructionExecutor
@@ -41,7 +41,7 @@ from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.deviceplugins.manager import DeviceManager
 from holdfast.node.eviction.manager import EvictionCallbacks, EvictionManager
 from holdfast.node.eviction.thresholds import EvictionSignal
-from holdfast.node.features.operations.executor import OperationExecutor
+from holdfast.node.extensions import AgentParts, node_hooks
 from holdfast.node.fencing.manager import FencingManager
 from holdfast.node.images import image_gc
 from holdfast.node.images.image_gc import ImageGarbageCollector
@@ -52,10 +52,9 @@ from holdfast.node.machine.state import PodLifecycle
 from holdfast.node.nodestatus import NETWORK_UNAVAILABLE, PRESSURE_REASONS, NodeDescription
 from holdfast.node.pod_manager import PodManager
 from holdfast.node.stats.collector import StatsCollector
-from holdfast.node.stats.history import NodeHistory
 from holdfast.node.stats.subscriptions import SubscriptionReporter
 from holdfast.node.streams import termination_log
-from holdfast.node.streams.dial import StreamDialer
+from holdfast.node.streams.dial import TicketDialer
 from holdfast.node.streams.termination_log import TerminationMessages
 from holdfast.node.timers import TimerHeap
 from holdfast.node.uplink import peers
@@ -136,7 +135,8 @@ class NodeAgent:
         self.pleg = Pleg(
             deps, self.pods.machines, deliver, self._set_runtime_error, self._pods_synced
         )
-        self._records = self._observability(proxies, settings)
+        self._parts = self._attach_features(settings)
+        self._records = self._observability(proxies)
         self._fencing = self._fencing_manager(deps)
         self._policy_gate = PolicyGate(self._check_policies, timers.now)
         self.executor = InstructionExecutor(
@@ -160,38 +160,37 @@ class NodeAgent:
         self._subscriptions = SubscriptionReporter(
             self.pods.machines, timers.now, self.stats.count, self._report_pod_metrics
         )
-        self._eviction_settings = settings.eviction
         self.eviction = self._eviction_manager(deps, timers)
 
-    @cached_property
-    def _operations(self) -> OperationExecutor:
-        return OperationExecutor(
-            self._deps, self._synced_pods, self.pods.deliver, self._leave_services
-        )
-
-    @cached_property
-    def _volume_tasks(self) -> VolumeTaskExecutor:
+    def _attach_features(self, settings: AgentSettings) -> AgentParts:
         node, deps = self._node_info.name, self._deps
         context = VolumeContext(
             node,
             deps.node_context.data,
             deps.cgroups,
             self.pods.machines,
-            reserved_disk_bytes=partial(
-                self._eviction_settings.hard_minimum, EvictionSignal.NODE_DISK
-            ),
+            reserved_disk_bytes=partial(settings.eviction.hard_minimum, EvictionSignal.NODE_DISK),
             expect_volumes=lambda: self.uplink.volumes.wanted.set() if self.uplink else None,
         )
-        return VolumeTaskExecutor(context)
+        tasks = VolumeTaskExecutor(context)
+        parts = AgentParts(
+            deps, settings, self.pods, tasks, self._synced_pods, self._leave_services
+        )
+        parts.performers["volume_task"] = lambda ticket, stream: tasks.serve(
+            ticket.volume_task, stream.write, stream.read
+        )
+        for attach in node_hooks().on_agent:
+            attach(parts)
+        return parts
 
-    def _observability(self, proxies: Path, settings: AgentSettings) -> AgentObservability:
+    def _observability(self, proxies: Path) -> AgentObservability:
         return AgentObservability(
             self._deps,
             self.pods.machines,
             self.writer.record,
             self.pleg.relist_durations,
             proxies,
-            NodeHistory() if settings.usage_history else None,
+            self._parts.usage_recorder,
         )
 
     def _proxy_listener(self, socket: Path) -> ProxyListener:
@@ -222,7 +221,12 @@ class NodeAgent:
             self.pods.deliver,
         )
         return EvictionManager(
-            deps, self.pods.machines, self.stats, self._eviction_settings, timers.now, callbacks
+            deps,
+            self.pods.machines,
+            self.stats,
+            self._parts.settings.eviction,
+            timers.now,
+            callbacks,
         )
 
     def _device_manager(self, data: Path, directories: Sequence[Path]) -> DeviceManager:
@@ -259,13 +263,13 @@ class NodeAgent:
                 group.create_task(self._deps.drivers.registry.run())
                 group.create_task(self._devices.run())
                 group.create_task(self._records.run())
-                group.create_task(self._volume_tasks.run())
+                group.create_task(self._parts.volume_tasks.run())
                 group.create_task(self._run_periodically(REFRESH_EVERY_S, self._refresh_volumes))
                 group.create_task(self._run_periodically(image_gc.EVERY_S, self._collect_images))
                 group.create_task(self._run_periodically(HEALTH_EVERY_S, self._report_images))
         finally:
             self._timers.stop()
-            await self._operations.stop()
+            await self._parts.on_stop.aclose()
             await self.executor.stop()
             await self.writer.stop()
 
@@ -283,15 +287,9 @@ class NodeAgent:
                 on_node(batch)
 
         self._deps.objects.connect(client, ca_pem)
-        on_volumes = volume_requests.performers(self._volume_tasks, self._deps.objects)
-        dialer = StreamDialer(
-            client,
-            self._deps,
-            self.pods.machines,
-            self._images_imported,
-            self._operations.serve,
-            self._records.history,
-            {"metrics": self._records.exporter.serve, **on_volumes},
+        performers = {"metrics": self._records.exporter.serve, **self._parts.performers}
+        dialer = TicketDialer(
+            client, self._deps, self.pods.machines, self._images_imported, performers
         )
         hooks = SessionHooks(
             host.is_shutting_down,
@@ -458,7 +456,7 @@ class NodeAgent:
         limit_bytes = quantity.to_int(self._deps.allocatable.get("memory", "0"))
         if not limit_bytes:
             return
-        limit_bytes += self._eviction_settings.hard_minimum(
+        limit_bytes += self._parts.settings.eviction.hard_minimum(
             EvictionSignal.MEMORY, self._deps.node_context.memory_bytes
         )
         try:
@@ -571,7 +569,7 @@ class NodeAgent:
         data = self._deps.node_context.data
         if await asyncio.to_thread(pvc.is_used, volume, data):
             raise OSError("a terminating pod still uses the volume")
-        with self._volume_tasks.removing(volume.spec.persistentVolumeSource.local.path):
+        with self._parts.volume_tasks.removing(volume.spec.persistentVolumeSource.local.path):
             await asyncio.to_thread(pvc.remove_volume_data, volume, data)
 
     async def _report_images(self) -> None:

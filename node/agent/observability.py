@@ -20,7 +20,7 @@ from holdfast.node.machine.instructions import RecordPodEvent
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.metrics.exporter import NodeExporter
 from holdfast.node.stats import full_volumes
-from holdfast.node.stats.history import NodeHistory
+from holdfast.node.stats.collector import UsageRecorder
 
 
 class AgentObservability:
@@ -37,7 +37,7 @@ class AgentObservability:
         record: Callable[[PodMachine, RecordPodEvent], None],
         relist_durations: BucketCounts,
         proxies: Path,
-        history: NodeHistory | None = None,
+        history: UsageRecorder | None = None,
     ) -> None:
         self.exporter = NodeExporter(deps, machines, relist_durations, proxies)
         self.history = history

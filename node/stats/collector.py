@@ -11,13 +11,13 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 import structlog
 
+from holdfast.api.history_file import HistoryFile, SavedHistory
 from holdfast.api.rpc.v1.usage_pb2 import NodeUsage
 from holdfast.api.side_work import log_failure
-from holdfast.api.usage.files import HistoryFile
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.machine.containers import ContainerStage
 from holdfast.node.machine.events import Event, PodEvicted
@@ -27,7 +27,6 @@ from holdfast.node.stats import counters, disks, host_stats, kernel, storage_lim
 from holdfast.node.stats.cgroup_stats import CgroupReader, CgroupUsage, read
 from holdfast.node.stats.counters import PodCounters, PodDiskUsage, StatsSample, UsageCounters
 from holdfast.node.stats.disks import DiskUsageCache, PodDirectories
-from holdfast.node.stats.history import NodeHistory
 from holdfast.node.volumemanager import mounter
 
 EVERY_S = 10.0
@@ -55,6 +54,13 @@ class PodStatsSource(NamedTuple):
     directories: PodDirectories
 
 
+class UsageRecorder(SavedHistory, Protocol):
+    """Keeps the collector's samples. The collector saves it in the agent's directory."""
+
+    def add_sample(self, usage: NodeUsage, machines: Mapping[str, PodMachine], now: float) -> None:
+        """Add the usage since the previous sample."""
+
+
 class StatsCollector:
     """Collects usage statistics. Start `run` as a task.
 
@@ -70,7 +76,7 @@ class StatsCollector:
         clock: Callable[[], float],
         report: Callable[[NodeUsage], None],
         deliver: Callable[[str, Event], None],
-        history: NodeHistory | None = None,
+        history: UsageRecorder | None = None,
     ) -> None:
         self.history = history
         self._deps = deps

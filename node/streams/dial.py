@@ -1,4 +1,4 @@
-"""Serve the leader's requests, such as for logs, exec, port forwarding, CSI calls and Operations.
+"""Serve the leader's requests, such as for logs, exec, port forwarding and CSI calls.
 
 The agent serves no port, so the control plane sends it a ticket: the request and an ID. The agent
 dials back with that ID and runs the request on the new gRPC stream.
@@ -29,11 +29,8 @@ from holdfast.node.machine.containers import ContainerRecord, ContainerStage
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import SandboxState
 from holdfast.node.specs import builder
-from holdfast.node.stats import history_queries
-from holdfast.node.stats.history import NodeHistory
 from holdfast.node.streams import exec as commands
 from holdfast.node.streams import logs, portforward
-from holdfast.node.streams.log_search import LogSearchServer
 from holdfast.node.streams.logs import LogOptions, LogReader
 from holdfast.runtime.interface import AttachOptions, ContainerRuntimeError
 
@@ -174,7 +171,7 @@ def _since_time(request: wire.LogsRequest, now: float) -> float:
     return now - request.since_s if request.HasField("since_s") else 0.0
 
 
-class StreamDialer:
+class TicketDialer:
     """Serves tickets, each on a new stream over `client`, the connection to the control plane."""
 
     def __init__(
@@ -183,22 +180,17 @@ class StreamDialer:
         deps: NodeDependencies,
         machines: Mapping[str, PodMachine],
         imported: Callable[[], None] = lambda: None,
-        operate: Callable[[wire.OperationRequest], Awaitable[wire.OperationReply]] | None = None,
-        history: NodeHistory | None = None,
         performers: Mapping[str, Perform] | None = None,
     ) -> None:
-        """`imported` is called after each image import. `operate` carries out Operations.
+        """`imported` is called after each image import.
 
         `performers` carry out further requests, by their field in the ticket.
         """
         self._performers = performers or {}
         self._imported = imported
-        self._operate = operate
-        self._history = history
         self._client = client
         self._deps = deps
         self._machines = machines
-        self._log_searches = LogSearchServer(machines)
         self._tasks = TaskSet()
 
     def serve_ticket(self, ticket: wire.Ticket) -> None:
@@ -211,7 +203,6 @@ class StreamDialer:
     async def stop(self) -> None:
         """Close all streams."""
         await cancel_and_wait(*self._tasks)
-        self._log_searches.close()
 
     async def _perform(self, ticket: wire.Ticket, stream: TicketStream) -> None:
         try:
@@ -227,9 +218,6 @@ class StreamDialer:
         match ticket.WhichOneof("request"):
             case "logs":
                 await self._logs(ticket.logs, stream)
-            case "log_search":
-                archive = self._deps.log_archive
-                await self._log_searches.serve(archive, ticket.log_search, stream.write)
             case "exec":
                 await self._exec(ticket.exec, stream)
             case "attach":
@@ -238,15 +226,8 @@ class StreamDialer:
                 await self._port_forward(ticket.port_forward, stream)
             case "driver":
                 await self._driver(ticket.driver, stream)
-            case "usage_history":
-                await history_queries.serve(
-                    self._history, ticket.usage_history, time.time(), stream.write
-                )
             case "image_import":
                 await self._import_image(stream)
-            case "operation" if self._operate is not None:
-                reply = await self._operate(ticket.operation)
-                await stream.write(wire.Frame(data=reply.SerializeToString()))
             case str(field) if field in self._performers:
                 await self._performers[field](ticket, stream)
             case _:

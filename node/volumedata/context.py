@@ -8,7 +8,7 @@ import shutil
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.storage import claims
@@ -17,8 +17,9 @@ from holdfast.node.volumedata import directories
 from holdfast.node.volumemanager import pvc
 
 if TYPE_CHECKING:
+    from holdfast.api.rpc.v1.repository_relay_pb2 import RepositoryReply, RepositoryRequest
+    from holdfast.api.rpc.v1.sessions_pb2 import Frame
     from holdfast.node.cgroups import CgroupManager
-    from holdfast.node.features.backups.repository_link import RepositoryLink
     from holdfast.node.machine.pod import PodMachine
 
 RESTIC_AT_ONCE_MAX = 2
@@ -28,6 +29,18 @@ COPIES_AT_ONCE_MAX = 2
 
 ReportBytes = Callable[[int, int], None]
 """Takes the bytes that are done, and the total or 0."""
+
+
+class TaskRelay(Protocol):
+    """Carries a task's requests over the stream of whichever leader follows it."""
+
+    async def call(self, request: RepositoryRequest) -> RepositoryReply:
+        """Return the leader's reply. Calls must not overlap."""
+
+    def attached(
+        self, read: Callable[[], Awaitable[Frame]], write: Callable[[Frame], Awaitable[None]]
+    ) -> contextlib.AbstractAsyncContextManager[None]:
+        """Use this stream within the block."""
 
 
 @dataclass(slots=True)
@@ -53,7 +66,7 @@ class VolumeContext:
     )
     key_hints: dict[str, str] = field(default_factory=dict)
     """The IDs of this node's keys in restic repositories, by URL."""
-    repository_links: dict[str, RepositoryLink] = field(default_factory=dict)
+    repository_links: dict[str, TaskRelay] = field(default_factory=dict)
     """The way to the leader for each running task that is relayed, by the task's password."""
 
     @property

@@ -20,6 +20,7 @@ from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeTask, VolumeTaskUpdate
+from holdfast.node.extensions import node_hooks
 from holdfast.node.volumedata import directories, pause
 from holdfast.node.volumedata.context import VolumeContext
 from holdfast.node.volumemanager import pvc
@@ -114,9 +115,8 @@ class VolumeTaskExecutor:
         """Resume paused pods and remove credentials. Return the abandoned staging directories."""
         if not self.context.work_dir.exists():
             return []
-        from holdfast.api.features.backups.restic import process
-
-        process.remove_leftovers(self.context.work_dir)
+        for clean_up in node_hooks().volume_cleanups:
+            clean_up(self.context.work_dir)
         try:
             pause.resume_all(self.context.work_dir)
         except OSError as error:
@@ -138,24 +138,20 @@ class VolumeTaskExecutor:
         )
         state.work = asyncio.create_task(self._perform(request, state.progress))
         state.work.add_done_callback(lambda _: state.ended.set())
-        if state.relay_password:
-            from holdfast.node.features.backups.repository_link import RepositoryLink
-
+        if state.relay_password and (new_relay := node_hooks().task_relay):
             links = self.context.repository_links
-            links[state.relay_password] = RepositoryLink()
+            links[state.relay_password] = new_relay()
             state.work.add_done_callback(lambda _: links.pop(state.relay_password))
         return state
 
     async def _perform(
         self, request: VolumeTask, progress: VolumeTaskUpdate
     ) -> VolumeTaskUpdate | ApiError:
-        from holdfast.node.volumedata.actions import ACTIONS
-
         def report(done: int, total: int) -> None:
             progress.bytes_done, progress.bytes_total = done, total
 
         node = f'node "{self.context.node}"'
-        action = ACTIONS.get(request.WhichOneof("action") or "")
+        action = node_hooks().volume_action(request.WhichOneof("action") or "")
         if action is None:
             return ApiError(Reason.NOT_BUILT, f"{node} does not support this request")
         await self._recovered.wait()

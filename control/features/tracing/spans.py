@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from holdfast.api.features.tracing.otlp_spans import ExportedSpan
 from holdfast.api.objects import dependencies
-from holdfast.api.otlp_spans import ExportedSpan
 from holdfast.api.rpc.v1.sessions_pb2 import PodStep
 from holdfast.api.rpc.v1.traces_pb2 import ChangeTrace
 from holdfast.control.features.tracing.records import (

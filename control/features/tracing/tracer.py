@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.otlp_spans import ExportedSpan
+from holdfast.api.features.tracing.otlp_spans import ExportedSpan
 from holdfast.control.features.tracing import spans
 from holdfast.control.features.tracing.exporter import SpanExporter, SpanSource
 from holdfast.control.features.tracing.records import KINDS, PODS, TEXT_CHARACTERS_MAX, TraceRecord

@@ -14,10 +14,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from holdfast.api.features.usage import rings
 from holdfast.api.kinds import cells
 from holdfast.api.objects import requests
 from holdfast.api.rpc.v1 import usage_history_pb2 as wire
-from holdfast.api.usage import rings
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -13,9 +13,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from holdfast.api.features.usage.rings import DAY_S
+from holdfast.api.history_file import HistoryFile
 from holdfast.api.objects import owners
-from holdfast.api.usage.files import HistoryFile
-from holdfast.api.usage.rings import DAY_S
 from holdfast.control.features.usage.request_history import GatewayRequestHistory
 from holdfast.control.manager import Component
 

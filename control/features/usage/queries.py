@@ -14,10 +14,10 @@ from typing import Any
 
 from holdfast.api import selectors
 from holdfast.api.errors import ApiError, Reason, not_found
+from holdfast.api.features.usage import rings
+from holdfast.api.features.usage.rings import Aggregation, TimeGrid
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import usage_history_pb2 as wire
-from holdfast.api.usage import rings
-from holdfast.api.usage.rings import Aggregation, TimeGrid
 from holdfast.control.access import authorize
 from holdfast.control.audit import recording
 from holdfast.control.cache import Cache

@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api.usage.rings import DAY_S, Aggregation, DayHistory, TimeGrid
+from holdfast.api.features.usage.rings import DAY_S, Aggregation, DayHistory, TimeGrid
 
 if TYPE_CHECKING:
     from holdfast.control.sessions.request_metrics import FinishedRequests

@@ -17,13 +17,13 @@ from aiohttp import web
 
 from holdfast.api.features.backups.restic import framing
 from holdfast.api.rpc.v1.repository_relay_pb2 import RepositoryRequest
-from holdfast.node.features.backups.repository_link import RepositoryLink
+from holdfast.node.volumedata.context import TaskRelay
 
 _LISTING = "application/vnd.x.restic.rest.v2"
 
 
 @contextlib.asynccontextmanager
-async def serving(link: RepositoryLink) -> AsyncIterator[str]:
+async def serving(link: TaskRelay) -> AsyncIterator[str]:
     """Provide a URL for restic. It has a password, because pods can share the node's network."""
     login, turn = f"task:{secrets.token_hex(16)}", asyncio.Lock()
     expected = b"Basic " + base64.b64encode(login.encode())
@@ -49,7 +49,7 @@ async def serving(link: RepositoryLink) -> AsyncIterator[str]:
         await runner.cleanup()
 
 
-async def _forward(link: RepositoryLink, request: web.BaseRequest) -> web.Response:
+async def _forward(link: TaskRelay, request: web.BaseRequest) -> web.Response:
     directory, slash, name = request.path[1:].partition("/")
     message = RepositoryRequest(directory=directory, name=name)
     if request.method == "POST":

@@ -12,7 +12,7 @@ import pytest
 from opentelemetry.proto.collector.trace.v1 import trace_service_pb2 as service
 
 from holdfast.api import traceparent
-from holdfast.api.otlp_spans import ExportedSpan
+from holdfast.api.features.tracing.otlp_spans import ExportedSpan
 from holdfast.control.features.tracing.exporter import QUEUE_SPANS_MAX, SpanExporter, SpanSource
 from holdfast.control.trace_settings import GRPC, CollectorSettings, pop_collector
 from tests.collector import FakeCollector, attributes

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.features.usage.rings import DAY_S, cpu_level
 from holdfast.api.rpc.v1.usage_history_pb2 import ContainerObservation, WorkloadAdvice
-from holdfast.api.usage.rings import DAY_S, cpu_level
 from holdfast.control.features.usage.advice import ObservedUsage, advise
 
 MIB = 1 << 20

@@ -7,9 +7,9 @@ import math
 import pytest
 
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.usage.rings import TimeGrid
+from holdfast.api.history_file import HistoryFile
 from holdfast.api.rpc.v1.usage_history_pb2 import NodeHistoryReply, NodeHistoryRequest
-from holdfast.api.usage.files import HistoryFile
-from holdfast.api.usage.rings import TimeGrid
 from holdfast.control.features.usage.ledger import PodPlacement, UsageLedger
 from holdfast.control.features.usage.node_queries import ask_nodes
 from holdfast.control.sessions.request_metrics import FinishedRequests, SeriesLabels

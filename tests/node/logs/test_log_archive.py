@@ -11,11 +11,11 @@ import pytest
 import zstandard
 
 from holdfast.api.rpc.v1 import log_search_pb2 as wire
+from holdfast.node.features.log_search.search import NodeSearch
 from holdfast.node.logs import retention, segments
 from holdfast.node.logs.archive import LogArchive, LoggedPod
 from holdfast.node.logs.matching import LineMatcher
 from holdfast.node.logs.retention import ArchiveBudget, ArchivedFile
-from holdfast.node.logs.search import NodeSearch
 
 START_S = 1_700_000_000
 WEB = LoggedPod("shop", "web-5d-a", "u1", 100, 7, {"pod-template-hash": "5d"}, "ReplicaSet/web-5d")

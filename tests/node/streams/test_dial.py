@@ -9,10 +9,10 @@ import pytest
 
 from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
-from holdfast.node.streams.dial import StreamDialer
+from holdfast.node.streams.dial import TicketDialer
 
 
-class BrokenDialer(StreamDialer):
+class BrokenDialer(TicketDialer):
     """A dialer whose log and exec requests fail in the operating system."""
 
     async def _logs(self, *_: object) -> None:

@@ -11,11 +11,11 @@ import math
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
+from holdfast.api.features.usage import rings
+from holdfast.api.features.usage.rings import Aggregation, DayHistory, MeasurementRing, TimeGrid
 from holdfast.api.rpc.v1 import usage_history_pb2 as wire
 from holdfast.api.rpc.v1.sessions_pb2 import Frame
-from holdfast.api.usage import rings
-from holdfast.api.usage.rings import Aggregation, DayHistory, MeasurementRing, TimeGrid
-from holdfast.node.stats.history import COLUMNS, GAP_S, NodeHistory
+from holdfast.node.features.usage.history import COLUMNS, GAP_S, NodeHistory
 
 CLOCK_ERROR_S_MAX = 30
 """A larger difference from the leader's clock is not latency, and is corrected."""

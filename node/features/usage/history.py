@@ -12,10 +12,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from holdfast.api.features.usage import rings
+from holdfast.api.features.usage.rings import Aggregation, DayHistory, MeasurementRing
 from holdfast.api.objects import requests
 from holdfast.api.rpc.v1.usage_pb2 import Amounts, NodeUsage
-from holdfast.api.usage import rings
-from holdfast.api.usage.rings import Aggregation, DayHistory, MeasurementRing
 from holdfast.node.machine.containers import OUT_OF_MEMORY, ContainerRecord
 from holdfast.node.machine.pod import PodMachine
 

@@ -14,9 +14,9 @@ from pathlib import Path
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeCopy, VolumeTask, VolumeTaskUpdate
+from holdfast.node.features.volumes.mirror import DirectoryMirror
 from holdfast.node.volumedata import changes, directories, pause
 from holdfast.node.volumedata.context import ReportBytes, VolumeContext
-from holdfast.node.volumedata.mirror import DirectoryMirror
 from holdfast.node.volumedata.threads import run_to_end
 from holdfast.node.volumes import roots
 

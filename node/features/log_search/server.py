@@ -13,8 +13,8 @@ from concurrent.futures import ThreadPoolExecutor
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1.log_search_pb2 import NodeLogBatch, NodeLogSearch
 from holdfast.api.rpc.v1.sessions_pb2 import Frame
+from holdfast.node.features.log_search.search import NodeSearch
 from holdfast.node.logs.archive import LogArchive, describe_pod
-from holdfast.node.logs.search import NodeSearch
 from holdfast.node.machine.pod import PodMachine
 
 SEARCHES_MAX = 32

@@ -1,0 +1,1 @@
+"""The spans that control nodes and gateways export."""

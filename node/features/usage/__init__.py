@@ -1,0 +1,1 @@
+"""The last day's usage of a node and its pods."""
