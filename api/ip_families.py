@@ -100,3 +100,8 @@ def check_same_families(pods: Iterable[IpRange], services: Iterable[IpRange]) ->
             "--pod-cidr and --service-cidr must have the same IP families in the same order, "
             f"not {join(pod_families)} and {join(service_families)}"
         )
+
+
+def is_subrange(inner: IpRange, outer: IpRange) -> bool:
+    """Return whether a range lies within another, which may be of the other IP family."""
+    return inner.network_address in outer and inner.prefixlen >= outer.prefixlen

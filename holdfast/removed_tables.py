@@ -3,6 +3,10 @@
 Like `holdfast.removed`, this module is reached only through `renamed.toml`.
 """
 
+from holdfast.api.describe import hooks, pages
 from holdfast.cli import main
+from holdfast.netproxy import cluster_state
 
 COMMANDS = main.all_commands()
+PAGES = {**pages.CORE_PAGES, **hooks.describers().pages}
+RESOURCES = cluster_state.watched_resources()

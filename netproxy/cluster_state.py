@@ -10,6 +10,7 @@ Nothing here does I/O.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
+from functools import cache
 from itertools import chain
 from typing import Any
 
@@ -18,11 +19,10 @@ from google.protobuf.message import Message
 from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.features.federation import peer_nodes
 from holdfast.api.objects import load_balancer_pool, topology, unreachable
-from holdfast.api.peernodes.v1 import peernodes_pb2
 from holdfast.netproxy.address_holder import holder_rank
 from holdfast.netproxy.dns.zone import DnsZone
+from holdfast.netproxy.extensions import proxy_hooks
 from holdfast.netproxy.filters import PortChanges
 from holdfast.netproxy.forwarding import (
     IPV4_ONLY,
@@ -36,20 +36,11 @@ from holdfast.netproxy.forwarding import (
 )
 from holdfast.netproxy.health import HealthCheckPort
 from holdfast.netproxy.routes.desired import host_route, internal_ip, pod_cidrs, routed_node
-from holdfast.netproxy.routes.federation import PeerRoutes, peer_routes
+from holdfast.netproxy.routes.peers import PeerRoutes
 
 SERVICES = "services"
 ENDPOINT_SLICES = "endpointslices.discovery.k8s.io"
 NODES = "nodes"
-PEER_NODES = peer_nodes.RESOURCE
-
-RESOURCES: dict[str, type[Message]] = {
-    SERVICES: core.Service,
-    ENDPOINT_SLICES: discovery.EndpointSlice,
-    NODES: core.Node,
-    PEER_NODES: peernodes_pb2.PeerNode,
-}
-"""The resources that the proxy watches."""
 
 Key = tuple[str, str]
 """The namespace and name of an object."""
@@ -59,13 +50,24 @@ ServicePorts = Mapping[Key, tuple[ServicePort, ...]]
 """The forwarded ports of some Services. A Service that was deleted has none."""
 
 
+@cache
+def watched_resources() -> dict[str, type[Message]]:
+    """Return the message class of each resource that the proxy watches."""
+    return {
+        SERVICES: core.Service,
+        ENDPOINT_SLICES: discovery.EndpointSlice,
+        NODES: core.Node,
+        **{resource: source.message for resource, source in proxy_hooks().peer_sources.items()},
+    }
+
+
 class ProxyState:
     """The cluster state of one proxy.
 
     It keeps `zone` up to date. `node` is this host's node, or "". Ports and networks are
     derived only for the IP `families`.
 
-    `nodes_version` grows when a Node or PeerNode changes in a way that the proxy depends on, and
+    `nodes_version` grows when a Node or a peer changes in a way that the proxy depends on, and
     `load_balancers_version` when `pooled` or `checks` change. They let the caller skip the work
     that depends on all nodes or all load balancers.
     """
@@ -79,9 +81,11 @@ class ProxyState:
         self._node = node
         self._families = families
         self._topology_zone = ""
-        self._objects: dict[str, dict[Key, bytes]] = {resource: {} for resource in RESOURCES}
+        self._objects: dict[str, dict[Key, bytes]] = {
+            resource: {} for resource in watched_resources()
+        }
         self._nodes: dict[str, core.Node] = {}
-        self._peers: dict[str, PeerRoutes] = {}
+        self._peers: dict[tuple[str, str], PeerRoutes] = {}
         # The EndpointSlices of each Service.
         self._slices: dict[Key, dict[Key, bytes]] = {}
         # Each Service's desired ports, those in the kernel, and the Services where the two differ.
@@ -199,11 +203,11 @@ class ProxyState:
             changed = _node_facts(before) != _node_facts(after)
             self.nodes_version += changed
             return self._update_topology_zone() | changed
-        if resource == PEER_NODES:
+        if source := proxy_hooks().peer_sources.get(resource):
             if after is None:
-                del self._peers[before.metadata.name]
+                del self._peers[resource, before.metadata.name]
             else:
-                self._peers[after.metadata.name] = peer_routes(after)
+                self._peers[resource, after.metadata.name] = source.routes(after)
             changed = before is None or after is None or before.spec != after.spec
             self.nodes_version += changed
             return changed
@@ -279,7 +283,7 @@ class ProxyState:
 
 
 def _parse(resource: str, data: bytes | None) -> Any:
-    return None if data is None else RESOURCES[resource].FromString(data)
+    return None if data is None else watched_resources()[resource].FromString(data)
 
 
 def _key(message: Any) -> Key:

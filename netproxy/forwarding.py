@@ -21,8 +21,8 @@ from typing import NamedTuple
 from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.features.federation import multicluster
 from holdfast.api.ip_families import parse_address
+from holdfast.api.objects import topology
 from holdfast.api.objects.external_ips import is_externally_accessible
 from holdfast.api.objects.service_proxy import HEADLESS_LABEL, PROXY_NAME_LABEL
 
@@ -189,7 +189,7 @@ def service_of(endpoints: discovery.EndpointSlice) -> tuple[str, str]:
 
 def source_cluster(endpoints: discovery.EndpointSlice) -> str:
     """Return the member of the federation that an EndpointSlice was imported from, or ""."""
-    return endpoints.metadata.labels.get(multicluster.SOURCE_CLUSTER_LABEL, "")
+    return endpoints.metadata.labels.get(topology.SOURCE_CLUSTER_LABEL, "")
 
 
 def ready(endpoint: discovery.Endpoint, service: core.Service) -> bool:
@@ -278,7 +278,7 @@ def _in_local_cluster(
     family: str,
 ) -> _Endpoints:
     """Return this cluster's ready endpoints of a multi-cluster Service. Others have none."""
-    cluster = service.metadata.annotations.get(multicluster.LOCAL_CLUSTER_ANNOTATION)
+    cluster = service.metadata.annotations.get(topology.LOCAL_CLUSTER_ANNOTATION)
     if not cluster:
         return {}
     local_slices = [item for item in slices if source_cluster(item) == cluster]

@@ -1,4 +1,4 @@
-"""The proxy's informer, which watches Services, EndpointSlices, Nodes and PeerNodes as the node.
+"""The proxy's informer, which watches Services, EndpointSlices, Nodes and peers as the node.
 
 The node agent on this host writes and renews the credentials, and the informer reconnects when they
 change. Without credentials or a control plane, the last known state stays in use.
@@ -15,7 +15,8 @@ from typing import NamedTuple
 from holdfast.api.client import Client, Event, EventType, Reflector
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.tls.connection import keep_connected
-from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, PEER_NODES, RESOURCES, ProxyState
+from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, ProxyState, watched_resources
+from holdfast.netproxy.extensions import proxy_hooks
 
 CREDENTIALS_WAIT_S = 0.25
 """The polling interval for credentials before the node has joined."""
@@ -57,7 +58,7 @@ class ProxyInformer:
     """Keeps a `ProxyState` up to date, and calls `changed` when a sync is needed.
 
     `directory` holds the node's credentials. `synced` is set once every resource has been listed,
-    except for PeerNodes, which an older control node does not serve.
+    except for peers, which an older control node does not serve.
 
     `drain_revision` is the latest store revision (resourceVersion) at which the EndpointSlices were
     listed, or one was deleted or written with a terminating endpoint. The proxy reports it once its
@@ -81,14 +82,14 @@ class ProxyInformer:
         async with asyncio.TaskGroup() as group:
             sync_tasks = []
             reflectors = {}
-            for resource in RESOURCES:
+            for resource in watched_resources():
                 reflector = _EncodingReflector(
                     client, resource, on_batch=self._event_handler(resource), latest_only=True
                 )
                 reflectors[resource] = reflector
                 group.create_task(reflector.run())
                 pruning = group.create_task(self._prune_after_sync(resource, reflector))
-                if resource != PEER_NODES:
+                if resource not in proxy_hooks().peer_sources:
                     sync_tasks.append(pruning)
             for task in sync_tasks:
                 await task

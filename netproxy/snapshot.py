@@ -19,7 +19,7 @@ from google.protobuf.message import DecodeError, Message
 
 from holdfast.api import atomic_files
 from holdfast.api.atomic_files import Durability
-from holdfast.netproxy.cluster_state import RESOURCES
+from holdfast.netproxy.cluster_state import watched_resources
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -87,7 +87,9 @@ def _serialize_objects(objects: Iterable[tuple[str, Message]]) -> Iterator[tuple
 
 
 def _parse_objects(objects: Iterable[tuple[str, bytes]]) -> list[tuple[str, Message]]:
-    return [(resource, RESOURCES[resource].FromString(data)) for resource, data in objects]
+    return [
+        (resource, watched_resources()[resource].FromString(data)) for resource, data in objects
+    ]
 
 
 def _records(objects: Iterable[tuple[str, bytes]]) -> Iterator[bytes]:
@@ -111,7 +113,7 @@ def _split(content: bytes) -> list[tuple[str, bytes]]:
         offset = end + 4 + length
         data = content[end + 4 : offset]
         try:
-            RESOURCES[resource].FromString(data)
+            watched_resources()[resource].FromString(data)
         except (KeyError, DecodeError) as error:
             raise CorruptProxySnapshotError(
                 f"a record of {resource} cannot be read: {error}"

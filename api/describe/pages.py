@@ -29,7 +29,7 @@ from holdfast.api.describe.related import RelatedObjects
 if TYPE_CHECKING:
     from holdfast.api.kinds import Kind
 
-PAGES: Mapping[str, Page] = MappingProxyType(
+CORE_PAGES: Mapping[str, Page] = MappingProxyType(
     {
         "configmaps": configs.describe_config_map,
         "daemonsets.apps": workloads.daemon_set,
@@ -58,6 +58,6 @@ PAGES: Mapping[str, Page] = MappingProxyType(
 
 def describe(kind: Kind, message: Any, related: RelatedObjects, now: float) -> str:
     """Return the description of an object as text. `now` is in Unix seconds."""
-    page = PAGES.get(kind.resource) or describers().pages.get(kind.resource)
+    page = CORE_PAGES.get(kind.resource) or describers().pages.get(kind.resource)
     fields = (page or generic.describe_object)(message, related, now)
     return escapes.escape("\n".join(layout.render(fields)))

@@ -13,16 +13,15 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import StrEnum
 from functools import lru_cache
 from typing import NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.features.federation import multicluster
 from holdfast.api.ip_families import parse_address
-from holdfast.netproxy.forwarding import HEADLESS, ready, source_cluster
+from holdfast.netproxy.forwarding import HEADLESS, ready
 
 SRV_WEIGHT = 100
 """The total weight that the targets of one SRV name share, as in CoreDNS."""
@@ -33,7 +32,7 @@ NAME_MAX = 253
 _NAME = re.compile(
     r"(_?[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)(\._?[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)*"
 )
-_LABEL = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
+DNS_LABEL = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 _IPV6_REVERSE = re.compile(r"([0-9a-f]\.){32}ip6\.arpa")
 
 
@@ -132,7 +131,7 @@ class ServiceNames:
                 return _records(self._targets()) or None
             case ["_tcp" | "_udp" | "_sctp" as protocol]:
                 return [] if any(self._port_targets("", protocol[1:])) else None
-            case [label] if _LABEL.fullmatch(label):
+            case [label] if DNS_LABEL.fullmatch(label):
                 if any(f".{label} " in slice_hosts.lines for slice_hosts in self.slices):
                     return []
                 return _records(self._endpoint_targets(label)) or None
@@ -217,42 +216,18 @@ def names_of(
     if spec.type == "ExternalName":
         target = spec.externalName.rstrip(".").lower()
         return ServiceNames(name, alias=target) if _is_valid(target) else None
-    hosts = tuple(
-        filter(None, (_slice_hosts(service, endpoint_slice) for endpoint_slice in slices))
-    )
+    hosts = tuple(filter(None, (slice_hosts(service, endpoint_slice) for endpoint_slice in slices)))
     if spec.clusterIP == HEADLESS:
         return ServiceNames(name, slices=hosts)
     cluster_ips = tuple(filter(None, map(routable_address, spec.clusterIPs or [spec.clusterIP])))
     return ServiceNames(name, "", cluster_ips, _ports(spec.ports), hosts) if cluster_ips else None
 
 
-def imported_names_of(
-    service: core.Service, slices: Iterable[discovery.EndpointSlice]
-) -> ServiceNames | None:
-    """Return the DNS data in clusterset.local of a Service that is derived from a ServiceImport.
-
-    See "DNS-Based Multicluster Service Discovery" 1.0.0. Endpoints have names only if the Service
-    is headless.
-    """
-    own_names = names_of(service, (), multicluster.DOMAIN)
-    if own_names is None:
-        return None
-    name = f"{multicluster.import_name(service)}.{service.metadata.namespace}"
-    hosts = (
-        _slice_hosts(service, endpoint_slice, f".{cluster}")
-        for endpoint_slice in (slices if service.spec.clusterIP == HEADLESS else ())
-        if _LABEL.fullmatch(cluster := source_cluster(endpoint_slice))
-    )
-    return replace(
-        own_names, name=f"{name}.svc.{multicluster.DOMAIN}", slices=tuple(filter(None, hosts))
-    )
-
-
 def _is_valid(name: str) -> bool:
     return len(name) <= NAME_MAX and _NAME.fullmatch(name) is not None
 
 
-def _slice_hosts(
+def slice_hosts(
     service: core.Service, endpoint_slice: discovery.EndpointSlice, suffix: str = ""
 ) -> SliceHosts | None:
     """Return a slice's ready endpoints with `suffix` after each label, or None if it has none."""
@@ -283,7 +258,7 @@ def _port(name: str, protocol: str, number: int) -> SrvPort:
 
 def _label(hostname: str, address: str) -> str:
     """Return an endpoint's DNS label: its hostname, or its address with dashes."""
-    if hostname and _LABEL.fullmatch(hostname):
+    if hostname and DNS_LABEL.fullmatch(hostname):
         return hostname
     label = address.replace(".", "-").replace(":", "-")
     return f"{label}0" if label.endswith("-") else label

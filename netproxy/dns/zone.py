@@ -22,9 +22,7 @@ from dataclasses import dataclass
 from holdfast.api import multimaps
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.features.federation import multicluster
 from holdfast.api.objects import dns_service
-from holdfast.netproxy.dns.clusterset import ClusterSetNames
 from holdfast.netproxy.dns.records import (
     DnsRecord,
     Names,
@@ -36,6 +34,7 @@ from holdfast.netproxy.dns.records import (
     names_of,
     reverse_name,
 )
+from holdfast.netproxy.extensions import ServiceDomain, proxy_hooks
 
 TTL_S = 5
 """The TTL of all records and negative answers, which is CoreDNS's for cluster names."""
@@ -62,9 +61,6 @@ class DnsZone:
     `origin` is a domain such as "cluster.local". The zone also owns the reverse names of `ranges`,
     and those of all cluster IPs and ready endpoints. `forwarding` is the text of the annotation on
     the Service "kube-dns" that sends other domains to chosen servers.
-
-    It owns clusterset.local only while a Service is imported, so that a cluster in no federation
-    can forward that domain to another implementation.
     """
 
     def __init__(self, origin: str, ranges: Sequence[str], dns_address: str) -> None:
@@ -75,7 +71,7 @@ class DnsZone:
         self._ranges = tuple(ipaddress.ip_network(text) for text in ranges)
         self._builtin = _builtin_records(self.origin, dns_address)
         self._services: dict[Key, ServiceNames] = {}
-        self._clusterset = ClusterSetNames()
+        self._domains = [create() for create in proxy_hooks().domains]
         self._services_per_namespace: Counter[str] = Counter()
         self._aliases: dict[Key, tuple[str, ...]] = {}  # Only of the Services that have any.
         self._by_alias: dict[Key, set[str]] = {}  # The Services of each namespace and alias.
@@ -94,10 +90,11 @@ class DnsZone:
                 self.forwarding = forwarding
                 self.version += 1
         self._set_aliases(key, dns_service.aliases(service) if service else ())
-        derived = service if service and multicluster.import_name(service) else None
-        self.version += self._clusterset.put(key, derived, slices)
-        if derived:  # Another name for each endpoint would change the reverse lookups of pods.
-            slices = ()
+        for domain in self._domains:
+            claimed = service if service and domain.claims(service) else None
+            self.version += domain.put(key, claimed, slices)
+            if claimed:  # Another name for each endpoint would change the reverse lookups of pods.
+                slices = ()
         old = self._services.get(key)
         new = names_of(service, slices, self.origin) if service else None
         if old == new:
@@ -119,7 +116,7 @@ class DnsZone:
         """Return whether this zone is authoritative for the name."""
         if name == self.origin or name.endswith(f".{self.origin}"):
             return True
-        if self._clusterset.owns(name):
+        if self._domain_of(name):
             return True
         address = address_of(name)
         if not address:
@@ -135,9 +132,9 @@ class DnsZone:
             return ZoneLookup(bool(records), records, cacheable=False)
         if name in self._builtin:
             return ZoneLookup(True, tuple(self._builtin[name]))
-        if self.origin_of(name) != self.origin:
-            imported = self._clusterset.records(name)
-            return ZoneLookup(imported is not None, tuple(imported or ()))
+        if (domain := self._domain_of(name)) and domain.origin != self.origin:
+            found = domain.records(name)
+            return ZoneLookup(found is not None, tuple(found or ()))
         match name.removesuffix(f".{self.origin}").split("."):
             case [namespace, "svc"]:
                 return ZoneLookup(namespace in self._services_per_namespace)
@@ -156,7 +153,13 @@ class DnsZone:
 
     def origin_of(self, name: str) -> str:
         """Return the domain whose SOA record covers a name that this zone owns."""
-        return multicluster.DOMAIN if self._clusterset.owns(name) else self.origin
+        return domain.origin if (domain := self._domain_of(name)) else self.origin
+
+    def _domain_of(self, name: str) -> ServiceDomain | None:
+        for domain in self._domains:
+            if domain.owns(name):
+                return domain
+        return None
 
     @property
     def soa(self) -> DnsRecord:

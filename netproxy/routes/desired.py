@@ -17,9 +17,9 @@ from typing import NamedTuple
 
 from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.features.federation.peer_nodes import TUNNEL_LABEL as TUNNEL_LABEL
 from holdfast.api.ip_families import parse_address
 from holdfast.api.objects import readiness
+from holdfast.api.objects.topology import TUNNEL_LABEL
 from holdfast.netproxy.config import of_family
 from holdfast.netproxy.forwarding import canonical_cidr
 

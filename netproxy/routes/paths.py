@@ -46,7 +46,7 @@ class PodPath(StrEnum):
 
     DIRECT = "direct"
     OFF_LINK = "off-link"  # Through the tunnel, because the peer is behind a router.
-    FORCED = "forced"  # Through the tunnel, because one end has `desired.TUNNEL_LABEL`.
+    FORCED = "forced"  # Through the tunnel, because one end has `topology.TUNNEL_LABEL`.
     REQUESTED = "requested"  # Through the tunnel, because the peer sees this node as off-link.
 
 

@@ -16,7 +16,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Mapping
 
-from holdfast.netproxy.routes.desired import TUNNEL_LABEL
+from holdfast.api.objects.topology import TUNNEL_LABEL
 from holdfast.netproxy.routes.paths import TUNNEL_PORT, PeerPath, PodPath
 
 PEERS_PER_ROUND = 16

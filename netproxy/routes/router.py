@@ -27,7 +27,6 @@ from holdfast.netproxy.routes.desired import (
     routed_node,
     with_routable_source,
 )
-from holdfast.netproxy.routes.federation import FederationNetwork, PeerRoutes, federation_network
 from holdfast.netproxy.routes.paths import (
     HostUplink,
     PathPlan,
@@ -36,6 +35,7 @@ from holdfast.netproxy.routes.paths import (
     device_to,
     plan_paths,
 )
+from holdfast.netproxy.routes.peers import FederationNetwork, PeerRoutes, federation_network
 from holdfast.netproxy.routes.reachability import PodReachability
 
 PROBE_INTERVAL_S = 5.0

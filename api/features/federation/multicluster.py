@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Service
 
+
 GROUP = "multicluster.x-k8s.io"
 VERSION = "v1beta1"
 EXPORTS = f"serviceexports.{GROUP}"
@@ -24,10 +25,6 @@ DOMAIN = "clusterset.local"
 
 SERVICE_NAME_LABEL = "multicluster.kubernetes.io/service-name"
 """On a derived Service and its EndpointSlices: the name of the ServiceImport."""
-SOURCE_CLUSTER_LABEL = "multicluster.kubernetes.io/source-cluster"
-"""On an imported EndpointSlice or an ExportedService: the member that it comes from."""
-LOCAL_CLUSTER_ANNOTATION = "holdfast.dev/local-cluster"
-"""On a derived Service: the source cluster whose endpoints are preferred."""
 
 CLUSTER_INDEX = "cluster"
 """The cache index of ExportedServices by the exporting member."""

@@ -17,9 +17,8 @@ if TYPE_CHECKING:
     from holdfast.api.objects.field_errors import FieldErrors
     from holdfast.api.peernodes.v1.peernodes_pb2 import PeerNode
 
+
 RESOURCE = "peernodes.holdfast.dev"
-TUNNEL_LABEL = "holdfast.dev/tunnel"
-"""With the value "always", this label sends all of a Node's pod traffic through the tunnel."""
 ROUTING_INDEX = "routing"
 """The cache index of PeerNodes by `spec.routing`."""
 RANGES_MAX = 32
@@ -56,11 +55,6 @@ def parse_address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | 
         or address.is_reserved
     )
     return None if is_special or "%" in text else address
-
-
-def is_subrange(inner: ip_families.IpRange, outer: ip_families.IpRange) -> bool:
-    """Return whether a range lies within another, which may be of the other IP family."""
-    return inner.network_address in outer and inner.prefixlen >= outer.prefixlen
 
 
 def default(node: PeerNode) -> None:

@@ -14,7 +14,7 @@ def register(hooks: NodeHooks) -> None:
 
 
 def _attach(agent: AgentParts) -> None:
-    # It is not closed, because streams may outlast the agent's loops. Its thread ends with it.
+    # The server is never closed, because searches may still run while the agent stops.
     server = LogSearchServer(agent.pods.machines)
 
     async def perform(ticket: Ticket, stream: TicketStream) -> None:

@@ -13,8 +13,9 @@ import pytest
 from holdfast.api.client import Event, EventType
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
-from holdfast.api.features.federation.peer_nodes import RESOURCE, TUNNEL_LABEL
+from holdfast.api.features.federation.peer_nodes import RESOURCE
 from holdfast.api.identity import for_controller
+from holdfast.api.objects.topology import TUNNEL_LABEL
 from holdfast.control.event_budget import EventBudget
 from holdfast.control.features.federation.context import FederationContext
 from holdfast.control.features.federation.members import FederationView, MemberCluster

@@ -21,6 +21,7 @@ from functools import partial
 import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects.topology import TUNNEL_LABEL
 from holdfast.netproxy import modes
 from holdfast.netproxy.config import NetproxyConfig, ProxyMode
 from holdfast.netproxy.forwarding import (
@@ -32,7 +33,6 @@ from holdfast.netproxy.forwarding import (
 )
 from holdfast.netproxy.host_site import build_site, node_ips
 from holdfast.netproxy.routes import kernel, probes, tunnel
-from holdfast.netproxy.routes.desired import TUNNEL_LABEL
 from holdfast.netproxy.routes.paths import DEVICE, TUNNEL_PORT
 from holdfast.netproxy.routes.router import PodRouter
 from tests.machines.bridges import Bridge

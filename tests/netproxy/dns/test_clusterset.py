@@ -8,6 +8,7 @@ import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.federation import multicluster
+from holdfast.api.objects import topology
 from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, SERVICES, ProxyState
 from holdfast.netproxy.dns.answers import DnsAnswer, handle_query
 from tests.netproxy.builders import endpoints, service
@@ -30,7 +31,7 @@ def state_with_imports() -> ProxyState:
         for cluster, pod in (("east", "10.244.1.5"), ("west", "10.2.0.5")):
             owner = multicluster.derived_name(name)
             imported = endpoints(owner, pod, ports=[("sql", 5432)], suffix=cluster)
-            imported.metadata.labels[multicluster.SOURCE_CLUSTER_LABEL] = cluster
+            imported.metadata.labels[topology.SOURCE_CLUSTER_LABEL] = cluster
             imported.endpoints[0].hostname = "db-0"
             state.put(ENDPOINT_SLICES, imported)
     return state

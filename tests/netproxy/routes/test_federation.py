@@ -7,9 +7,10 @@ from typing import Any
 import pytest
 
 from holdfast.api.peernodes.v1.peernodes_pb2 import PeerNode, PeerNodeSpec
+from holdfast.netproxy.features.federation.setup import peer_routes
 from holdfast.netproxy.routes.desired import KernelRoute, RoutedNode
-from holdfast.netproxy.routes.federation import FederationNetwork, federation_network, peer_routes
 from holdfast.netproxy.routes.paths import FEDERATION_DEVICE, HostUplink, plan_paths
+from holdfast.netproxy.routes.peers import FederationNetwork, federation_network
 from holdfast.netproxy.routes.reachability import MISSES_MAX, PodReachability
 
 UPLINK = HostUplink(1500, ("192.168.7.0/24",))

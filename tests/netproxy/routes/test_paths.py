@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from holdfast.netproxy.routes.desired import TUNNEL_LABEL, KernelRoute, RoutedNode, routed_node
+from holdfast.api.objects.topology import TUNNEL_LABEL
+from holdfast.netproxy.routes.desired import KernelRoute, RoutedNode, routed_node
 from holdfast.netproxy.routes.paths import (
     DEVICE,
     HostUplink,

@@ -13,7 +13,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.features.federation import multicluster
 from holdfast.api.kinds.indexes import SERVICE_LABEL
-from holdfast.api.objects import owners
+from holdfast.api.objects import owners, topology
 from holdfast.api.objects.rules import services as service_rules
 from holdfast.api.objects.service_proxy import HEADLESS_LABEL
 from holdfast.control.controllers.endpointslice.controller import MANAGED_BY
@@ -30,7 +30,7 @@ MANAGER = "multicluster.holdfast.dev"
 
 def is_managed(service: core.Service) -> bool:
     """Return whether Holdfast derived a Service from a ServiceImport."""
-    is_marked = multicluster.LOCAL_CLUSTER_ANNOTATION in service.metadata.annotations
+    is_marked = topology.LOCAL_CLUSTER_ANNOTATION in service.metadata.annotations
     return is_marked and bool(multicluster.import_name(service))
 
 
@@ -57,7 +57,7 @@ def derived_service(
         multicluster.derived_name(name),
     )
     metadata.labels[multicluster.SERVICE_NAME_LABEL] = name
-    metadata.annotations[multicluster.LOCAL_CLUSTER_ANNOTATION] = local_cluster
+    metadata.annotations[topology.LOCAL_CLUSTER_ANNOTATION] = local_cluster
     metadata.ownerReferences.add(
         apiVersion=f"{multicluster.GROUP}/{multicluster.VERSION}",
         kind="ServiceImport",
@@ -121,7 +121,7 @@ def imported_slices(
 
 
 def _source(endpoint_slice: discovery.EndpointSlice) -> str:
-    return endpoint_slice.metadata.labels.get(multicluster.SOURCE_CLUSTER_LABEL, "")
+    return endpoint_slice.metadata.labels.get(topology.SOURCE_CLUSTER_LABEL, "")
 
 
 def _port_keys(endpoint_slice: discovery.EndpointSlice) -> list[tuple[str, str]]:
@@ -167,7 +167,7 @@ def _set_metadata(
     metadata.labels[SERVICE_LABEL] = service.metadata.name
     metadata.labels[MANAGED_BY] = MANAGER
     metadata.labels[multicluster.SERVICE_NAME_LABEL] = name
-    metadata.labels[multicluster.SOURCE_CLUSTER_LABEL] = cluster
+    metadata.labels[topology.SOURCE_CLUSTER_LABEL] = cluster
     metadata.ownerReferences.append(
         owners.controller_reference(kinds.by_resource("services"), service)
     )

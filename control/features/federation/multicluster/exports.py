@@ -21,7 +21,7 @@ from holdfast.api.features.federation.rules import validate_export_metadata
 from holdfast.api.ip_families import parse_address
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 from holdfast.api.multicluster.v1.multicluster_pb2 import ExportedService
-from holdfast.api.objects import intorstring
+from holdfast.api.objects import intorstring, topology
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.rules.services import HEADLESS
 
@@ -105,7 +105,7 @@ def copy_from_peer(
 
 def _set_identity(exported: ExportedService, namespace: str, name: str) -> None:
     exported.metadata.namespace, exported.metadata.name = namespace, name
-    exported.metadata.labels[multicluster.SOURCE_CLUSTER_LABEL] = exported.cluster
+    exported.metadata.labels[topology.SOURCE_CLUSTER_LABEL] = exported.cluster
 
 
 def _shared_spec(spec: core.ServiceSpec) -> core.ServiceSpec:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.crd.objects import content_of
 from holdfast.api.features.federation import multicluster
+from holdfast.api.objects import topology
 from holdfast.control.cache.indexes import SERVICE
 from holdfast.control.features.federation.multicluster import conflicts, exports
 from holdfast.control.features.federation.multicluster.membership import cluster_set_of
@@ -72,7 +73,7 @@ def diagnose_import(
         return diagnosis
     ready: Counter[str] = Counter()
     for item in context.by_index(SLICES, SERVICE, f"{namespace}/{multicluster.derived_name(name)}"):
-        cluster = item.message.metadata.labels.get(multicluster.SOURCE_CLUSTER_LABEL, "")
+        cluster = item.message.metadata.labels.get(topology.SOURCE_CLUSTER_LABEL, "")
         ready[cluster] += sum(map(exports.is_ready, item.message.endpoints))
     for cluster in sorted(cluster_set_of(context.cluster).silent & ready.keys()):
         effect = "still get traffic, as there are no others" if ready[cluster] else "get no traffic"

@@ -15,15 +15,9 @@ from typing import NamedTuple
 
 from holdfast.api import names
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.features.federation import peer_nodes
-from holdfast.api.features.federation.peer_nodes import (
-    PeerRouting,
-    is_subrange,
-    parse_address,
-    parse_range,
-)
-from holdfast.api.ip_families import FAMILIES, IpRange
-from holdfast.api.objects import readiness
+from holdfast.api.features.federation.peer_nodes import PeerRouting, parse_address, parse_range
+from holdfast.api.ip_families import FAMILIES, IpRange, is_subrange
+from holdfast.api.objects import readiness, topology
 from holdfast.api.peernodes.v1.peernodes_pb2 import PeerNode
 from holdfast.control.features.federation.members import FederationView
 
@@ -65,7 +59,7 @@ def remote_node(node: core.Node) -> RemoteNode:
         node.metadata.name,
         tuple(addresses.values()),
         tuple(str(cidr) for cidr in ranges if cidr),
-        forces_tunnel=node.metadata.labels.get(peer_nodes.TUNNEL_LABEL) == "always",
+        forces_tunnel=node.metadata.labels.get(topology.TUNNEL_LABEL) == "always",
         ready=has_proxy and readiness.node_ready(node),
     )
 

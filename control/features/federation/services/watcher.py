@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.client import Client, Event, EventType, Reflector
 from holdfast.api.client.reflector import key_of
 from holdfast.api.features.federation import multicluster
+from holdfast.api.objects import topology
 from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.features.federation.context import FederationContext, FederationFeature
 from holdfast.control.features.federation.members import PeerState
@@ -70,7 +71,7 @@ class ExportWatcher:
             client,
             multicluster.EXPORTED_SERVICES,
             on_batch=report,
-            labels=f"{multicluster.SOURCE_CLUSTER_LABEL}={cluster}",
+            labels=f"{topology.SOURCE_CLUSTER_LABEL}={cluster}",
             latest_only=True,
         )
         try:

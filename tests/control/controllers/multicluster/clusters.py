@@ -12,7 +12,7 @@ from holdfast.api.features.federation.multicluster import EXPORTED_SERVICES, EXP
 from holdfast.api.federation.v1.federation_pb2 import FederationMember
 from holdfast.api.identity import for_controller
 from holdfast.api.meta.v1.custom_pb2 import CustomObject
-from holdfast.api.objects import conditions
+from holdfast.api.objects import conditions, topology
 from holdfast.api.tls import keys
 from holdfast.control.access.ca import CertificateAuthority
 from holdfast.control.controllers import create_controllers
@@ -146,7 +146,7 @@ class Member(World):
         return [
             item
             for item in self.all(SLICES)
-            if multicluster.SOURCE_CLUSTER_LABEL in item.metadata.labels
+            if topology.SOURCE_CLUSTER_LABEL in item.metadata.labels
         ]
 
     def targets(self, port: int = 80) -> list[str]:

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.features.federation import multicluster
 from holdfast.api.features.federation.multicluster import EXPORTED_SERVICES, EXPORTS, IMPORTS
 from holdfast.api.multicluster.v1.multicluster_pb2 import ExportedService
+from holdfast.api.objects import topology
 from holdfast.control.access.ca import open_ca
 from holdfast.control.features.federation import metrics
 from holdfast.control.features.federation.multicluster.exports import is_ready
@@ -193,7 +193,7 @@ async def test_a_peer_can_name_only_its_own_pods(east: Member, west: Member) -> 
     await east.receive("west", published)
     [imported] = east.imported_slices()
     assert [list(endpoint.addresses) for endpoint in imported.endpoints] == [[WEST_POD]]
-    assert imported.metadata.labels.get(multicluster.SOURCE_CLUSTER_LABEL) == "west"
+    assert imported.metadata.labels.get(topology.SOURCE_CLUSTER_LABEL) == "west"
     spec = east.get("services", "web-clusterset").spec
     assert not (spec.externalIPs or spec.selector)
 

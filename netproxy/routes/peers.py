@@ -1,7 +1,6 @@
-"""Derive the pod ranges and nodes of other federated clusters from their PeerNodes.
+"""Decide which pod ranges and nodes of other clusters this host routes.
 
-The leader has checked each PeerNode against the members' ranges. This module also checks it against
-this proxy's own cluster, so that no PeerNode can redirect traffic within it.
+Each peer is checked against this proxy's own cluster, so that none can redirect traffic within it.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -14,18 +13,12 @@ from functools import cache, lru_cache, partial
 from typing import NamedTuple
 
 from holdfast.api import ip_families
-from holdfast.api.features.federation.peer_nodes import (
-    PeerRouting,
-    is_subrange,
-    parse_address,
-    parse_range,
-)
-from holdfast.api.peernodes.v1.peernodes_pb2 import PeerNode
+from holdfast.api.ip_families import is_subrange
 from holdfast.netproxy.routes.desired import RoutedNode
 
 
 class PeerRoutes(NamedTuple):
-    """What one PeerNode contributes. All addresses and ranges are canonical."""
+    """What one node of another cluster contributes. All addresses and ranges are canonical."""
 
     cluster_ranges: tuple[str, ...]
     """The pod ranges of its cluster."""
@@ -41,27 +34,6 @@ class FederationNetwork(NamedTuple):
     nodes: tuple[RoutedNode, ...] = ()
     problems: tuple[str, ...] = ()
     """A message for each cluster that has nodes that cannot be routed."""
-
-
-def peer_routes(message: PeerNode) -> PeerRoutes:
-    """Return what routing needs to know about a PeerNode. Invalid values are left out."""
-    spec = message.spec
-    cluster_ranges = [cidr for cidr in map(parse_range, spec.clusterCIDRs) if cidr]
-    pod_ranges = [
-        str(cidr)
-        for cidr in map(parse_range, spec.podCIDRs)
-        if cidr and any(is_subrange(cidr, outer) for outer in cluster_ranges)
-    ]
-    node = RoutedNode(
-        f"{spec.member}/{spec.nodeName}",
-        tuple(str(address) for address in map(parse_address, spec.addresses) if address),
-        tuple(pod_ranges),
-        forces_tunnel=spec.routing == PeerRouting.TUNNEL,
-        serving=spec.ready,
-        member=spec.member,
-    )
-    is_routed = spec.member and spec.routing in (PeerRouting.AUTO, PeerRouting.TUNNEL)
-    return PeerRoutes(tuple(map(str, cluster_ranges)), node if is_routed else None)
 
 
 def federation_network(

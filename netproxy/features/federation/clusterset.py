@@ -9,22 +9,41 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 
 from holdfast.api import multimaps
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.features.federation.multicluster import DOMAIN, derived_name
-from holdfast.netproxy.dns.records import DnsRecord, RecordType, ServiceNames, imported_names_of
+from holdfast.api.features.federation.multicluster import DOMAIN, derived_name, import_name
+from holdfast.netproxy.dns.records import (
+    DNS_LABEL,
+    DnsRecord,
+    RecordType,
+    ServiceNames,
+    names_of,
+    slice_hosts,
+)
+from holdfast.netproxy.forwarding import HEADLESS, source_cluster
 
 _SUFFIX = f".{DOMAIN}"
 
 
 class ClusterSetNames:
-    """The DNS data of all imported Services."""
+    """The DNS data of all imported Services.
+
+    It owns its domain only while a Service is imported, so that a cluster in no federation can
+    forward that domain to another implementation.
+    """
+
+    origin = DOMAIN
 
     def __init__(self) -> None:
         # By namespace, and then by the name of the derived Service.
         self._imports: dict[str, dict[str, ServiceNames]] = {}
+
+    def claims(self, service: core.Service) -> bool:
+        """Return whether a Service is derived from a ServiceImport."""
+        return bool(import_name(service))
 
     def put(
         self,
@@ -60,3 +79,23 @@ class ClusterSetNames:
                 names = self._imports.get(namespace, {}).get(derived_name(service))
                 return names.records(labels) if names else None
         return None
+
+
+def imported_names_of(
+    service: core.Service, slices: Iterable[discovery.EndpointSlice]
+) -> ServiceNames | None:
+    """Return the DNS data in clusterset.local of a Service that is derived from a ServiceImport.
+
+    See "DNS-Based Multicluster Service Discovery" 1.0.0. Endpoints have names only if the Service
+    is headless.
+    """
+    own_names = names_of(service, (), DOMAIN)
+    if own_names is None:
+        return None
+    name = f"{import_name(service)}.{service.metadata.namespace}"
+    hosts = (
+        slice_hosts(service, endpoint_slice, f".{cluster}")
+        for endpoint_slice in (slices if service.spec.clusterIP == HEADLESS else ())
+        if DNS_LABEL.fullmatch(cluster := source_cluster(endpoint_slice))
+    )
+    return replace(own_names, name=f"{name}.svc.{DOMAIN}", slices=tuple(filter(None, hosts)))

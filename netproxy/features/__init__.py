@@ -1,0 +1,1 @@
+"""The features' code in netproxy. See `holdfast.api.feature_table`."""

@@ -1,0 +1,1 @@
+"""The names of multi-cluster Services, and the nodes of the other members."""
