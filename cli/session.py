@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from holdfast.api.client import Client
 
 _Reply = TypeVar("_Reply", bound="Message")
+_Result = TypeVar("_Result")
 
 SELF_SUBJECT_REVIEWS = "selfsubjectreviews.authentication.k8s.io"
 _OPTIONS = ("namespace_", "context_", "kubeconfig_", "as_user_", "as_group_", "as_uid_")
@@ -126,6 +127,21 @@ def flags(function: Callable[..., None]) -> Callable[..., None]:
     return with_target
 
 
+def connected(function: Callable[..., Awaitable[None]]) -> Callable[..., None]:
+    """Like `flags`, for a coroutine `function(client, target, ...)`, which `run` then runs.
+
+    Only click's own decorators may stand below it. A command that has others there, or that checks
+    its arguments before it connects, uses `flags` and `run` instead.
+    """
+
+    @flags
+    @functools.wraps(function)
+    def command(target: ClusterTarget, **given: Any) -> None:
+        run(target, lambda client: function(client, target, **given))
+
+    return command
+
+
 def target_of(context: click.Context) -> ClusterTarget:
     """Return the cluster, namespace and identity that a possibly incomplete command line selects.
 
@@ -151,9 +167,9 @@ def target_of(context: click.Context) -> ClusterTarget:
 
 
 def run(
-    target: ClusterTarget, work: Callable[[Client], Awaitable[None]], manager: str = ""
-) -> None:
-    """Connect to the target, run `work` with the client, and close the client.
+    target: ClusterTarget, work: Callable[[Client], Awaitable[_Result]], manager: str = ""
+) -> _Result:
+    """Connect to the target, run `work` with the client, close the client and return the result.
 
     `manager` is the field manager of the writes, such as "kubectl-edit".
     """
@@ -163,7 +179,7 @@ def run(
     # Silence gRPC's own logging: errors are reported as one message.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 
-    async def connected() -> None:
+    async def with_client() -> _Result:
         endpoint = kubeconfig.load(target.files, target.context)
         parent = traceparent.parse(os.environ.get("TRACEPARENT", ""))
         metadata = (*target.impersonation, parent.header) if parent else target.impersonation
@@ -172,9 +188,9 @@ def run(
             async with in_background(show_connecting(client)):
                 if target.impersonation:
                     await review_self(client)  # Fails on servers that would ignore impersonation.
-                await work(client)
+                return await work(client)
 
-    asyncio.run(connected())
+    return asyncio.run(with_client())
 
 
 class WarningPrinter:
@@ -235,7 +251,6 @@ def fetch_extensions() -> discovery.ApiExtensions:
 
     The result is empty if no kubeconfig exists.
     """
-    from holdfast.api.errors import ApiError, Reason
     from holdfast.api.objects.rules.apiservices import RESOURCE as API_SERVICES
 
     extensions = discovery.ApiExtensions()

@@ -6,6 +6,7 @@ A broken watch is reopened, so a restarting control node does not end the wait.
 from __future__ import annotations
 
 import math
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -30,6 +31,10 @@ def parse_duration(text: str) -> float:
     if seconds < 0:
         raise click.BadParameter(f'"{text}" must not be negative')
     return seconds
+
+
+duration_option = partial(click.option, type=parse_duration, metavar="DURATION")
+"""Like `click.option`, for a duration that the command receives in seconds."""
 
 
 def parse_timeout(text: str) -> float | None:

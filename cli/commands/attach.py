@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.cli import completers, pods, session
+from holdfast.cli import completers, pods, session, shared_flags
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
@@ -19,12 +19,7 @@ PROMPT = "If you don't see a command prompt, try pressing enter."
 @click.command("attach")
 @click.argument("word", metavar="(POD | TYPE/NAME)", shell_complete=completers.names_of("pods"))
 @session.flags
-@click.option(
-    "-c",
-    "--container",
-    default="",
-    help="Container name. Defaults to the pod's default container, or its first one.",
-)
+@shared_flags.container
 @click.option("-i", "--stdin", is_flag=True, help="Pass standard input to the container.")
 @click.option("-t", "--tty", is_flag=True, help="Treat standard input as a TTY.")
 @click.option("-q", "--quiet", is_flag=True, help="Print only the output of the container.")
@@ -34,15 +29,13 @@ def command(target: ClusterTarget, word: str, container: str, **opts: Any) -> No
     -i needs a container with `stdin: true`, and -t one with `tty: true`. The command exits with the
     container's exit code. If the connection ends first, the container keeps running.
     """
-    codes: list[int] = []
 
-    async def work(client: Client) -> None:
+    async def work(client: Client) -> int:
         pod = await pods.resolve_pod(client, word, target.namespace)
         name = pods.resolve_container(pod, container, quiet=opts["quiet"])
-        codes.append(await attach_to_container(client, pod, name, opts))
+        return await attach_to_container(client, pod, name, opts)
 
-    session.run(target, work)
-    sys.exit(codes[0])
+    sys.exit(session.run(target, work))
 
 
 async def attach_to_container(client: Client, pod: Any, name: str, opts: dict[str, Any]) -> int:

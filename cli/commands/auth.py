@@ -64,13 +64,9 @@ def can_i(target: ClusterTarget, verb: str, what: str, **opts: Any) -> None:
     if action.path and opts["subresource"]:
         raise click.UsageError("--subresource cannot be used with a non-resource URL")
     namespace = "" if opts["all_namespaces"] else target.namespace
-    decisions: list[authorization.SubjectAccessReviewStatus] = []
-
-    async def work(client: Client) -> None:
-        decisions.append(await _review_access(client, action, opts["subresource"], namespace))
-
-    session.run(target, work)
-    decision = decisions[0]
+    decision = session.run(
+        target, lambda client: _review_access(client, action, opts["subresource"], namespace)
+    )
     if not opts["quiet"]:
         suffix = f" - {decision.reason}" if decision.reason and not decision.allowed else ""
         click.echo(f"{'yes' if decision.allowed else 'no'}{suffix}")

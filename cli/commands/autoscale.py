@@ -9,7 +9,7 @@ import click
 from holdfast.api import quantity
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.rules.hpa import REQUEST_RATE_METRIC
-from holdfast.cli import completers, creation, session
+from holdfast.cli import creation, session, shared_flags
 from holdfast.cli.input import targets
 from holdfast.cli.output import write_results
 from holdfast.cli.session import ClusterTarget
@@ -23,12 +23,7 @@ UNITS = {"cpu": "m", "memory": "Mi"}
 
 
 @click.command("autoscale")
-@click.argument(
-    "words",
-    metavar="[TYPE NAME... | TYPE/NAME...]",
-    nargs=-1,
-    shell_complete=completers.complete_objects,
-)
+@shared_flags.objects(metavar="[TYPE NAME... | TYPE/NAME...]")
 @targets.flags
 @session.flags
 @click.option(

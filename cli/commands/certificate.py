@@ -13,7 +13,7 @@ from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import targets
 from holdfast.cli.output import write_results
 from holdfast.cli.session import ClusterTarget
-from holdfast.cli.waits import parse_duration
+from holdfast.cli.waits import duration_option
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -102,12 +102,8 @@ _register_decision_command("deny", DENIED, APPROVED, "Deny the named certificate
 @command.command("revoke")
 @click.argument("identity")
 @session.flags
-@click.option(
-    "--older-than",
-    type=parse_duration,
-    metavar="DURATION",
-    default="0s",
-    help="Revoke only certificates that are older than this duration.",
+@duration_option(
+    "--older-than", default="0s", help="Revoke only certificates that are older than this duration."
 )
 def revoke(target: ClusterTarget, identity: str, older_than: float) -> None:
     """Revoke all certificates issued so far to IDENTITY, a node name or a common name (CN).

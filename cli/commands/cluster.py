@@ -24,45 +24,41 @@ def command() -> None:
 
 
 @command.command("status")
-@session.flags
-def status(target: ClusterTarget) -> None:
+@session.connected
+async def status(client: Client, _target: ClusterTarget) -> None:
     """Show the cluster's members, nodes and store."""
-
-    async def work(client: Client) -> None:
-        reply = await client.status()
-        rows = [
-            ["Cluster", reply.cluster_id],
-            ["Version", f"{reply.version} (format {reply.format or 1})"],
-            ["Control node", f"{client.address} (term {reply.term})"],
-            ["Nodes", f"{reply.nodes_ready} of {reply.nodes} Ready"],
-            ["Objects", str(reply.objects)],
-            ["Revision", f"{reply.revision} (history from {reply.floor_revision})"],
-            ["Database", f"{reply.database_bytes / 1e6:.1f} MB"],
-            ["Secrets", _describe_encryption(reply.encryption_keys)],
+    reply = await client.status()
+    rows = [
+        ["Cluster", reply.cluster_id],
+        ["Version", f"{reply.version} (format {reply.format or 1})"],
+        ["Control node", f"{client.address} (term {reply.term})"],
+        ["Nodes", f"{reply.nodes_ready} of {reply.nodes} Ready"],
+        ["Objects", str(reply.objects)],
+        ["Revision", f"{reply.revision} (history from {reply.floor_revision})"],
+        ["Database", f"{reply.database_bytes / 1e6:.1f} MB"],
+        ["Secrets", _describe_encryption(reply.encryption_keys)],
+    ]
+    for line in format_table([], rows):
+        click.echo(line)
+    by_name = sorted(reply.members, key=lambda member: member.name)
+    members = [
+        [
+            cluster_member.name,
+            cluster_member.endpoint,
+            role(cluster_member),
+            cluster_member.version or "-",
         ]
-        for line in format_table([], rows):
+        for cluster_member in by_name
+    ]
+    if members:
+        click.echo()
+        for line in format_table(["MEMBER", "ENDPOINT", "ROLE", "VERSION"], members):
             click.echo(line)
-        by_name = sorted(reply.members, key=lambda member: member.name)
-        members = [
-            [
-                cluster_member.name,
-                cluster_member.endpoint,
-                role(cluster_member),
-                cluster_member.version or "-",
-            ]
-            for cluster_member in by_name
-        ]
-        if members:
-            click.echo()
-            for line in format_table(["MEMBER", "ENDPOINT", "ROLE", "VERSION"], members):
-                click.echo(line)
-
-    session.run(target, work)
 
 
 @command.command("rotate-key")
-@session.flags
-def rotate_key(target: ClusterTarget) -> None:
+@session.connected
+async def rotate_key(client: Client, _target: ClusterTarget) -> None:
     """Encrypt the secret data in the store with a new key.
 
     Existing data is re-encrypted in the background. The old key is removed when it is no longer
@@ -70,12 +66,9 @@ def rotate_key(target: ClusterTarget) -> None:
     """
     from holdfast.api.rpc.v1 import cluster_pb2
 
-    async def work(client: Client) -> None:
-        parse_reply = cluster_pb2.RotateKeyReply.FromString
-        reply = await client.unary(_ROTATE_KEY_METHOD, cluster_pb2.RotateKeyRequest(), parse_reply)
-        click.echo(f"secrets are encrypted by key {reply.key} from now on")
-
-    session.run(target, work)
+    parse_reply = cluster_pb2.RotateKeyReply.FromString
+    reply = await client.unary(_ROTATE_KEY_METHOD, cluster_pb2.RotateKeyRequest(), parse_reply)
+    click.echo(f"secrets are encrypted by key {reply.key} from now on")
 
 
 def _describe_encryption(keys: Sequence[int]) -> str:

@@ -34,7 +34,7 @@ def _check_grouping(_context: click.Context, _parameter: click.Parameter, text: 
 
 
 @click.command("cost")
-@session.flags
+@session.connected
 @click.option(
     "--by",
     default="namespace",
@@ -45,46 +45,44 @@ def _check_grouping(_context: click.Context, _parameter: click.Parameter, text: 
 @click.option("-A", "--all-namespaces", is_flag=True, help="Include all namespaces, or fail.")
 @click.option("-o", "--output", type=click.Choice(["json"]), help="Output format.")
 @click.option("--no-headers", is_flag=True, help="Do not print headers.")
-def command(target: ClusterTarget, by: str, selector: str, **opts: Any) -> None:
+async def command(
+    client: Client, target: ClusterTarget, by: str, selector: str, **opts: Any
+) -> None:
     """Show what pods cost, and how much of their requests they leave unused.
 
     A pod costs its largest share of any resource of its node, times the node's price. Set prices
     with the annotation holdfast.dev/cost. Without -n, all namespaces are shown if you may list
     their pods, and otherwise your current namespace.
     """
+    from holdfast.api.describe.table import format_table
+    from holdfast.cli.output.cost import CostReport
 
-    async def work(client: Client) -> None:
-        from holdfast.api.describe.table import format_table
-        from holdfast.cli.output.cost import CostReport
-
-        warnings: list[str] = []
-        namespace = "" if opts["all_namespaces"] else target.namespace_flag or ""
-        try:
-            pods = (await client.list("pods", namespace, labels=selector)).objects
-        except ApiError as error:
-            if error.reason is not Reason.FORBIDDEN or namespace or opts["all_namespaces"]:
-                raise
-            namespace = target.namespace
-            pods = (await client.list("pods", namespace, labels=selector)).objects
-            warnings.append(f'only the namespace "{namespace}" is shown: you may not list all pods')
-        nodes = await _list_nodes(client, warnings)
-        usage = await _fetch_usage(client, namespace, selector, warnings)
-        report = CostReport(by, nodes)
-        for pod in pods:
-            report.add_pod(pod, (usage or {}).get((pod.metadata.namespace, pod.metadata.name)))
-        if not (namespace or selector):
-            report.add_unrequested()
-        warnings += _caveats(report, has_usage=usage is not None)
-        if opts["output"]:
-            tree = {**report.to_json(), "warnings": warnings}
-            click.echo(json.dumps(tree, indent=4, ensure_ascii=False))
-        else:
-            header, rows = report.table()
-            click.echo("\n".join(format_table([] if opts["no_headers"] else header, rows)))
-        for warning in warnings:
-            session.warn(warning)
-
-    session.run(target, work)
+    warnings: list[str] = []
+    namespace = "" if opts["all_namespaces"] else target.namespace_flag or ""
+    try:
+        pods = (await client.list("pods", namespace, labels=selector)).objects
+    except ApiError as error:
+        if error.reason is not Reason.FORBIDDEN or namespace or opts["all_namespaces"]:
+            raise
+        namespace = target.namespace
+        pods = (await client.list("pods", namespace, labels=selector)).objects
+        warnings.append(f'only the namespace "{namespace}" is shown: you may not list all pods')
+    nodes = await _list_nodes(client, warnings)
+    usage = await _fetch_usage(client, namespace, selector, warnings)
+    report = CostReport(by, nodes)
+    for pod in pods:
+        report.add_pod(pod, (usage or {}).get((pod.metadata.namespace, pod.metadata.name)))
+    if not (namespace or selector):
+        report.add_unrequested()
+    warnings += _caveats(report, has_usage=usage is not None)
+    if opts["output"]:
+        tree = {**report.to_json(), "warnings": warnings}
+        click.echo(json.dumps(tree, indent=4, ensure_ascii=False))
+    else:
+        header, rows = report.table()
+        click.echo("\n".join(format_table([] if opts["no_headers"] else header, rows)))
+    for warning in warnings:
+        session.warn(warning)
 
 
 async def _list_nodes(client: Client, warnings: list[str]) -> list[Any]:

@@ -13,7 +13,7 @@ from typing import IO, TYPE_CHECKING, Any
 import click
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.cli import pods, session
+from holdfast.cli import pods, session, shared_flags
 from holdfast.cli.cp import archives, file_specs
 from holdfast.cli.cp.file_specs import FileSpec
 from holdfast.cli.session import ClusterTarget
@@ -33,12 +33,7 @@ NOT_FOUND = 127
 @click.argument("source", metavar="[[NAMESPACE/]POD:]SOURCE")
 @click.argument("destination", metavar="[[NAMESPACE/]POD:]DESTINATION")
 @session.flags
-@click.option(
-    "-c",
-    "--container",
-    default="",
-    help="Container name. Defaults to the pod's default container, or its first one.",
-)
+@shared_flags.container
 @click.option(
     "--no-preserve",
     is_flag=True,

@@ -8,7 +8,7 @@ import click
 
 from holdfast.cli import session
 from holdfast.cli.session import ClusterTarget
-from holdfast.cli.waits import parse_duration
+from holdfast.cli.waits import duration_option
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -22,13 +22,7 @@ if TYPE_CHECKING:
     multiple=True,
     help="Audience of the token. May be repeated. Defaults to the cluster's API.",
 )
-@click.option(
-    "--duration",
-    type=parse_duration,
-    metavar="DURATION",
-    default="1h",
-    help="Requested lifetime of the token, at least 10m.",
-)
+@duration_option("--duration", default="1h", help="Requested lifetime of the token, at least 10m.")
 @click.option(
     "--bound-object-kind",
     type=click.Choice(["Pod", "Secret", "Node"]),

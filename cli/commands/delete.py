@@ -13,13 +13,13 @@ from holdfast.api.bulk import deletion_wait, deletions
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.bulk.deletions import BulkDeleteOptions, DeleteTarget
 from holdfast.api.errors import ApiError, Reason
-from holdfast.cli import completers, session
+from holdfast.cli import session, shared_flags
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import manifests, resource_args
 from holdfast.cli.output import printer, write_results
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
-from holdfast.cli.waits import parse_duration
+from holdfast.cli.waits import duration_option
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -41,22 +41,15 @@ class DeleteFlags:
 
 
 @click.command("delete")
-@click.argument(
-    "words",
-    metavar="[TYPE [NAME...] | TYPE/NAME...]",
-    nargs=-1,
-    shell_complete=completers.complete_objects,
-)
+@shared_flags.objects(metavar="[TYPE [NAME...] | TYPE/NAME...]")
 @manifests.flags
 @session.flags
-@click.option(
-    "-l", "--selector", default="", help="Label selector to filter on, such as app=web,tier!=db."
-)
+@shared_flags.selector
 @click.option(
     "--field-selector", default="", help="Field selector to filter on, such as status.phase=Failed."
 )
 @click.option("--all", "everything", is_flag=True, help="Select all objects of the given types.")
-@click.option("-A", "--all-namespaces", is_flag=True, help="Include objects in all namespaces.")
+@shared_flags.all_namespaces
 @click.option(
     "--cascade",
     type=click.Choice(CASCADES),
@@ -70,9 +63,7 @@ class DeleteFlags:
     is_flag=True,
     help="Remove pods from the API immediately, without waiting for their node to stop them.",
 )
-@click.option(
-    "--ignore-not-found", is_flag=True, help="Do not report an error if an object does not exist."
-)
+@shared_flags.ignore_not_found
 @click.option(
     "--wait",
     type=bool,
@@ -81,12 +72,8 @@ class DeleteFlags:
     default=True,
     help="Wait until the objects are gone. Defaults to true.",
 )
-@click.option(
-    "--timeout",
-    type=parse_duration,
-    metavar="DURATION",
-    default="0s",
-    help="How long to wait before giving up. 0s means no limit.",
+@duration_option(
+    "--timeout", default="0s", help="How long to wait before giving up. 0s means no limit."
 )
 @click.option("-o", "--output", type=click.Choice(["name"]), help="Print names only.")
 @write_results.dry_run_flag

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.cli import completers, session
+from holdfast.cli import session, shared_flags
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import targets
 from holdfast.cli.input.resource_args import ResourceArgument
@@ -19,18 +19,11 @@ if TYPE_CHECKING:
 
 
 @click.command("describe")
-@click.argument(
-    "words",
-    metavar="[TYPE [NAME...] | TYPE/NAME...]",
-    nargs=-1,
-    shell_complete=completers.complete_objects,
-)
+@shared_flags.objects(metavar="[TYPE [NAME...] | TYPE/NAME...]")
 @targets.flags
 @session.flags
-@click.option("-A", "--all-namespaces", is_flag=True, help="Include objects in all namespaces.")
-@click.option(
-    "-l", "--selector", default="", help="Label selector to filter on, such as app=web,tier!=db."
-)
+@shared_flags.all_namespaces
+@shared_flags.selector
 @click.option(
     "--show-events",
     type=bool,

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.cli import completers, session
+from holdfast.cli import session, shared_flags
 from holdfast.cli.input import discovery, targets
 from holdfast.cli.output import write_results
 from holdfast.cli.session import ClusterTarget
@@ -29,9 +29,7 @@ HEADER = """# Please edit the object below. Lines that begin with '#' are ignore
 
 
 @click.command("edit")
-@click.argument(
-    "words", metavar="[TYPE NAME | TYPE/NAME]", nargs=-1, shell_complete=completers.complete_objects
-)
+@shared_flags.objects(metavar="[TYPE NAME | TYPE/NAME]")
 @targets.flags
 @session.flags
 def command(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:

@@ -9,7 +9,7 @@ import click
 
 from holdfast.api import kinds
 from holdfast.api.describe.table import KindTable, format_table
-from holdfast.cli import completers, session
+from holdfast.cli import completers, session, shared_flags
 from holdfast.cli.input import resource_args
 from holdfast.cli.output import printer
 from holdfast.cli.session import ClusterTarget
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 @click.command("events")
 @session.flags
-@click.option("-A", "--all-namespaces", is_flag=True, help="Include objects in all namespaces.")
+@shared_flags.all_namespaces
 @click.option(
     "--for",
     "about",

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.cli import completers, pods, session
+from holdfast.cli import completers, pods, session, shared_flags
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
@@ -18,12 +18,7 @@ if TYPE_CHECKING:
 @click.argument("word", metavar="(POD | TYPE/NAME)", shell_complete=completers.names_of("pods"))
 @click.argument("arguments", metavar="-- COMMAND [ARG...]", nargs=-1, type=click.UNPROCESSED)
 @session.flags
-@click.option(
-    "-c",
-    "--container",
-    default="",
-    help="Container name. Defaults to the pod's default container, or its first one.",
-)
+@shared_flags.container
 @click.option("-i", "--stdin", is_flag=True, help="Pass standard input to the command.")
 @click.option("-t", "--tty", is_flag=True, help="Allocate a TTY for the command.")
 @click.option("-q", "--quiet", is_flag=True, help="Print only the output of the command.")
@@ -35,14 +30,12 @@ def command(target: ClusterTarget, word: str, arguments: tuple[str, ...], **opts
         if not opts["quiet"]:
             click.echo("Unable to use a TTY - input is not a terminal", err=True)
         opts["tty"] = False
-    exit_codes: list[int] = []
 
-    async def work(client: Client) -> None:
+    async def work(client: Client) -> int:
         pod = await pods.resolve_pod(client, word, target.namespace)
-        exit_codes.append(await _run(client, pod, arguments, opts))
+        return await _run(client, pod, arguments, opts)
 
-    session.run(target, work)
-    sys.exit(exit_codes[0])
+    sys.exit(session.run(target, work))
 
 
 async def _run(client: Client, pod: Any, arguments: tuple[str, ...], opts: dict[str, Any]) -> int:

@@ -12,7 +12,7 @@ from holdfast.api.bulk import batching, calls, lookups
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.errors import ApiError, Reason, not_found
 from holdfast.api.kinds import Kind
-from holdfast.cli import completers, session
+from holdfast.cli import session, shared_flags
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import selection
 from holdfast.cli.input.selection import ObjectSelection
@@ -52,12 +52,7 @@ def _make_command(name: str, field: str, past_tense: str, text: str) -> click.Co
     """
 
     @click.command(name, help=text)
-    @click.argument(
-        "words",
-        metavar="[TYPE [NAME...] | TYPE/NAME...] [KEY=VALUE | KEY-]...",
-        nargs=-1,
-        shell_complete=completers.complete_objects,
-    )
+    @shared_flags.objects(metavar="[TYPE [NAME...] | TYPE/NAME...] [KEY=VALUE | KEY-]...")
     @selection.flags
     @session.flags
     @write_results.dry_run_flag

@@ -9,7 +9,7 @@ import click
 
 from holdfast.cli import session
 from holdfast.cli.session import ClusterTarget
-from holdfast.cli.waits import parse_duration
+from holdfast.cli.waits import duration_option
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -25,41 +25,32 @@ def command() -> None:
 
 
 @command.command("list")
-@session.flags
-def list_(target: ClusterTarget) -> None:
+@session.connected
+async def list_(client: Client, _target: ClusterTarget) -> None:
     """List the control nodes with their roles and replication progress."""
     from holdfast.api.describe.table import format_table
     from holdfast.cli import members
 
-    async def work(client: Client) -> None:
-        rows = [
-            [
-                member.name,
-                member.id,
-                members.role(member),
-                members.format_progress(member),
-                member.peer or "-",
-                ",".join(member.endpoints) or "-",
-                member.version or "-",
-            ]
-            for member in await members.list_members(client)
+    rows = [
+        [
+            member.name,
+            member.id,
+            members.role(member),
+            members.format_progress(member),
+            member.peer or "-",
+            ",".join(member.endpoints) or "-",
+            member.version or "-",
         ]
-        columns = ["NAME", "ID", "ROLE", "MATCHED", "PEER", "ENDPOINTS", "VERSION"]
-        click.echo("\n".join(format_table(columns, rows)))
-
-    session.run(target, work)
+        for member in await members.list_members(client)
+    ]
+    columns = ["NAME", "ID", "ROLE", "MATCHED", "PEER", "ENDPOINTS", "VERSION"]
+    click.echo("\n".join(format_table(columns, rows)))
 
 
 @command.command("add")
-@session.flags
-@click.option(
-    "--ttl",
-    type=parse_duration,
-    metavar="DURATION",
-    default="1h",
-    help="How long the token is valid.",
-)
-def add(target: ClusterTarget, ttl: float) -> None:
+@session.connected
+@duration_option("--ttl", default="1h", help="How long the token is valid.")
+async def add(client: Client, _target: ClusterTarget, ttl: float) -> None:
     """Create a join token for one new control node, and print the command that uses it.
 
     The new member is a learner until it has caught up, and then becomes a voter. Keep the token
@@ -67,23 +58,20 @@ def add(target: ClusterTarget, ttl: float) -> None:
     """
     from holdfast.cli import access, members
 
-    async def work(client: Client) -> None:
-        await client.find_leader()
-        # The port for join tokens is one above the port that the client uses.
-        address_parts = client.address.rpartition(":")
-        on_etcd = not any(member.peer for member in await members.list_members(client))
-        store = "--store etcd://HOST:PORT,… " if on_etcd else ""
-        token = await access.create_token(client, "a control node", int(ttl), uses=1, control=True)
-        click.echo(
-            "run this on the new machine, with an address that the other members can reach:",
-            err=True,
-        )
-        click.echo(
-            f"holdfast control --data-dir /var/lib/holdfast/control {store}--listen ADDRESS "
-            f"--join {token}@{address_parts[0]}:{int(address_parts[2]) + 1}"
-        )
-
-    session.run(target, work)
+    await client.find_leader()
+    # The port for join tokens is one above the port that the client uses.
+    address_parts = client.address.rpartition(":")
+    on_etcd = not any(member.peer for member in await members.list_members(client))
+    store = "--store etcd://HOST:PORT,… " if on_etcd else ""
+    token = await access.create_token(client, "a control node", int(ttl), uses=1, control=True)
+    click.echo(
+        "run this on the new machine, with an address that the other members can reach:",
+        err=True,
+    )
+    click.echo(
+        f"holdfast control --data-dir /var/lib/holdfast/control {store}--listen ADDRESS "
+        f"--join {token}@{address_parts[0]}:{int(address_parts[2]) + 1}"
+    )
 
 
 @command.command("remove")
@@ -112,33 +100,27 @@ def remove(target: ClusterTarget, member: str) -> None:
 
 @command.command("promote")
 @click.argument("member")
-@session.flags
-def promote(target: ClusterTarget, member: str) -> None:
+@session.connected
+async def promote(client: Client, _target: ClusterTarget, member: str) -> None:
     """Promote the learner with the name or ID MEMBER to a voter now.
 
     A learner that has caught up is promoted automatically.
     """
     from holdfast.cli import members
 
-    async def work(client: Client) -> None:
-        promoted = await members.promote(client, member)
-        click.echo(f"control node {promoted.name} is a voter now")
-
-    session.run(target, work)
+    promoted = await members.promote(client, member)
+    click.echo(f"control node {promoted.name} is a voter now")
 
 
 @command.command("transfer")
 @click.argument("member")
-@session.flags
-def transfer(target: ClusterTarget, member: str) -> None:
+@session.connected
+async def transfer(client: Client, _target: ClusterTarget, member: str) -> None:
     """Transfer leadership to the control node with the name or ID MEMBER."""
     from holdfast.cli import members
 
-    async def work(client: Client) -> None:
-        leader = await members.transfer_leadership(client, member)
-        click.echo(f"control node {leader.name} is the leader now")
-
-    session.run(target, work)
+    leader = await members.transfer_leadership(client, member)
+    click.echo(f"control node {leader.name} is the leader now")
 
 
 @command.command("wait")
@@ -150,12 +132,8 @@ def transfer(target: ClusterTarget, member: str) -> None:
     metavar="MEMBER",
     help="Wait until this control node can be stopped safely.",
 )
-@click.option(
-    "--timeout",
-    type=parse_duration,
-    metavar="DURATION",
-    default="60s",
-    help="How long to wait before giving up. 0s checks once.",
+@duration_option(
+    "--timeout", default="60s", help="How long to wait before giving up. 0s checks once."
 )
 def wait(target: ClusterTarget, names: tuple[str, ...], spare: str, timeout: float) -> None:
     """Wait until each control node named as MEMBER, or all of them, is a voter and responds.

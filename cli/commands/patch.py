@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.cli import completers, session
+from holdfast.cli import session, shared_flags
 from holdfast.cli.input import discovery, targets
 from holdfast.cli.output import printer, write_results
 from holdfast.cli.session import ClusterTarget
@@ -22,9 +22,7 @@ TYPES = ["strategic", "merge", "json"]
 
 
 @click.command("patch")
-@click.argument(
-    "words", metavar="[TYPE NAME | TYPE/NAME]", nargs=-1, shell_complete=completers.complete_objects
-)
+@shared_flags.objects(metavar="[TYPE NAME | TYPE/NAME]")
 @targets.flags
 @session.flags
 @click.option("-p", "--patch", "text", default="", help="The patch, as JSON or YAML.")
@@ -41,12 +39,7 @@ TYPES = ["strategic", "merge", "json"]
     help="Patch this subresource of the object.",
 )
 @printer.flag
-@click.option(
-    "--dry-run",
-    type=click.Choice(["none", "server"]),
-    default="none",
-    help='With "server", submit the request without persisting it.',
-)
+@shared_flags.server_dry_run
 def command(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
     """Update fields of a resource, as in `patch TYPE/NAME -p '{"spec":{"replicas":2}}'`."""
     kind, name, namespace = targets.resolve_one(target, words, opts)

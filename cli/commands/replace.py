@@ -18,7 +18,7 @@ from holdfast.cli.input.manifests import ObjectManifest
 from holdfast.cli.output import write_results
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
-from holdfast.cli.waits import parse_duration
+from holdfast.cli.waits import duration_option
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -33,11 +33,8 @@ if TYPE_CHECKING:
     type=click.IntRange(min=1),
     help="With --force, seconds given to pods to terminate gracefully.",
 )
-@click.option(
-    "--timeout",
-    type=parse_duration,
-    metavar="DURATION",
-    help="With --force, how long to wait for the old objects to be deleted.",
+@duration_option(
+    "--timeout", help="With --force, how long to wait for the old objects to be deleted."
 )
 @write_results.flags
 def command(target: ClusterTarget, **opts: Any) -> None:

@@ -24,13 +24,13 @@ from holdfast.api.rollout.history import (
     restart_patch,
     roll_back,
 )
-from holdfast.cli import completers, mutation, session
+from holdfast.cli import mutation, session, shared_flags
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import selection
 from holdfast.cli.input.selection import ObjectSelection, SelectedObject
 from holdfast.cli.output import diagnosis, rollout_progress, write_results
 from holdfast.cli.session import ClusterTarget
-from holdfast.cli.waits import parse_duration
+from holdfast.cli.waits import duration_option
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -41,12 +41,7 @@ def command() -> None:
     """Manage the rollouts of Deployments, DaemonSets and StatefulSets."""
 
 
-words_argument = click.argument(
-    "words",
-    metavar="[TYPE [NAME...] | TYPE/NAME...]",
-    nargs=-1,
-    shell_complete=completers.complete_objects,
-)
+words_argument = shared_flags.objects(metavar="[TYPE [NAME...] | TYPE/NAME...]")
 
 
 def _select_workloads(
@@ -75,12 +70,8 @@ def _select_workloads(
     default=True,
     help="Watch the rollout until it is complete. Defaults to true.",
 )
-@click.option(
-    "--timeout",
-    type=parse_duration,
-    metavar="DURATION",
-    default="0s",
-    help="How long to wait before giving up. 0s means no limit.",
+@duration_option(
+    "--timeout", default="0s", help="How long to wait before giving up. 0s means no limit."
 )
 def status(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
     """Show the status of a rollout and what it is waiting for, until it is complete.
@@ -169,12 +160,7 @@ def _format_history(
     default=0,
     help="Revision to roll back to. Defaults to 0, the previous revision.",
 )
-@click.option(
-    "--dry-run",
-    type=click.Choice(["none", "server"]),
-    default="none",
-    help='With "server", submit the request without persisting it.',
-)
+@shared_flags.server_dry_run
 def undo(target: ClusterTarget, words: tuple[str, ...], to_revision: int, **opts: Any) -> None:
     """Roll a workload back to a previous revision, as in `rollout undo deployment/web`."""
     object_selection, dry_run = _select_workloads(target, words, opts), opts["dry_run"]

@@ -79,15 +79,11 @@ def command(target: ClusterTarget, name: str, arguments: tuple[str, ...], **opts
     if not attached:
         creation.create(target, [new], opts, MANAGER)
         return
-    exit_codes: list[int] = []
 
-    async def work(client: Client) -> None:
-        exit_codes.append(
-            await interactive.run_attached(client, new.message, target.namespace, opts)
-        )
+    async def work(client: Client) -> int:
+        return await interactive.run_attached(client, new.message, target.namespace, opts)
 
-    session.run(target, work, MANAGER)
-    sys.exit(exit_codes[0])
+    sys.exit(session.run(target, work, MANAGER))
 
 
 def _pod_json(name: str, arguments: tuple[str, ...], opts: dict[str, Any]) -> generators.Tree:

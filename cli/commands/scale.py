@@ -9,7 +9,7 @@ import click
 
 from holdfast.api.bulk import batching, calls
 from holdfast.api.errors import ApiError, Reason
-from holdfast.cli import completers, session
+from holdfast.cli import session, shared_flags
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import selection
 from holdfast.cli.input.selection import SelectedObject
@@ -21,12 +21,7 @@ if TYPE_CHECKING:
 
 
 @click.command("scale")
-@click.argument(
-    "words",
-    metavar="[TYPE [NAME...] | TYPE/NAME...]",
-    nargs=-1,
-    shell_complete=completers.complete_objects,
-)
+@shared_flags.objects(metavar="[TYPE [NAME...] | TYPE/NAME...]")
 @selection.flags
 @session.flags
 @click.option(

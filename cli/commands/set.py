@@ -12,26 +12,20 @@ import click
 
 from holdfast.api import selectors
 from holdfast.api.kinds import Kind
-from holdfast.cli import completers, mutation, pod_templates, session
+from holdfast.cli import mutation, pod_templates, session, shared_flags
 from holdfast.cli.commands import set_env
 from holdfast.cli.input import generators, manifests, selection
 from holdfast.cli.input.pflag import KindGroup
 from holdfast.cli.mutation import Change
 from holdfast.cli.session import ClusterTarget
 
-local_flag = click.option(
-    "--local",
-    is_flag=True,
-    help="Change the objects in the files locally, without contacting the server.",
-)
+local_flag = shared_flags.local
 
 
 def _arguments(after: str = "") -> Callable[[Callable[..., None]], Callable[..., None]]:
     """Return a decorator that adds the object arguments. `after` follows them in the usage line."""
     metavar = f"[TYPE [NAME...] | TYPE/NAME...] {after}".rstrip()
-    return click.argument(
-        "words", metavar=metavar, nargs=-1, shell_complete=completers.complete_objects
-    )
+    return shared_flags.objects(metavar=metavar)
 
 
 @click.group("set", cls=KindGroup)
@@ -92,13 +86,7 @@ def image(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
 @session.flags
 @mutation.flags
 @local_flag
-@click.option(
-    "-c",
-    "--containers",
-    "pattern",
-    default="*",
-    help="Names of the containers to change. May contain wildcards, as in web-*.",
-)
+@shared_flags.container_pattern
 @click.option(
     "--requests",
     default="",

@@ -11,7 +11,7 @@ import click
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
-from holdfast.cli import completers, mutation, pod_templates, session
+from holdfast.cli import mutation, pod_templates, session, shared_flags
 from holdfast.cli.input import generators, manifests, resource_args, selection
 from holdfast.cli.session import ClusterTarget
 
@@ -27,26 +27,11 @@ Entry = dict[str, Any]
 
 
 @click.command("env")
-@click.argument(
-    "words",
-    metavar="[TYPE [NAME...] | TYPE/NAME...] [KEY=VALUE | KEY-]...",
-    nargs=-1,
-    shell_complete=completers.complete_objects,
-)
+@shared_flags.objects(metavar="[TYPE [NAME...] | TYPE/NAME...] [KEY=VALUE | KEY-]...")
 @session.flags
 @mutation.flags
-@click.option(
-    "--local",
-    is_flag=True,
-    help="Change the objects in the files locally, without contacting the server.",
-)
-@click.option(
-    "-c",
-    "--containers",
-    "pattern",
-    default="*",
-    help="Names of the containers to change. May contain wildcards, as in web-*.",
-)
+@shared_flags.local
+@shared_flags.container_pattern
 @click.option(
     "-e",
     "--env",

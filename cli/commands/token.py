@@ -9,7 +9,7 @@ import click
 
 from holdfast.cli import session
 from holdfast.cli.session import ClusterTarget
-from holdfast.cli.waits import parse_duration
+from holdfast.cli.waits import duration_option
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -21,14 +21,8 @@ def command() -> None:
 
 
 @command.command("create")
-@session.flags
-@click.option(
-    "--ttl",
-    type=parse_duration,
-    metavar="DURATION",
-    default="24h",
-    help="How long the token is valid.",
-)
+@session.connected
+@duration_option("--ttl", default="24h", help="How long the token is valid.")
 @click.option(
     "--uses",
     type=click.IntRange(min=0),
@@ -36,41 +30,37 @@ def command() -> None:
     help="How many times the token can be used. 0 means no limit.",
 )
 @click.option("--description", default="", help="Description to show in `token list`.")
-def create(target: ClusterTarget, ttl: float, uses: int, description: str) -> None:
+async def create(
+    client: Client, _target: ClusterTarget, ttl: float, uses: int, description: str
+) -> None:
     """Create a join token and print it. It contains the cluster's certificate and is shown once."""
     from holdfast.cli import access
 
-    async def work(client: Client) -> None:
-        click.echo(await access.create_token(client, description, int(ttl), uses))
-
-    session.run(target, work)
+    click.echo(await access.create_token(client, description, int(ttl), uses))
 
 
 @command.command("list")
-@session.flags
-def list_(target: ClusterTarget) -> None:
+@session.connected
+async def list_(client: Client, _target: ClusterTarget) -> None:
     """List the valid join tokens."""
     from holdfast.api.describe.table import format_table
     from holdfast.api.kinds import cells
     from holdfast.cli import access
 
-    async def work(client: Client) -> None:
-        now = time.time()
-        rows = [
-            [
-                token.id,
-                cells.duration(token.expires_at_s - now),
-                "unlimited" if token.uses_left < 0 else str(token.uses_left),
-                "clusters" if token.federation else "control nodes" if token.control else "nodes",
-                token.description,
-            ]
-            for token in await access.list_tokens(client)
+    now = time.time()
+    rows = [
+        [
+            token.id,
+            cells.duration(token.expires_at_s - now),
+            "unlimited" if token.uses_left < 0 else str(token.uses_left),
+            "clusters" if token.federation else "control nodes" if token.control else "nodes",
+            token.description,
         ]
-        click.echo(
-            "\n".join(format_table(["ID", "EXPIRES IN", "USES LEFT", "FOR", "DESCRIPTION"], rows))
-        )
-
-    session.run(target, work)
+        for token in await access.list_tokens(client)
+    ]
+    click.echo(
+        "\n".join(format_table(["ID", "EXPIRES IN", "USES LEFT", "FOR", "DESCRIPTION"], rows))
+    )
 
 
 @command.command("revoke")

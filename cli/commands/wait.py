@@ -10,7 +10,7 @@ import click
 from holdfast.api.bulk import lookups, object_watch
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.errors import ApiError, Reason, not_found
-from holdfast.cli import completers, session
+from holdfast.cli import session, shared_flags
 from holdfast.cli.input import selection, wait_conditions
 from holdfast.cli.input.selection import SelectedObject
 from holdfast.cli.input.wait_conditions import WaitCondition
@@ -27,12 +27,7 @@ EXPLAINED_MAX = 3
 
 
 @click.command("wait")
-@click.argument(
-    "words",
-    metavar="[TYPE [NAME...] | TYPE/NAME...]",
-    nargs=-1,
-    shell_complete=completers.complete_objects,
-)
+@shared_flags.objects(metavar="[TYPE [NAME...] | TYPE/NAME...]")
 @selection.flags
 @session.flags
 @click.option(

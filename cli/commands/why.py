@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.cli import completers, session
+from holdfast.cli import session, shared_flags
 from holdfast.cli.input import connection_args, resource_args
 from holdfast.cli.output import diagnosis
 from holdfast.cli.output.diagnosis import format_diagnosis as format_diagnosis
@@ -17,12 +17,7 @@ if TYPE_CHECKING:
 
 
 @click.command("why")
-@click.argument(
-    "words",
-    nargs=-1,
-    metavar="[TYPE NAME | TYPE/NAME | connection FROM TO:PORT | URL]",
-    shell_complete=completers.complete_objects,
-)
+@shared_flags.objects(metavar="[TYPE NAME | TYPE/NAME | connection FROM TO:PORT | URL]")
 @click.option("-X", "--method", default="", help="The request's method, for a URL. Default: GET.")
 @click.option(
     "-H",

@@ -20,6 +20,7 @@ import click
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
+from holdfast.cli import shared_flags
 from holdfast.cli.input import targets
 from holdfast.cli.input.resource_args import ResourceArgument
 from holdfast.cli.output import printer
@@ -85,12 +86,6 @@ class ObjectSelection:
 
 def flags(function: Callable[..., None]) -> Callable[..., None]:
     """Add -f, -R, -k, -l, --field-selector, --all and -A to a command."""
-    labels = click.option(
-        "-l",
-        "--selector",
-        default="",
-        help="Label selector to filter on, such as app=web,tier!=db.",
-    )
     fields = click.option(
         "--field-selector",
         default="",
@@ -99,10 +94,9 @@ def flags(function: Callable[..., None]) -> Callable[..., None]:
     all_option = click.option(
         "--all", "everything", is_flag=True, help="Select all objects of the given types."
     )
-    namespaces = click.option(
-        "-A", "--all-namespaces", is_flag=True, help="Include objects in all namespaces."
+    return targets.flags(
+        shared_flags.selector(fields(all_option(shared_flags.all_namespaces(function))))
     )
-    return targets.flags(labels(fields(all_option(namespaces(function)))))
 
 
 def parse(

@@ -54,8 +54,8 @@ def command() -> None:
 @command.command("save")
 @FILE
 @KEY
-@session.flags
-def save(target: ClusterTarget, file: Path, key: Path | None) -> None:
+@session.connected
+async def save(client: Client, _target: ClusterTarget, file: Path, key: Path | None) -> None:
     """Save all objects of a running cluster, at one revision, to FILE.
 
     An existing backup of that name is replaced once the new one is complete. With --key, the CA key
@@ -63,17 +63,14 @@ def save(target: ClusterTarget, file: Path, key: Path | None) -> None:
     """
     from holdfast.cli.features.backups import download, inspection, last_backup
 
-    async def work(client: Client) -> None:
-        result = await download.save(client, file, key)
-        if not await last_backup.record(client, result.header.created_at_ms / 1000):
-            click.echo(
-                "cannot record the backup's time in the cluster: `holdfast check` will not see it",
-                err=True,
-            )
-        click.echo(f"saved {result.objects} objects at revision {result.header.revision} to {file}")
-        click.echo(f"{inspection.format_size(result.bytes)}, SHA-256 {result.sha256}")
-
-    session.run(target, work)
+    result = await download.save(client, file, key)
+    if not await last_backup.record(client, result.header.created_at_ms / 1000):
+        click.echo(
+            "cannot record the backup's time in the cluster: `holdfast check` will not see it",
+            err=True,
+        )
+    click.echo(f"saved {result.objects} objects at revision {result.header.revision} to {file}")
+    click.echo(f"{inspection.format_size(result.bytes)}, SHA-256 {result.sha256}")
 
 
 @command.command("inspect")
@@ -156,30 +153,22 @@ def add_repository(
 
 @repository.command("list")
 @printer.flag
-@session.flags
-def list_repositories(target: ClusterTarget, output: OutputFormat) -> None:
+@session.connected
+async def list_repositories(client: Client, _target: ClusterTarget, output: OutputFormat) -> None:
     """List the repositories."""
-
-    async def work(client: Client) -> None:
-        _print(backups.REPOSITORIES, (await client.list(backups.REPOSITORIES)).objects, output)
-
-    session.run(target, work)
+    _print(backups.REPOSITORIES, (await client.list(backups.REPOSITORIES)).objects, output)
 
 
 @repository.command("remove")
 @click.argument("name", shell_complete=completers.names_of(backups.REPOSITORIES))
-@session.flags
-def remove_repository(target: ClusterTarget, name: str) -> None:
+@session.connected
+async def remove_repository(client: Client, _target: ClusterTarget, name: str) -> None:
     """Remove a repository and its credentials from the cluster. Its data stays where it is."""
-
-    async def work(client: Client) -> None:
-        await repositories.remove(client, name)
-        click.echo(f"backuprepository.holdfast.dev/{name} removed; its data was not changed")
-        for item in (await client.list(backups.SCHEDULES)).objects:
-            if item.spec.template.repository == name:
-                session.warn(f'the schedule "{item.metadata.name}" still names this repository')
-
-    session.run(target, work)
+    await repositories.remove(client, name)
+    click.echo(f"backuprepository.holdfast.dev/{name} removed; its data was not changed")
+    for item in (await client.list(backups.SCHEDULES)).objects:
+        if item.spec.template.repository == name:
+            session.warn(f'the schedule "{item.metadata.name}" still names this repository')
 
 
 @command.command("create")
@@ -291,58 +280,54 @@ def schedule(target: ClusterTarget, spec: BackupSpec, name: str, **options: Any)
 @command.command("list")
 @click.option("--schedule", "schedule_name", help="List only the backups of this schedule.")
 @printer.flag
-@session.flags
-def list_backups(target: ClusterTarget, schedule_name: str | None, output: OutputFormat) -> None:
+@session.connected
+async def list_backups(
+    client: Client, target: ClusterTarget, schedule_name: str | None, output: OutputFormat
+) -> None:
     """List the backups of the namespaces that you may read, the oldest first.
 
     With -n, it lists only those that hold that namespace.
     """
     from holdfast.api.features.backups import client as service
 
-    async def work(client: Client) -> None:
-        selected = [
-            backup
-            for backup in await service.list_backups(client)
-            if schedule_name in (None, backup.spec.schedule)
-            and target.namespace_flag in (None, *backup.status.namespaces, *backup.spec.namespaces)
-        ]
-        _print(backups.BACKUPS, selected, output)
-
-    session.run(target, work)
+    selected = [
+        backup
+        for backup in await service.list_backups(client)
+        if schedule_name in (None, backup.spec.schedule)
+        and target.namespace_flag in (None, *backup.status.namespaces, *backup.spec.namespaces)
+    ]
+    _print(backups.BACKUPS, selected, output)
 
 
 @command.command("delete")
 @click.argument("names", nargs=-1, required=True, shell_complete=BACKUP_NAMES)
 @WAIT
-@session.flags
-def delete(target: ClusterTarget, names: tuple[str, ...], wait: bool) -> None:
+@session.connected
+async def delete(
+    client: Client, _target: ClusterTarget, names: tuple[str, ...], wait: bool
+) -> None:
     """Delete backups, and their data in the repository. This cannot be undone."""
     from holdfast.cli.features.backups import following
 
-    async def work(client: Client) -> None:
-        selected = [await client.get(backups.BACKUPS, name) for name in dict.fromkeys(names)]
-        for backup in selected:
-            await repositories.require_writable(client, backup)
-        for backup in selected:
-            name, uid = backup.metadata.name, backup.metadata.uid
-            confirmation = {"metadata": {"uid": uid, "annotations": {backups.DELETE_DATA: "true"}}}
-            await client.patch(
-                backups.BACKUPS, name, "", "merge", json.dumps(confirmation).encode()
-            )
-            await client.delete(backups.BACKUPS, name, uid=uid)
-        for backup in selected:
-            if wait:
-                await following.until_gone(client, backup)
-            result = "deleted" if wait else "is being deleted"
-            click.echo(f"backup.holdfast.dev/{backup.metadata.name} {result}")
-
-    session.run(target, work)
+    selected = [await client.get(backups.BACKUPS, name) for name in dict.fromkeys(names)]
+    for backup in selected:
+        await repositories.require_writable(client, backup)
+    for backup in selected:
+        name, uid = backup.metadata.name, backup.metadata.uid
+        confirmation = {"metadata": {"uid": uid, "annotations": {backups.DELETE_DATA: "true"}}}
+        await client.patch(backups.BACKUPS, name, "", "merge", json.dumps(confirmation).encode())
+        await client.delete(backups.BACKUPS, name, uid=uid)
+    for backup in selected:
+        if wait:
+            await following.until_gone(client, backup)
+        result = "deleted" if wait else "is being deleted"
+        click.echo(f"backup.holdfast.dev/{backup.metadata.name} {result}")
 
 
 @command.command("verify")
 @click.argument("name", shell_complete=BACKUP_NAMES)
-@session.flags
-def verify(target: ClusterTarget, name: str) -> None:
+@session.connected
+async def verify(client: Client, _target: ClusterTarget, name: str) -> None:
     """Read all data of a backup from its repository, and check it against its hashes.
 
     The leader does the reading, and records the result in the backup's status.
@@ -350,13 +335,10 @@ def verify(target: ClusterTarget, name: str) -> None:
     from holdfast.api.features.backups import client as service
     from holdfast.cli.progress import StatusLine
 
-    async def work(client: Client) -> None:
-        async with StatusLine(f"reading backup {name}") as line:
-            async for reply in service.verify(client, name):
-                line.echo(f"read {reply.part}")
-        click.echo(f"backup.holdfast.dev/{name} is intact")
-
-    session.run(target, work)
+    async with StatusLine(f"reading backup {name}") as line:
+        async for reply in service.verify(client, name):
+            line.echo(f"read {reply.part}")
+    click.echo(f"backup.holdfast.dev/{name} is intact")
 
 
 def _print(resource: str, objects: Sequence[Any], output: OutputFormat) -> None:

@@ -17,7 +17,7 @@ from holdfast.api.features.backups.standbys import StandbyPhase, StandbyReason
 from holdfast.cli import session
 from holdfast.cli.features.backups import repositories
 from holdfast.cli.progress import StatusLine
-from holdfast.cli.waits import parse_duration
+from holdfast.cli.waits import duration_option
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -50,12 +50,8 @@ def command() -> None:
     multiple=True,
     help="Replace a storage class. May be repeated.",
 )
-@click.option(
-    "--max-age",
-    type=parse_duration,
-    metavar="DURATION",
-    default="26h",
-    help="Report a problem when the restored backup is older.",
+@duration_option(
+    "--max-age", default="26h", help="Report a problem when the restored backup is older."
 )
 @click.option("--wait/--no-wait", default=True, help="Wait until the first backup is restored.")
 @session.flags

@@ -36,7 +36,7 @@ from holdfast.cli.features.compose.files import LocalFiles
 from holdfast.cli.features.compose.lifecycle import ProjectClient
 from holdfast.cli.features.compose.projects import ComposeProject
 from holdfast.cli.session import ClusterTarget, WarningPrinter
-from holdfast.cli.waits import parse_duration, parse_timeout
+from holdfast.cli.waits import duration_option, parse_timeout
 
 _SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _services = click.argument("services", metavar="[SERVICE...]", nargs=-1)
@@ -371,12 +371,7 @@ def ps(
 @_services
 @click.option("-f", "--follow", is_flag=True, help="Stream new log lines as they are written.")
 @click.option("--tail", default="all", help="Number of recent lines of each container, or all.")
-@click.option(
-    "--since",
-    type=parse_duration,
-    metavar="DURATION",
-    help="Print only logs newer than a duration, such as 10s, 5m or 2h.",
-)
+@duration_option("--since", help="Print only logs newer than a duration, such as 10s, 5m or 2h.")
 @click.option("-t", "--timestamps", is_flag=True, help="Include a timestamp on each line.")
 @click.option("--no-log-prefix", is_flag=True, help="Do not print the service before each line.")
 @click.option("--no-color", is_flag=True, help="Do not color the names of services.")

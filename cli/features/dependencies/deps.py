@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.api.errors import not_found
-from holdfast.cli import completers, session
+from holdfast.cli import session, shared_flags
 from holdfast.cli.input import resource_args
 from holdfast.cli.session import ClusterTarget
 
@@ -18,10 +18,8 @@ if TYPE_CHECKING:
 
 
 @click.command("deps")
-@click.argument(
-    "words", nargs=-1, metavar="[TYPE NAME | TYPE/NAME]", shell_complete=completers.complete_objects
-)
-@click.option("-A", "--all-namespaces", is_flag=True, help="Include objects in all namespaces.")
+@shared_flags.objects(metavar="[TYPE NAME | TYPE/NAME]")
+@shared_flags.all_namespaces
 @click.option(
     "-o", "--output", type=click.Choice(["dot", "json"]), help="Print for Graphviz, or as JSON."
 )

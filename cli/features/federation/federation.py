@@ -13,7 +13,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.federation.federation import RESOURCE, local_member
 from holdfast.cli import session
 from holdfast.cli.session import ClusterTarget
-from holdfast.cli.waits import parse_duration
+from holdfast.cli.waits import duration_option
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -116,13 +116,7 @@ def init(target: ClusterTarget, **opts: Any) -> None:
 
 @command.command("token")
 @session.flags
-@click.option(
-    "--ttl",
-    type=parse_duration,
-    metavar="DURATION",
-    default="1h",
-    help="How long the token is valid.",
-)
+@duration_option("--ttl", default="1h", help="How long the token is valid.")
 @click.option(
     "--uses",
     type=click.IntRange(0, 1000),
@@ -235,19 +229,15 @@ def takeover(target: ClusterTarget) -> None:
 
 @command.command("remove")
 @click.argument("name")
-@session.flags
-def remove(target: ClusterTarget, name: str) -> None:
+@session.connected
+async def remove(client: Client, _target: ClusterTarget, name: str) -> None:
     """Remove the member NAME, whose workloads keep running. Run this in the coordinator."""
-
-    async def work(client: Client) -> None:
-        local = local_member(await _members(client))
-        if local is not None and local.metadata.name == name:
-            message = f'"{name}" is this cluster: use `holdfast federation leave`'
-            raise ApiError(Reason.BAD_REQUEST, message)
-        await client.delete(RESOURCE, name)
-        click.echo(f'cluster "{name}" removed from the federation')
-
-    session.run(target, work)
+    local = local_member(await _members(client))
+    if local is not None and local.metadata.name == name:
+        message = f'"{name}" is this cluster: use `holdfast federation leave`'
+        raise ApiError(Reason.BAD_REQUEST, message)
+    await client.delete(RESOURCE, name)
+    click.echo(f'cluster "{name}" removed from the federation')
 
 
 @command.command("label")
@@ -273,23 +263,20 @@ def label(target: ClusterTarget, name: str, words: tuple[str, ...]) -> None:
 
 
 @command.command("list")
-@session.flags
+@session.connected
 @click.option("--wide", is_flag=True, help="Also show endpoints and address ranges.")
-def list_(target: ClusterTarget, wide: bool) -> None:
+async def list_(client: Client, _target: ClusterTarget, wide: bool) -> None:
     """List the members, as this cluster sees them."""
     from holdfast.api import kinds
     from holdfast.api.describe.table import KindTable, format_table
 
-    async def work(client: Client) -> None:
-        members, now = await _members(client), time.time()
-        if not members:
-            click.echo("This cluster is in no federation.", err=True)
-            return
-        table = KindTable(kinds.by_resource(RESOURCE), wide=wide, show_labels=True)
-        rows = [table.row(member, now) for member in members]
-        click.echo("\n".join(format_table(table.header(), rows)))
-
-    session.run(target, work)
+    members, now = await _members(client), time.time()
+    if not members:
+        click.echo("This cluster is in no federation.", err=True)
+        return
+    table = KindTable(kinds.by_resource(RESOURCE), wide=wide, show_labels=True)
+    rows = [table.row(member, now) for member in members]
+    click.echo("\n".join(format_table(table.header(), rows)))
 
 
 async def _members(client: Client) -> list[Any]:

@@ -114,20 +114,16 @@ def send_signal(target: ClusterTarget, signal: str, words: tuple[str, ...], **op
 
 @command.command("cancel")
 @click.argument("name", shell_complete=completers.names_of(operations.RESOURCE))
-@session.flags
-def cancel(target: ClusterTarget, name: str) -> None:
+@session.connected
+async def cancel(client: Client, target: ClusterTarget, name: str) -> None:
     """Skip the pods that have not started, and hang up the commands that are running."""
-
-    async def work(client: Client) -> None:
-        patch = b'{"spec": {"cancel": true}}'
-        short_name = name.rpartition("/")[2]
-        operation = await client.patch(
-            operations.RESOURCE, short_name, target.namespace, "merge", patch
-        )
-        result = "had already finished" if operations.is_finished(operation) else "cancelled"
-        click.echo(f"operation.holdfast.dev/{short_name} {result}")
-
-    session.run(target, work)
+    patch = b'{"spec": {"cancel": true}}'
+    short_name = name.rpartition("/")[2]
+    operation = await client.patch(
+        operations.RESOURCE, short_name, target.namespace, "merge", patch
+    )
+    result = "had already finished" if operations.is_finished(operation) else "cancelled"
+    click.echo(f"operation.holdfast.dev/{short_name} {result}")
 
 
 def _start(

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.cli import completers, session
+from holdfast.cli import session, shared_flags
 from holdfast.cli.features.tracing.waterfall import format_waterfall
 from holdfast.cli.input import resource_args
 from holdfast.cli.output import printer, terminal_guard
@@ -23,9 +23,7 @@ _LIST = "/holdfast.api.rpc.v1.Traces/List"
 
 
 @click.command("trace")
-@click.argument(
-    "words", nargs=-1, metavar="(TYPE NAME | TYPE/NAME)", shell_complete=completers.complete_objects
-)
+@shared_flags.objects(metavar="(TYPE NAME | TYPE/NAME)")
 @click.option(
     "--limit",
     type=click.IntRange(1, 10),

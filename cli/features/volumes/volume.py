@@ -12,7 +12,7 @@ from holdfast.api.objects.storage import claims
 from holdfast.cli import completers, session
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
-from holdfast.cli.waits import parse_duration
+from holdfast.cli.waits import duration_option
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -27,8 +27,8 @@ def command() -> None:
 
 
 @command.command("list")
-@session.flags
-def list_volumes(target: ClusterTarget) -> None:
+@session.connected
+async def list_volumes(client: Client, target: ClusterTarget) -> None:
     """List the built-in volumes, and whether their size is enforced.
 
     With -n, it lists only those of that namespace's claims.
@@ -36,27 +36,24 @@ def list_volumes(target: ClusterTarget) -> None:
     from holdfast.api.kinds.columns.storage import node_of
     from holdfast.api.objects.storage import matching, size_limits
 
-    async def work(client: Client) -> None:
-        rows = sorted(
-            (
-                volume.spec.claimRef.namespace or "<none>",
-                volume.spec.claimRef.name or "<none>",
-                node_of(volume),
-                volume.spec.capacity.get(matching.STORAGE).string,
-                size_limits.explanation(volume),
-            )
-            for volume in filter(claims.is_builtin, (await client.list(claims.VOLUMES)).objects)
-            if target.namespace_flag in (None, volume.spec.claimRef.namespace)
+    rows = sorted(
+        (
+            volume.spec.claimRef.namespace or "<none>",
+            volume.spec.claimRef.name or "<none>",
+            node_of(volume),
+            volume.spec.capacity.get(matching.STORAGE).string,
+            size_limits.explanation(volume),
         )
-        if not rows:
-            click.echo("No built-in volumes found.", err=True)
-            return
-        table = [("NAMESPACE", "CLAIM", "NODE", "SIZE", "LIMIT"), *rows]
-        widths = [max(map(len, column)) for column in zip(*table, strict=True)]
-        for row in table:
-            click.echo("   ".join(map(str.ljust, row, widths)).rstrip())
-
-    session.run(target, work)
+        for volume in filter(claims.is_builtin, (await client.list(claims.VOLUMES)).objects)
+        if target.namespace_flag in (None, volume.spec.claimRef.namespace)
+    )
+    if not rows:
+        click.echo("No built-in volumes found.", err=True)
+        return
+    table = [("NAMESPACE", "CLAIM", "NODE", "SIZE", "LIMIT"), *rows]
+    widths = [max(map(len, column)) for column in zip(*table, strict=True)]
+    for row in table:
+        click.echo("   ".join(map(str.ljust, row, widths)).rstrip())
 
 
 @command.command("move")
@@ -72,18 +69,14 @@ def list_volumes(target: ClusterTarget) -> None:
 @click.option(
     "--force", is_flag=True, help="Also evict pods that have no controller. They are not recreated."
 )
-@click.option(
+@duration_option(
     "--downtime-limit",
-    type=parse_duration,
-    metavar="DURATION",
     default="10m",
     show_default=True,
     help="Give up, and start the pods where they were, this long after their eviction.",
 )
-@click.option(
+@duration_option(
     "--deadline",
-    type=parse_duration,
-    metavar="DURATION",
     default="24h",
     show_default=True,
     help="Give up if the pods could not be evicted within this time.",
@@ -125,17 +118,13 @@ def move_claim(target: ClusterTarget, claim: str, **opts: Any) -> None:
 
 @command.command("cancel")
 @click.argument("name", shell_complete=completers.names_of(moves.RESOURCE))
-@session.flags
-def cancel(target: ClusterTarget, name: str) -> None:
+@session.connected
+async def cancel(client: Client, target: ClusterTarget, name: str) -> None:
     """Cancel the VolumeMove NAME. The data stays where it was, and so do the pods."""
-
-    async def work(client: Client) -> None:
-        short_name, patch = name.rpartition("/")[2], b'{"spec": {"cancel": true}}'
-        move = await client.patch(moves.RESOURCE, short_name, target.namespace, "merge", patch)
-        result = "had already finished" if moves.is_finished(move) else "cancelled"
-        click.echo(f"volumemove.holdfast.dev/{short_name} {result}")
-
-    session.run(target, work)
+    short_name, patch = name.rpartition("/")[2], b'{"spec": {"cancel": true}}'
+    move = await client.patch(moves.RESOURCE, short_name, target.namespace, "merge", patch)
+    result = "had already finished" if moves.is_finished(move) else "cancelled"
+    click.echo(f"volumemove.holdfast.dev/{short_name} {result}")
 
 
 def _print_created(move: VolumeMove) -> None:
