@@ -27,5 +27,10 @@ def escape_log_line(line: bytes) -> bytes:
     return escape_colored_line(line.removesuffix(b"\r").decode(errors="backslashreplace")).encode()
 
 
+def printable(text: str) -> str:
+    """Return the text as one line, with a space for each character that is not printable."""
+    return "".join(letter if letter.isprintable() else " " for letter in text)
+
+
 def _visible(match: re.Match[str]) -> str:
     return f"\\x{ord(match[0]):02x}"

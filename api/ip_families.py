@@ -46,6 +46,15 @@ def canonical(address: str) -> str:
     return str(ip_address(address)) if ":" in address else address
 
 
+def canonical_address(text: str) -> str:
+    """Return the canonical form of an IP address, or "" if the text is not a plain address."""
+    try:
+        # Python accepts any text as the zone of an IPv6 address.
+        return "" if "%" in text else str(ip_address(text))
+    except ValueError:
+        return ""
+
+
 def host_port(host: str, port: int | str) -> str:
     """Return "host:port", with an IPv6 address in brackets."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

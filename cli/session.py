@@ -23,6 +23,7 @@ import click
 from holdfast.api.bulk.batching import CRD_RESOURCE
 from holdfast.api.concurrency import in_background
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.escapes import printable
 from holdfast.cli import completers
 from holdfast.cli.input import discovery
 from holdfast.cli.progress import StatusLine
@@ -208,8 +209,7 @@ class WarningPrinter:
 
 def warn(text: str) -> None:
     """Print a warning on standard error, without control characters."""
-    printable = "".join(letter if letter.isprintable() else " " for letter in text)
-    click.echo(f"Warning: {printable}", err=True)
+    click.echo(f"Warning: {printable(text)}", err=True)
 
 
 def unsupported(client: Client, command: str) -> ApiError:

@@ -5,7 +5,6 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-import ipaddress
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from enum import StrEnum
@@ -13,6 +12,7 @@ from pathlib import Path
 
 from holdfast.api import ip_families
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.ip_families import canonical_address
 from holdfast.api.network_defaults import CLUSTER_DNS_IP, POD_CIDR, SERVICE_CIDR
 from holdfast.netproxy.forwarding import ProxySite, is_within
 
@@ -136,7 +136,7 @@ def validate(config: NetproxyConfig) -> NetproxyConfig:
         not node_ips or any(of_family(family, node_ips) for family in config.families),
         f'--node-ip "{config.node_ip}" is not {config.families[0]}, unlike --cluster-cidr',
     )
-    dns_address = _canonical(config.dns_address)
+    dns_address = canonical_address(config.dns_address)
     _require(
         not config.dns_address
         or (dns_address != "" and is_within(dns_address, ip_families.join(services))),
@@ -145,7 +145,7 @@ def validate(config: NetproxyConfig) -> NetproxyConfig:
     for upstream in config.upstreams:
         _require(
             # A link-local server has its interface after "%".
-            _canonical(upstream.partition("%")[0] if ":" in upstream else upstream)
+            canonical_address(upstream.partition("%")[0] if ":" in upstream else upstream)
             not in ("", dns_address),
             f'--upstream "{upstream}" is not the address of another DNS server',
         )
@@ -172,11 +172,3 @@ def _ranges(flag: str, text: str) -> tuple[ip_families.IpRange, ...]:
             f"{flag} {cidr} must have a prefix length from {lengths[0]} to {lengths[-1]}",
         )
     return ranges
-
-
-def _canonical(text: str) -> str:
-    """Return an address in canonical form, or "" if it is invalid."""
-    try:
-        return "" if "%" in text else str(ipaddress.ip_address(text))
-    except ValueError:
-        return ""

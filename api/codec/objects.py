@@ -66,11 +66,12 @@ def decode_object(
     else:
         message, causes = conversion(kind, group, version).to_stored(tree)
     if causes:
-        raise refusal(causes, kind.kind, _name(tree))
+        raise refusal(causes, kind.kind, name_in(tree))
     return kind, message
 
 
-def _name(tree: dict[str, Any]) -> str:
+def name_in(tree: dict[str, Any]) -> str:
+    """Return the name in a JSON tree that has not been validated, or ""."""
     metadata = tree.get("metadata")
     name = metadata.get("name") if isinstance(metadata, dict) else None
     return name if isinstance(name, str) else ""

@@ -59,7 +59,6 @@ class KindTable:
         show_labels: bool = False,
         prefix: bool = False,
     ) -> None:
-        self._kind = kind
         self._columns = [column for column in kind.columns if wide or column.priority == 0]
         self._namespaces = namespaces and kind.namespaced
         self._label_columns = list(label_columns)

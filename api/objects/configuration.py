@@ -19,6 +19,7 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api import names, phrases
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import records, reloader
 from holdfast.api.objects.pods.sources import CONFIG_MAPS, SECRETS, source_uses
 
@@ -134,8 +135,7 @@ def renamed(template: PodTemplateSpec, renames: Mapping[SourceKey, str]) -> PodT
     """Return a copy of the template that reads other objects, or itself if `renames` is empty."""
     if not renames:
         return template
-    result = type(template)()
-    result.CopyFrom(template)
+    result = copy_of(template)
     for use in list(source_uses(result.spec)):
         if name := renames.get((use.resource, use.name)):
             setattr(use.holder, use.field, name)

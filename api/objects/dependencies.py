@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 from holdfast.api import kinds, names
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds.columns import waiting
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import conditions, configuration, owners, records, rollouts, templates
 
 DEPENDS_ON = "holdfast.dev/depends-on"
@@ -292,8 +293,7 @@ def revisions_of_pod(pod: Any, workload: Any, get: ObjectGetter) -> Iterator[str
     if workload.DESCRIPTOR.name == "Deployment" and owner is not None:
         if (replica_set := get(REPLICA_SETS, owner.name)) is None:
             return
-        template = type(replica_set.spec.template)()
-        template.CopyFrom(replica_set.spec.template)
+        template = copy_of(replica_set.spec.template)
         template.metadata.labels.pop(templates.HASH_LABEL, None)
         yield templates.hash(template, workload.status.collisionCount)
 

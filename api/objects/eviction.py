@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import selectors
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import conditions, readiness
 
 if TYPE_CHECKING:
@@ -56,8 +57,7 @@ def consume_disruption(
         raise _eviction_error(pod, f"the disruption budget {name} is still being processed")
     if status.disruptionsAllowed <= 0:
         raise _eviction_error(pod, f"the disruption budget {name} {_denial_reason(status)}")
-    new = type(budget)()
-    new.CopyFrom(budget)
+    new = copy_of(budget)
     conditions.set_count(new.status, "disruptionsAllowed", status.disruptionsAllowed - 1)
     if readiness.pod_ready(pod):
         conditions.set_count(new.status, "currentHealthy", status.currentHealthy - 1)

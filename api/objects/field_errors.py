@@ -9,7 +9,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 import orjson
 
@@ -87,7 +87,7 @@ class FieldErrors(list[Cause]):
         message = f"Too many: {number}: must have at most {max_items} items"
         self._add(CauseReason.TOO_MANY, path, message)
 
-    def rule(self, path: str, value: str, broken: str) -> None:
+    def rule(self, path: str, value: object, broken: str) -> None:
         """Report `value` as invalid if `broken` is not empty.
 
         `broken` is the message of the violated rule, as the validators in `api.names` return it.
@@ -109,6 +109,17 @@ class FieldErrors(list[Cause]):
                 self.unsupported(path, value, supported)
             else:
                 self.required(path, "one of " + ", ".join(supported))
+
+    def among(self, path: str, value: str, supported: Collection[str]) -> None:
+        """Like `one_of`, but report an empty value as unsupported instead of as missing."""
+        if value not in supported:
+            self.unsupported(path, value, supported)
+
+    def unique(self, path: str, value: str, seen: set[str]) -> None:
+        """Check that a value is not among those `seen` so far, and add it to them."""
+        if value in seen:
+            self.duplicate(path, value)
+        seen.add(value)
 
     def not_negative(self, path: str, value: int) -> None:
         """Check that a number is not negative."""

@@ -17,6 +17,7 @@ from holdfast.api import kinds
 from holdfast.api.bulk import lookups
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import applysets
 from holdfast.cli.input import discovery, last_applied
 
@@ -124,8 +125,7 @@ def as_members(applyset: ApplySet, objects: Iterable[ObjectManifest]) -> list[Ob
             raise _error(f"{manifest.source}: the parent of the ApplySet cannot be its member")
         if manifest.message.metadata.labels.get(PART_OF, applyset.id) != applyset.id:
             raise _error(f"{manifest.source}: the label {PART_OF} names another ApplySet")
-        message = type(manifest.message)()
-        message.CopyFrom(manifest.message)
+        message = copy_of(manifest.message)
         message.metadata.labels[PART_OF] = applyset.id
         metadata = manifest.tree.get("metadata") or {}
         labels = (metadata.get("labels") or {}) | {PART_OF: applyset.id}

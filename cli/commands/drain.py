@@ -16,7 +16,7 @@ from holdfast.cli.extensions import ExtensibleCommand
 from holdfast.cli.input import node_args
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
-from holdfast.cli.waits import parse_duration
+from holdfast.cli.waits import duration_option
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -50,12 +50,8 @@ if TYPE_CHECKING:
     is_flag=True,
     help="Delete pods instead of evicting them, which bypasses PodDisruptionBudgets.",
 )
-@click.option(
-    "--timeout",
-    type=parse_duration,
-    metavar="DURATION",
-    default="0s",
-    help="How long to wait before giving up. 0s means no limit.",
+@duration_option(
+    "--timeout", default="0s", help="How long to wait before giving up. 0s means no limit."
 )
 @click.option(
     "--dry-run",

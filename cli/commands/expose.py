@@ -8,7 +8,7 @@ import click
 
 from holdfast.api import selectors
 from holdfast.api.errors import ApiError, Reason
-from holdfast.cli import completers, creation, session
+from holdfast.cli import creation, session, shared_flags
 from holdfast.cli.extensions import ExtensibleCommand
 from holdfast.cli.input import generators, targets
 from holdfast.cli.output import write_results
@@ -27,12 +27,7 @@ AFFINITIES = ["None", "ClientIP"]
 
 
 @click.command("expose", cls=ExtensibleCommand)
-@click.argument(
-    "words",
-    metavar="[TYPE NAME... | TYPE/NAME...]",
-    nargs=-1,
-    shell_complete=completers.complete_objects,
-)
+@shared_flags.objects(metavar="[TYPE NAME... | TYPE/NAME...]")
 @targets.flags
 @session.flags
 @click.option(

@@ -11,7 +11,7 @@ import click
 
 from holdfast.api.describe.table import KindTable, column_widths, format_table
 from holdfast.api.errors import ApiError, Reason
-from holdfast.cli import completers, session
+from holdfast.cli import session, shared_flags
 from holdfast.cli.extensions import ExtensibleCommand
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import targets
@@ -41,19 +41,12 @@ class GetFlags:
 
 
 @click.command("get", cls=ExtensibleCommand)
-@click.argument(
-    "words",
-    metavar="[TYPE [NAME...] | TYPE/NAME...]",
-    nargs=-1,
-    shell_complete=completers.complete_objects,
-)
+@shared_flags.objects(metavar="[TYPE [NAME...] | TYPE/NAME...]")
 @targets.flags
 @session.flags
 @printer.flag
-@click.option("-A", "--all-namespaces", is_flag=True, help="Include objects in all namespaces.")
-@click.option(
-    "-l", "--selector", default="", help="Label selector to filter on, such as app=web,tier!=db."
-)
+@shared_flags.all_namespaces
+@shared_flags.selector
 @click.option(
     "--field-selector",
     default="",
@@ -76,9 +69,7 @@ class GetFlags:
     multiple=True,
     help="Show these labels as columns. May be repeated or comma-separated.",
 )
-@click.option(
-    "--ignore-not-found", is_flag=True, help="Do not report an error if an object does not exist."
-)
+@shared_flags.ignore_not_found
 def command(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
     """Display resources, given as TYPE, TYPE NAME…, TYPE/NAME… or -f FILE.
 

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.cli import completers, session
+from holdfast.cli import completers, session, shared_flags
 from holdfast.cli.extensions import ExtensibleCommand
 from holdfast.cli.failures import ErrorCollector, print_error
 from holdfast.cli.session import ClusterTarget
-from holdfast.cli.waits import parse_duration
+from holdfast.cli.waits import duration_option
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -38,22 +38,12 @@ SELECTOR_TAIL = 10
 )
 @click.argument("container_word", metavar="[CONTAINER]", required=False, default="")
 @session.flags
-@click.option(
-    "-c",
-    "--container",
-    default="",
-    help="Container name. Defaults to the pod's default container, or its first one.",
-)
+@shared_flags.container
 @click.option("-f", "--follow", is_flag=True, help="Stream new log lines as they are written.")
 @click.option(
     "-p", "--previous", is_flag=True, help="Print the logs of the container's previous instance."
 )
-@click.option(
-    "--since",
-    type=parse_duration,
-    metavar="DURATION",
-    help="Print only logs newer than a duration, such as 10s, 5m or 2h.",
-)
+@duration_option("--since", help="Print only logs newer than a duration, such as 10s, 5m or 2h.")
 @click.option(
     "--since-time", help="Print only logs after an RFC 3339 time, such as 2026-11-21T13:05:00Z."
 )

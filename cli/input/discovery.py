@@ -15,6 +15,7 @@ import click
 
 from holdfast.api import kinds
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.messages import copy_of
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -161,8 +162,7 @@ def register_crds(crds: Iterable[Any]) -> None:
 
     cache = _discovery_cache()
     for crd in crds:
-        definition = type(crd)()
-        definition.CopyFrom(crd)
+        definition = copy_of(crd)
         defaulting.default_definition(definition)
         if any(version.storage for version in definition.spec.versions):
             parsed = definitions.from_message(definition)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import codec, patches
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.messages import copy_of
 from holdfast.api.objects.labels import ANNOTATIONS_BYTES_MAX, LAST_APPLIED
 
 if TYPE_CHECKING:
@@ -51,8 +52,7 @@ def user_fields(tree: Tree) -> Tree:
 
 def to_create(manifest: ObjectManifest) -> Any:
     """Return the object to create. A last-applied annotation in it is updated to match the file."""
-    message = type(manifest.message)()
-    message.CopyFrom(manifest.message)
+    message = copy_of(manifest.message)
     message.metadata.ClearField("resourceVersion")
     if LAST_APPLIED in message.metadata.annotations:
         message.metadata.annotations[LAST_APPLIED] = _serialize(user_fields(manifest.tree))

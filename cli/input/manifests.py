@@ -18,6 +18,7 @@ from holdfast.api import codec, kinds
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
+from holdfast.api.messages import copy_of
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import discovery, manifest_files
 from holdfast.cli.input.manifest_files import ManifestText
@@ -195,8 +196,7 @@ def with_namespaces(
                 f'{manifest.source}: {manifest.kind.kind} "{manifest.name}" is in namespace '
                 f'"{manifest_ns}", which does not match -n "{flag}"'
             )
-        message = type(manifest.message)()
-        message.CopyFrom(manifest.message)
+        message = copy_of(manifest.message)
         tree = {**manifest.tree, "metadata": dict(manifest.tree.get("metadata") or {})}
         if manifest.kind.namespaced:
             message.metadata.namespace = manifest_ns or default

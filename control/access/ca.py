@@ -51,6 +51,7 @@ REQUEST_BYTES_MAX = 8192
 COMMON_NAME_CHARACTERS_MAX = 64
 """The length limit of a common name (ub-common-name in RFC 5280)."""
 
+_SERVER_USAGE = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH])
 _CLOCK_SKEW_S = 3600.0
 
 
@@ -133,9 +134,7 @@ class CertificateAuthority:
         if cluster_id:
             alt_names.append(x509.UniformResourceIdentifier(cluster_ids.URI_PREFIX + cluster_id))
         builder = builder.add_extension(x509.SubjectAlternativeName(alt_names), critical=False)
-        builder = builder.add_extension(
-            x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False
-        )
+        builder = builder.add_extension(_SERVER_USAGE, critical=False)
         return _sign_to_pem(builder, self.key)
 
     def issue_kubelet(
@@ -150,9 +149,7 @@ class CertificateAuthority:
         builder = self._builder(subject, public_key, start, lifetime_s + _CLOCK_SKEW_S)
         alt_names = [x509.IPAddress(ipaddress.ip_address(address)) for address in addresses]
         builder = builder.add_extension(x509.SubjectAlternativeName(alt_names), critical=False)
-        builder = builder.add_extension(
-            x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False
-        )
+        builder = builder.add_extension(_SERVER_USAGE, critical=False)
         return _sign_to_pem(builder, self.key)
 
     def issue_for_hosts(
@@ -166,9 +163,7 @@ class CertificateAuthority:
         builder = self._builder(x509.Name([]), public_key, self.clock(), lifetime_s)
         alt_names = x509.SubjectAlternativeName([x509.DNSName(host) for host in sorted(hosts)])
         builder = builder.add_extension(alt_names, critical=True)
-        builder = builder.add_extension(
-            x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False
-        )
+        builder = builder.add_extension(_SERVER_USAGE, critical=False)
         return _sign_to_pem(builder, self.key)
 
     def certify(self, identity: Identity, csr_pem: bytes) -> bytes:

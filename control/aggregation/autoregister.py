@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import kinds
 from holdfast.api.apiregistration.v1.apiregistration_pb2 import APIService
 from holdfast.api.crd.definitions import CRD_RESOURCE, ESTABLISHED
+from holdfast.api.messages import copy_of
 from holdfast.api.objects.conditions import is_true
 from holdfast.api.objects.rules.apiservices import RESOURCE, name_of
 from holdfast.control import apiservice_status
@@ -152,8 +153,7 @@ def _repair_intents(entry: CacheEntry, desired: APIService | None, now: float) -
     existing: APIService = entry.message
     if existing.spec.HasField("service") or existing.metadata.HasField("deletionTimestamp"):
         return
-    new = APIService()
-    new.CopyFrom(existing)
+    new = copy_of(existing)
     is_ours = existing.metadata.labels.get(MANAGED) in ("onstart", "true")
     if is_ours and desired is None:
         yield Intent(IntentVerb.DELETE, *entry.key, expect_revision=entry.revision)

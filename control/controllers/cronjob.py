@@ -17,6 +17,7 @@ from zoneinfo import ZoneInfo
 
 from holdfast.api import cron, kinds
 from holdfast.api.batch.v1 import batch_pb2 as batch
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import events, owners, readiness
 from holdfast.control.controllers.ownership import OrphanIndex, PodOwner
 from holdfast.control.controllers.reconcile import (
@@ -123,8 +124,7 @@ class CronJobController:
 
 def compute_status(cron_job: batch.CronJob, jobs: Iterable[CacheEntry]) -> batch.CronJobStatus:
     """Return the CronJob's status for its existing Jobs."""
-    status = batch.CronJobStatus()
-    status.CopyFrom(cron_job.status)
+    status = copy_of(cron_job.status)
     del status.active[:]
     kind = kinds.by_resource(JOBS)
     for entry in jobs:
@@ -242,7 +242,7 @@ def _beyond_history_limits(cron_job: batch.CronJob, jobs: Iterable[CacheEntry]) 
 
 def _deletion(owner: PodOwner, job: CacheEntry) -> WriteAction:
     return WriteAction(
-        Intent(IntentVerb.DELETE, *job.key, uid=job.message.metadata.uid),
+        Intent.deletion_of(job),
         owner.event(events.EventSeverity.NORMAL, "SuccessfulDelete", "Deleted job {name}"),
     )
 

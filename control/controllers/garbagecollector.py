@@ -24,6 +24,7 @@ from holdfast.api import kinds
 from holdfast.api.errors import ApiError
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.kinds import CUSTOM, is_custom
+from holdfast.api.messages import remove_where
 from holdfast.api.objects import events
 from holdfast.control.cache.served_kinds import by_kind, by_resource
 from holdfast.control.controllers.reconcile import (
@@ -342,20 +343,14 @@ def _blocks(dependent: CacheEntry, uid: str) -> bool:
 def _without_owners(entry: CacheEntry, uids: Mapping[str, None]) -> WriteAction:
     """Return the update that removes the object's references to the owners in `uids`."""
     copy = entry.copy_message()
-    remaining = [
-        reference for reference in copy.metadata.ownerReferences if reference.uid not in uids
-    ]
-    del copy.metadata.ownerReferences[:]
-    copy.metadata.ownerReferences.extend(remaining)
+    remove_where(copy.metadata.ownerReferences, lambda reference: reference.uid in uids)
     return WriteAction(Intent.update_of(entry, copy))
 
 
 def _without_finalizer(entry: CacheEntry, finalizer: str) -> WriteAction:
     """Return the update that removes a finalizer from the object."""
     copy = entry.copy_message()
-    copy.metadata.finalizers[:] = [
-        existing for existing in copy.metadata.finalizers if existing != finalizer
-    ]
+    remove_where(copy.metadata.finalizers, lambda existing: existing == finalizer)
     return WriteAction(Intent.update_of(entry, copy))
 
 

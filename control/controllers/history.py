@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api import codec, names, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import configuration, owners, templates
 from holdfast.control.controllers.ownership import OrphanIndex, find_adopters
 from holdfast.control.controllers.reconcile import (
@@ -145,10 +146,7 @@ def prune(
     """
     excess = max(0, len(history.olds) - history_limit)
     unused = [old for old in history.olds if hash_of(old) not in live_hashes]
-    return [
-        WriteAction(Intent(IntentVerb.DELETE, *old.key, uid=old.message.metadata.uid))
-        for old in unused[:excess]
-    ]
+    return [WriteAction(Intent.deletion_of(old)) for old in unused[:excess]]
 
 
 def template_of(revision: apps.ControllerRevision) -> core.PodTemplateSpec:
@@ -188,7 +186,6 @@ def _revision_data(template: core.PodTemplateSpec) -> bytes:
 
 
 def _hash(template: core.PodTemplateSpec, collisions: int) -> str:
-    stripped = core.PodTemplateSpec()
-    stripped.CopyFrom(template)
+    stripped = copy_of(template)
     codec.normalize(stripped)
     return templates.hash(stripped, collisions)

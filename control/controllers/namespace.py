@@ -87,7 +87,9 @@ class NamespaceController:
             )
         if PODS in remaining:
             to_delete = [content for content in to_delete if content.key.resource == PODS]
-        actions = [_deletion(content) for content in to_delete[: WRITES_MAX - 1]]
+        actions = [
+            WriteAction(Intent.deletion_of(content)) for content in to_delete[: WRITES_MAX - 1]
+        ]
         status_updates = _update_conditions(entry.message, remaining, now)
         requeue_at = now if len(to_delete) >= WRITES_MAX else None
         return Decision([*actions, *status_updates], requeue_at)
@@ -107,10 +109,6 @@ def _api_service_changed(view: ClusterView, update: CacheUpdate) -> Iterable[Rec
     if update.old is None or not update.old.message.spec.HasField("service"):
         return ()
     return [ReconcileKey("", entry.key.name) for entry in view.list(RESOURCE) if entry.is_deleting]
-
-
-def _deletion(entry: CacheEntry) -> WriteAction:
-    return WriteAction(Intent(IntentVerb.DELETE, *entry.key, uid=entry.message.metadata.uid))
 
 
 def _finalize(entry: CacheEntry) -> list[WriteAction]:

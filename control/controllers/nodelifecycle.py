@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import kinds
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.event_correlator import RecordedEvent
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import events, readiness, taints, unreachable
 from holdfast.api.objects.conditions import BY_TAINT
 from holdfast.control.cache.indexes import NODE_AT
@@ -271,8 +272,7 @@ def _update_taints(entry: CacheEntry, now: float) -> WriteAction | None:
     missing = [taint_id for taint_id in wanted if taint_id not in present]
     if not missing and len(retained) + len(existing) == len(node.spec.taints):
         return None
-    changed = core.Node()
-    changed.CopyFrom(node)
+    changed = copy_of(node)
     del changed.spec.taints[:]
     changed.spec.taints.extend([*retained, *existing])
     for key, effect in missing:

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from holdfast.api import kinds, selectors
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.event_correlator import RecordedEvent
+from holdfast.api.messages import remove_where
 from holdfast.api.objects import events, owners
 from holdfast.control.controllers.reconcile import (
     WRITES_MAX,
@@ -151,9 +152,7 @@ class PodOwner(NamedTuple):
         uid = self.message.metadata.uid
 
         def release(meta: Any) -> None:
-            owners = [owner for owner in meta.ownerReferences if owner.uid != uid]
-            del meta.ownerReferences[:]
-            meta.ownerReferences.extend(owners)
+            remove_where(meta.ownerReferences, lambda owner: owner.uid == uid)
 
         return _update_metadata(entry, release)
 

@@ -19,6 +19,7 @@ from holdfast.api import kinds, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.backoff import backoff_s
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import events, labels, last_good, readiness
 from holdfast.api.objects.conditions import remove_conditions
 from holdfast.control.controllers import completed_replicas, scale_down
@@ -224,8 +225,7 @@ def compute_status(
     replica_set: apps.ReplicaSet, counts: ReplicaCounts, rejection: str, now: float
 ) -> apps.ReplicaSetStatus:
     """Return the status for these counts. `rejection` is the error of the last pod write, or ""."""
-    status = type(replica_set.status)()
-    status.CopyFrom(replica_set.status)
+    status = copy_of(replica_set.status)
     set_count(status, "replicas", counts.active)
     status.observedGeneration = replica_set.metadata.generation
     set_count(status, "fullyLabeledReplicas", counts.labelled)

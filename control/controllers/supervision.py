@@ -13,6 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeVar
 
 from holdfast.api.apps.v1 import apps_pb2 as apps
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import conditions, configuration, rollouts
 from holdfast.control.controllers import history
 from holdfast.control.controllers.reconcile import ClusterView, Decision, EventHandler, ReconcileKey
@@ -36,8 +37,7 @@ def effective_workload(stored: WorkloadT) -> WorkloadT | None:
         return None
     if template is stored.spec.template:
         return stored
-    effective = type(stored)()
-    effective.CopyFrom(stored)
+    effective = copy_of(stored)
     effective.spec.template.CopyFrom(template)
     return effective
 

@@ -106,6 +106,11 @@ class Intent(NamedTuple):
         return cls(IntentVerb.UPDATE, *entry.key, message, subresource, entry.revision)
 
     @classmethod
+    def deletion_of(cls, entry: CacheEntry) -> Intent:
+        """Return the deletion of a cached object, which spares a later one of the same name."""
+        return cls(IntentVerb.DELETE, *entry.key, uid=entry.message.metadata.uid)
+
+    @classmethod
     def status_of(cls, resource: str, stored: Any, status: Message) -> Intent:
         """Return the write of a status at any revision. Only its sole writer may use this."""
         meta, message = stored.metadata, type(stored)(status=status)

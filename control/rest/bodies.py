@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 from google.protobuf.message import DecodeError, Message
 
 from holdfast.api import codec
+from holdfast.api.codec.objects import name_in
 from holdfast.api.crd.kind import CustomKind
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason
 from holdfast.api.meta.v1 import meta_pb2
@@ -79,13 +80,13 @@ def decode_body(
         return DecodedBody(message.SerializeToString(), (), message)
     errors = [cause for cause in causes if not codec.is_unknown(cause)]
     if errors:
-        raise codec.refusal(errors, kind[1], _name(tree))
+        raise codec.refusal(errors, kind[1], name_in(tree))
     causes += [
         Cause(CauseReason.INVALID, field_path, f'duplicate field "{field_path}"')
         for field_path in duplicates
     ]
     if causes and validation is FieldValidation.STRICT:
-        raise _strict_decoding_error(causes, kind[1], _name(tree))
+        raise _strict_decoding_error(causes, kind[1], name_in(tree))
     warnings = tuple(map(_cause_message, causes)) if validation is FieldValidation.WARN else ()
     return DecodedBody(message.SerializeToString(), warnings, message)
 
@@ -149,9 +150,3 @@ def _strict_decoding_error(causes: list[Cause], kind: str, name: str) -> ApiErro
 
 def _cause_message(cause: Cause) -> str:
     return cause.message
-
-
-def _name(tree: dict[str, Any]) -> str:
-    metadata = tree.get("metadata")
-    name = metadata.get("name") if isinstance(metadata, dict) else None
-    return name if isinstance(name, str) else ""

@@ -118,7 +118,7 @@ class AccessService:
             ("JoinControl", wire.JoinControlRequest, self.join_control),
         ):
             handlers[name] = unary(
-                f"Access/{name}", _peer_identity, request, leader_only(require, method)
+                f"Access/{name}", peer_identity, request, leader_only(require, method)
             )
         return grpc.method_handlers_generic_handler(NAME, handlers)
 
@@ -266,8 +266,8 @@ class AccessService:
         )
 
 
-async def _peer_identity(context: Context) -> Identity:
-    """Identify a joining machine by its address without the port, such as "ipv4:10.0.0.1"."""
+async def peer_identity(context: Context) -> Identity:
+    """Identify a joining caller by its address without the port, such as "ipv4:10.0.0.1"."""
     return Identity(context.peer().rpartition(":")[0])
 
 

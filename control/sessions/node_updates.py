@@ -17,6 +17,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import taints, unreachable
 from holdfast.control.sessions.liveness import AWAY, GIVEN_UP, NodeLiveness
 
@@ -43,8 +44,7 @@ def desired_status(node: core.Node, state: NodeLiveness, now: float) -> core.Nod
     has_ready_condition = any(condition.type == "Ready" for condition in node.status.conditions)
     if has_ready_condition and not known_conditions:
         return None
-    updated = core.Node()
-    updated.CopyFrom(node)
+    updated = copy_of(node)
     if not has_ready_condition:
         updated.status.conditions.add(type="Ready")
     for condition in updated.status.conditions:
@@ -74,8 +74,7 @@ def desired_taints(
         and reached == unreachable.is_reached_by_peers(node)
     ):
         return None
-    updated = core.Node()
-    updated.CopyFrom(node)
+    updated = copy_of(node)
     if reached:
         updated.metadata.annotations[unreachable.REACHED_BY_PEERS] = "true"
     else:

@@ -57,24 +57,14 @@ class StorePosition:
     """The sum of all row checksums, modulo 2^63."""
 
 
-class StoreState:
-    """All current objects, the retry table and the position."""
+class RowTables:
+    """The current objects in memory, by resource. Each engine's state adds how they change."""
 
-    def __init__(self, retries: RetryTable | None = None) -> None:
-        self.retries = retries or RetryTable()
-        self.position = StorePosition()
+    def __init__(self) -> None:
         self._tables: dict[str, dict[Key, StoreRow]] = {}
 
     def __len__(self) -> int:
         return sum(map(len, self._tables.values()))
-
-    def load(self, rows: Iterable[StoreRow]) -> None:
-        """Add rows from the database.
-
-        This updates the checksum; the caller sets revision and floor.
-        """
-        for row in rows:
-            self._put(row)
 
     def row(self, key: Key) -> StoreRow | None:
         """Return the object at `key`, or None."""
@@ -89,6 +79,23 @@ class StoreState:
         """Yield every object, in no particular order."""
         for table in self._tables.values():
             yield from table.values()
+
+
+class StoreState(RowTables):
+    """All current objects, the retry table and the position."""
+
+    def __init__(self, retries: RetryTable | None = None) -> None:
+        super().__init__()
+        self.retries = retries or RetryTable()
+        self.position = StorePosition()
+
+    def load(self, rows: Iterable[StoreRow]) -> None:
+        """Add rows from the database.
+
+        This updates the checksum; the caller sets revision and floor.
+        """
+        for row in rows:
+            self._put(row)
 
     def compact(self, floor: int) -> None:
         """Raise the history floor. It never decreases and never exceeds the revision."""

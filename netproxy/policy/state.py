@@ -8,12 +8,12 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-import ipaddress
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api.ip_families import canonical_address
 from holdfast.api.rpc.v1.policies_pb2 import (
     AddressGroupChange,
     AddressGroupMember,
@@ -249,15 +249,7 @@ class PolicyState:
 
 def canonical_addresses(texts: Iterable[str]) -> list[str]:
     """Return the valid addresses in canonical form, each once."""
-    return list(dict.fromkeys(filter(None, map(_canonical_address, texts))))
-
-
-def _canonical_address(text: str) -> str:
-    try:
-        # Python accepts any text as the zone of an IPv6 address.
-        return "" if "%" in text else str(ipaddress.ip_address(text))
-    except ValueError:
-        return ""
+    return list(dict.fromkeys(filter(None, map(canonical_address, texts))))
 
 
 def _with_addresses(pod: PolicyPod, addresses: list[str]) -> PolicyPod:
@@ -269,7 +261,7 @@ def _with_addresses(pod: PolicyPod, addresses: list[str]) -> PolicyPod:
 def _members(messages: Iterable[AddressGroupMember]) -> set[GroupMember]:
     members = set()
     for message in messages:
-        if not (address := _canonical_address(message.address)):
+        if not (address := canonical_address(message.address)):
             continue
         if not message.protocol and not message.port:
             members.add(GroupMember(address))

@@ -10,6 +10,7 @@ from typing import Any
 
 from holdfast.api.client import Client, EventType
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.messages import remove_where
 from holdfast.api.objects.storage import csi
 from holdfast.node.volumes.files import VolumeError
 
@@ -61,10 +62,5 @@ async def remove_finalizer(client: Client, node: str, name: str) -> None:
     """Remove the finalizer after the volume was unmounted. Raises ApiError."""
     for attachment in (await client.list(csi.ATTACHMENTS, fields=f"spec.nodeName={node}")).objects:
         if attachment.metadata.name == name and csi.ON_NODE in attachment.metadata.finalizers:
-            finalizers = [
-                finalizer
-                for finalizer in attachment.metadata.finalizers
-                if finalizer != csi.ON_NODE
-            ]
-            attachment.metadata.finalizers[:] = finalizers
+            remove_where(attachment.metadata.finalizers, lambda finalizer: finalizer == csi.ON_NODE)
             await client.update(csi.ATTACHMENTS, attachment)

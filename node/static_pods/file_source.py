@@ -14,6 +14,7 @@ import structlog
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
+from holdfast.api.messages import copy_of
 from holdfast.api.objects.pods import mirrors
 from holdfast.node.machine.state import DEFAULT_GRACE_S
 from holdfast.node.pod_manager import PodManager
@@ -109,8 +110,7 @@ def _name(pod: core.Pod) -> tuple[str, str]:
 
 def _mark_deleted(pod: core.Pod, now: float) -> core.Pod:
     """Return a copy of the pod that is marked for deletion, as the API server would mark it."""
-    deleted = core.Pod()
-    deleted.CopyFrom(pod)
+    deleted = copy_of(pod)
     deleted.metadata.deletionTimestamp.seconds = int(now)
     spec = pod.spec
     has_grace_period = spec.HasField("terminationGracePeriodSeconds")

@@ -13,6 +13,7 @@ from __future__ import annotations
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.event_correlator import EventCorrelator, EventWrite, RecordedEvent
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import events
 from holdfast.node.machine.instructions import RecordPodEvent
 
@@ -72,8 +73,7 @@ class NodeEventRecorder:
         """
         if not self._admit(event, now):
             return False
-        reference = core.ObjectReference()
-        reference.CopyFrom(involved)
+        reference = copy_of(involved)
         self._queue(reference, event, now)
         return True
 

@@ -14,6 +14,7 @@ import structlog
 from holdfast.api.client import Client, Event, EventType
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.messages import copy_of
 from holdfast.api.objects.storage import claims, size_limits
 from holdfast.api.objects.storage.size_limits import SizeLimitState
 
@@ -70,7 +71,6 @@ class VolumeSizeReporter:
     async def _apply(self, volume: core.PersistentVolume) -> None:
         state = await asyncio.to_thread(self._limit_size, volume)
         if state is not None and state is not size_limits.state(volume):
-            annotated = core.PersistentVolume()
-            annotated.CopyFrom(volume)
+            annotated = copy_of(volume)
             annotated.metadata.annotations[size_limits.ANNOTATION] = state
             await self._client.update(claims.VOLUMES, annotated)

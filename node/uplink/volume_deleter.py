@@ -18,6 +18,7 @@ from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.messages import remove_where
 from holdfast.api.objects.storage import claims
 
 CONCURRENCY_MAX = 2
@@ -135,10 +136,7 @@ class LocalVolumeDeleter:
         with tolerating(Reason.NOT_FOUND):
             current = await self._client.get(claims.VOLUMES, name)
             if current.metadata.uid == uid:
-                remaining = [
-                    f for f in current.metadata.finalizers if f != claims.NODE_DATA_FINALIZER
-                ]
-                current.metadata.finalizers[:] = remaining
+                remove_where(current.metadata.finalizers, lambda f: f == claims.NODE_DATA_FINALIZER)
                 await self._client.update(claims.VOLUMES, current)
 
 

@@ -134,9 +134,7 @@ def _validate_spec(spec: BackupSpec, path: str, errors: FieldErrors) -> None:
     namespaces: set[str] = set()
     for index, namespace in enumerate(spec.namespaces):
         errors.name(f"{path}.namespaces[{index}]", namespace, names.label(namespace))
-        if namespace in namespaces:
-            errors.duplicate(f"{path}.namespaces[{index}]", namespace)
-        namespaces.add(namespace)
+        errors.unique(f"{path}.namespaces[{index}]", namespace, namespaces)
     for index, claim in enumerate(spec.excludedClaims):
         namespace, _, name = claim.partition("/")
         if names.label(namespace) or names.subdomain(name):

@@ -60,8 +60,7 @@ def validate(item: APIService, errors: FieldErrors) -> None:
 def validate_status(item: APIService, errors: FieldErrors) -> None:
     """Validate an APIService's conditions."""
     for index, condition in enumerate(item.status.conditions):
-        if condition.status not in _STATUSES:
-            errors.unsupported(f"status.conditions[{index}].status", condition.status, _STATUSES)
+        errors.among(f"status.conditions[{index}].status", condition.status, _STATUSES)
 
 
 def _validate_aggregated(spec: APIServiceSpec, errors: FieldErrors) -> None:

@@ -45,11 +45,8 @@ def validate(request: certificates.CertificateSigningRequest, errors: FieldError
         errors.required("spec.usages")
     seen = set()
     for index, usage in enumerate(spec.usages):
-        if usage not in _USAGES:
-            errors.unsupported(f"spec.usages[{index}]", usage, _USAGES)
-        if usage in seen:
-            errors.duplicate(f"spec.usages[{index}]", usage)
-        seen.add(usage)
+        errors.among(f"spec.usages[{index}]", usage, _USAGES)
+        errors.unique(f"spec.usages[{index}]", usage, seen)
     signers.validate("spec.signerName", spec.signerName, errors)
     if spec.HasField("expirationSeconds") and spec.expirationSeconds < LIFETIME_S_MIN:
         message = f"may not specify a duration less than {LIFETIME_S_MIN} seconds (10 minutes)"
@@ -122,9 +119,7 @@ def _validate_conditions(request: Any, path: str, errors: FieldErrors) -> None:
             errors.unsupported(f"{path}[{index}].status", state, states)
         if type_ in DECISIONS and not seen.isdisjoint(set(DECISIONS) - {type_}):
             errors.invalid(path, type_, "Approved and Denied conditions are mutually exclusive")
-        if type_ in seen:
-            errors.duplicate(f"{path}[{index}].type", type_)
-        seen.add(type_)
+        errors.unique(f"{path}[{index}].type", type_, seen)
 
 
 def _validate_certificate(new: bytes, old: bytes, errors: FieldErrors) -> None:

@@ -62,8 +62,7 @@ def validate_priority_class(item: scheduling.PriorityClass, errors: FieldErrors)
     elif item.value > USERS_VALUE_MAX:
         detail = f"maximum allowed value of a user defined priority is {USERS_VALUE_MAX}"
         errors.forbidden("value", detail)
-    if item.preemptionPolicy not in PREEMPTION_POLICIES:
-        errors.unsupported("preemptionPolicy", item.preemptionPolicy, PREEMPTION_POLICIES)
+    errors.among("preemptionPolicy", item.preemptionPolicy, PREEMPTION_POLICIES)
 
 
 def validate_priority_class_update(

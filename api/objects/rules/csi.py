@@ -51,11 +51,9 @@ def default_driver(driver: storage.CSIDriver) -> None:
 def validate_driver(driver: storage.CSIDriver, errors: FieldErrors) -> None:
     """Validate a CSIDriver's fsGroup policy, lifecycle modes, update period and token settings."""
     spec = driver.spec
-    if spec.fsGroupPolicy not in GROUP_POLICIES:
-        errors.unsupported("spec.fsGroupPolicy", spec.fsGroupPolicy, GROUP_POLICIES)
+    errors.among("spec.fsGroupPolicy", spec.fsGroupPolicy, GROUP_POLICIES)
     for index, mode in enumerate(spec.volumeLifecycleModes):
-        if mode not in LIFECYCLES:
-            errors.unsupported(f"spec.volumeLifecycleModes[{index}]", mode, LIFECYCLES)
+        errors.among(f"spec.volumeLifecycleModes[{index}]", mode, LIFECYCLES)
     period_s = spec.nodeAllocatableUpdatePeriodSeconds
     if spec.HasField("nodeAllocatableUpdatePeriodSeconds") and period_s < UPDATE_PERIOD_MIN_S:
         detail = f"must be greater than or equal to {UPDATE_PERIOD_MIN_S} seconds"
@@ -84,9 +82,7 @@ def validate_node(node: storage.CSINode, errors: FieldErrors) -> None:
     for index, driver in enumerate(node.spec.drivers):
         driver_path = f"spec.drivers[{index}]"
         spec_rules.driver_name(driver.name, f"{driver_path}.name", errors)
-        if driver.name in seen:
-            errors.duplicate(f"{driver_path}.name", driver.name)
-        seen.add(driver.name)
+        errors.unique(f"{driver_path}.name", driver.name, seen)
         if not driver.nodeID:
             errors.required(f"{driver_path}.nodeID")
         elif len(driver.nodeID) > NODE_ID_MAX:

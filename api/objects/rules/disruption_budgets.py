@@ -32,7 +32,4 @@ def validate(budget: policy.PodDisruptionBudget, errors: FieldErrors) -> None:
     labels.validate_selector(spec.selector, "spec.selector", errors)
     if spec.HasField("unhealthyPodEvictionPolicy"):
         eviction_policy = spec.unhealthyPodEvictionPolicy
-        if eviction_policy not in UNHEALTHY_POLICIES:
-            errors.unsupported(
-                "spec.unhealthyPodEvictionPolicy", eviction_policy, UNHEALTHY_POLICIES
-            )
+        errors.among("spec.unhealthyPodEvictionPolicy", eviction_policy, UNHEALTHY_POLICIES)

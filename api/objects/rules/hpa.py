@@ -127,12 +127,10 @@ def _scaling_rules(rules: autoscaling.HPAScalingRules, path: str, errors: FieldE
     if window > WINDOW_S_MAX:
         message = f"must be less than or equal to {WINDOW_S_MAX}"
         errors.invalid(f"{path}.stabilizationWindowSeconds", window, message)
-    if rules.selectPolicy not in SELECT:
-        errors.unsupported(f"{path}.selectPolicy", rules.selectPolicy, SELECT)
+    errors.among(f"{path}.selectPolicy", rules.selectPolicy, SELECT)
     for index, policy in enumerate(rules.policies):
         policy_path = f"{path}.policies[{index}]"
-        if policy.type not in POLICIES:
-            errors.unsupported(f"{policy_path}.type", policy.type, POLICIES)
+        errors.among(f"{policy_path}.type", policy.type, POLICIES)
         for field, value in (("value", policy.value), ("periodSeconds", policy.periodSeconds)):
             if value <= 0:
                 errors.invalid(f"{policy_path}.{field}", value, "must be greater than zero")

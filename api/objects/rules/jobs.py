@@ -13,6 +13,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import cron, names, selectors
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import labels, metadata
 from holdfast.api.objects.field_errors import IMMUTABLE
 from holdfast.api.objects.pods import defaults
@@ -125,8 +126,7 @@ def validate_cron_job(cron_job: batch.CronJob, errors: FieldErrors) -> None:
     if spec.HasField("timeZone"):
         message = _parse_error(cron.zone, spec.timeZone) if spec.timeZone else "must not be empty"
         errors.rule("spec.timeZone", spec.timeZone, message)
-    if spec.concurrencyPolicy not in POLICIES:
-        errors.unsupported("spec.concurrencyPolicy", spec.concurrencyPolicy, POLICIES)
+    errors.among("spec.concurrencyPolicy", spec.concurrencyPolicy, POLICIES)
     for field in (
         "startingDeadlineSeconds",
         "successfulJobsHistoryLimit",
@@ -138,8 +138,7 @@ def validate_cron_job(cron_job: batch.CronJob, errors: FieldErrors) -> None:
         errors.invalid(f"{spec_path}.selector", "", "`selector` will be auto-generated")
     if template.manualSelector:
         errors.unsupported(f"{spec_path}.manualSelector", "true", ("nil", "false"))
-    job = type(cron_job.spec.jobTemplate)()
-    job.CopyFrom(cron_job.spec.jobTemplate)
+    job = copy_of(cron_job.spec.jobTemplate)
     _default_spec(job.spec)
     if not template.HasField("completions"):
         job.spec.ClearField("completions")  # undo the default: Indexed Jobs must set it explicitly
@@ -204,8 +203,7 @@ def _numbers(spec: batch.JobSpec, errors: FieldErrors) -> None:
 
 def _mode(spec: batch.JobSpec, errors: FieldErrors) -> None:
     """Validate the completion mode, and the fields and limits that apply only to Indexed Jobs."""
-    if spec.completionMode not in MODES:
-        errors.unsupported("spec.completionMode", spec.completionMode, MODES)
+    errors.among("spec.completionMode", spec.completionMode, MODES)
     index_fields = [f for f in ("backoffLimitPerIndex", "maxFailedIndexes") if _has_field(spec, f)]
     if "maxFailedIndexes" in index_fields and "backoffLimitPerIndex" not in index_fields:
         errors.required("spec.backoffLimitPerIndex", "when maxFailedIndexes is specified")
@@ -258,8 +256,7 @@ def _failure_policy(spec: batch.JobSpec, errors: FieldErrors) -> None:
         for number, pattern in enumerate(rule.onPodConditions):
             pattern_path = f"{rule_path}.onPodConditions[{number}]"
             errors.rule(f"{pattern_path}.type", pattern.type, names.qualified(pattern.type))
-            if pattern.status not in STATUSES:
-                errors.unsupported(f"{pattern_path}.status", pattern.status, STATUSES)
+            errors.among(f"{pattern_path}.status", pattern.status, STATUSES)
         if rule.HasField("onExitCodes") is bool(rule.onPodConditions):
             errors.invalid(
                 rule_path, "", "specifying one of OnExitCodes and OnPodConditions is required"
@@ -351,8 +348,7 @@ def _ranges_error(text: str, completions: int) -> str:
 
 def _replacement(spec: batch.JobSpec, errors: FieldErrors) -> None:
     allowed = REPLACEMENTS[:1] if spec.HasField("podFailurePolicy") else REPLACEMENTS
-    if spec.podReplacementPolicy not in allowed:
-        errors.unsupported("spec.podReplacementPolicy", spec.podReplacementPolicy, allowed)
+    errors.among("spec.podReplacementPolicy", spec.podReplacementPolicy, allowed)
 
 
 def _restarts(spec: batch.JobSpec, errors: FieldErrors) -> None:

@@ -62,9 +62,7 @@ def validate(item: core.LimitRange, errors: FieldErrors) -> None:
     for index, limit in enumerate(item.spec.limits):
         path = f"spec.limits[{index}]"
         errors.rule(f"{path}.type", limit.type, _type_error(limit.type))
-        if limit.type in types:
-            errors.duplicate(f"{path}.type", limit.type)
-        types.add(limit.type)
+        errors.unique(f"{path}.type", limit.type, types)
         _validate_limit(limit, path, errors)
 
 

@@ -55,8 +55,7 @@ def validate(policy: networking.NetworkPolicy, errors: FieldErrors) -> None:
         errors.invalid("spec.policyTypes", list(spec.policyTypes), detail)
     else:
         for index, policy_type in enumerate(spec.policyTypes):
-            if policy_type not in (INGRESS, EGRESS):
-                errors.unsupported(f"spec.policyTypes[{index}]", policy_type, (INGRESS, EGRESS))
+            errors.among(f"spec.policyTypes[{index}]", policy_type, (INGRESS, EGRESS))
     _validate_domains(policy, errors)
 
 
@@ -75,8 +74,7 @@ def _validate_port(port: networking.NetworkPolicyPort, path: str, errors: FieldE
         errors.rule(f"{path}.port", port.port.strVal, names.port_name(port.port.strVal))
     else:
         number = port.port.intVal
-        if problem := names.port(number):
-            errors.invalid(f"{path}.port", number, problem)
+        errors.rule(f"{path}.port", number, names.port(number))
         if has_end and port.endPort < number:
             errors.invalid(end_path, number, "must be greater than or equal to `port`")
         if has_end and (problem := names.port(port.endPort)):

@@ -93,8 +93,7 @@ def _validate_binding(
     role = binding.roleRef
     if role.apiGroup != GROUP:
         errors.unsupported("roleRef.apiGroup", role.apiGroup, (GROUP,))
-    if role.kind not in kinds:
-        errors.unsupported("roleRef.kind", role.kind, kinds)
+    errors.among("roleRef.kind", role.kind, kinds)
     errors.name("roleRef.name", role.name, names.path_segment(role.name))
     for index, subject in enumerate(binding.subjects):
         _validate_subject(subject, f"subjects[{index}]", errors, namespaced=namespaced)

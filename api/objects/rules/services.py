@@ -279,8 +279,7 @@ def _ports(ports: Iterable[core.ServicePort], spec: core.ServiceSpec, errors: Fi
             check_unique(("name", port.name), f"{port_path}.name", port.name)
         elif is_multi_port:
             errors.required(f"{port_path}.name")
-        if problem := names.port(port.port):
-            errors.invalid(f"{port_path}.port", port.port, problem)
+        errors.rule(f"{port_path}.port", port.port, names.port(port.port))
         check_unique((port.protocol, port.port), port_path, f"{port.port}/{port.protocol}")
         errors.one_of(f"{port_path}.protocol", port.protocol, PROTOCOLS)
         _target(port, f"{port_path}.targetPort", errors)

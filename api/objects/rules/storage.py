@@ -16,6 +16,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import names, quantity
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import changes, requests
 from holdfast.api.objects.field_errors import IMMUTABLE
 from holdfast.api.objects.pods import placement, volumes
@@ -187,8 +188,7 @@ def validate_claim_update(
     than `status.capacity`.
     """
     # Revert the permitted changes in a copy of the new spec, which must then equal the old one.
-    masked_spec = type(new.spec)()
-    masked_spec.CopyFrom(new.spec)
+    masked_spec = copy_of(new.spec)
     if not old.spec.volumeName:
         _copy_field(masked_spec, old.spec, "volumeName")
     if not claims.specifies_class(old):

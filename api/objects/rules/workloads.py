@@ -13,6 +13,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import names
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import intorstring, metadata
 from holdfast.api.objects.field_errors import IMMUTABLE
 from holdfast.api.objects.pods import defaults
@@ -189,8 +190,7 @@ def validate_daemon_set(daemon_set: apps.DaemonSet, errors: FieldErrors) -> None
     templates.validate_selector(spec, "daemonset", errors)
     templates.validate(spec.template, errors)
     strategy, path = spec.updateStrategy, "spec.updateStrategy"
-    if strategy.type not in DAEMON_STRATEGIES:
-        errors.unsupported(path, strategy.type, DAEMON_STRATEGIES)
+    errors.among(path, strategy.type, DAEMON_STRATEGIES)
     if strategy.type != "RollingUpdate":
         return
     rolling, rolling_path = strategy.rollingUpdate, f"{path}.rollingUpdate"
@@ -238,8 +238,7 @@ def validate_stateful_set(stateful_set: apps.StatefulSet, errors: FieldErrors) -
     templates.validate_selector(spec, "statefulset", errors)
     # Validate the template as the controller will use it: the controller sets the hostname and
     # the subdomain, and adds one volume per claim template.
-    template = type(spec.template)()
-    template.CopyFrom(spec.template)
+    template = copy_of(spec.template)
     template.spec.ClearField("hostname")
     template.spec.ClearField("subdomain")
     claimed = {claim.metadata.name for claim in spec.volumeClaimTemplates}
@@ -286,8 +285,7 @@ def validate_stateful_set_update(
 ) -> None:
     """Reject changes to a StatefulSet's spec outside `MUTABLE_STATEFUL_SET_FIELDS`."""
     # Give the mutable fields their old values, so that any remaining difference is forbidden.
-    masked_spec = type(new.spec)()
-    masked_spec.CopyFrom(new.spec)
+    masked_spec = copy_of(new.spec)
     for field in MUTABLE_STATEFUL_SET_FIELDS:
         masked_spec.ClearField(field)  # type: ignore[arg-type]
         old_field_only = type(new.spec)()

@@ -112,8 +112,7 @@ def class_and_mode(
     if spec.volumeAttributesClassName:
         violation = names.subdomain(spec.volumeAttributesClassName)
         errors.rule(f"{path}.volumeAttributesClassName", spec.volumeAttributesClassName, violation)
-    if spec.volumeMode not in VOLUME_MODES:
-        errors.unsupported(f"{path}.volumeMode", spec.volumeMode, VOLUME_MODES)
+    errors.among(f"{path}.volumeMode", spec.volumeMode, VOLUME_MODES)
 
 
 def validate_positive_quantity(value: meta.Quantity, path: str, errors: FieldErrors) -> None:

@@ -22,7 +22,7 @@ from holdfast.cli import session
 from holdfast.cli.features.backups import repositories
 from holdfast.cli.input.pending_references import PendingObject, correct_warnings
 from holdfast.cli.progress import StatusLine
-from holdfast.cli.waits import parse_duration
+from holdfast.cli.waits import duration_option
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup
@@ -100,12 +100,8 @@ class _Flags:
 @click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
 @click.option("-v", "--verbose", is_flag=True, help="Name every object in the plan.")
 @click.option("--wait/--no-wait", default=True, help="Wait until the claims have their data.")
-@click.option(
-    "--timeout",
-    type=parse_duration,
-    metavar="DURATION",
-    default="0s",
-    help="How long to wait for the data. 0s means no limit.",
+@duration_option(
+    "--timeout", default="0s", help="How long to wait for the data. 0s means no limit."
 )
 @session.flags
 def command(target: ClusterTarget, **given: Any) -> None:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.cli import completers, session, waits
+from holdfast.cli import session, shared_flags, waits
 from holdfast.cli.features.changes.output import format_changes, to_json
 from holdfast.cli.input import resource_args
 from holdfast.cli.output import printer
@@ -24,11 +24,9 @@ _LIST = "/holdfast.api.rpc.v1.ChangeHistory/List"
 def _filters(function: Callable[..., None]) -> Callable[..., None]:
     """Add the flags that both commands have."""
     options = (
-        click.option(
+        waits.duration_option(
             "--since",
             "since_s",
-            type=waits.parse_duration,
-            metavar="DURATION",
             help="Show only changes that are newer than this, such as 30m or 2h.",
         ),
         click.option("--by", default="", metavar="USER", help="Show only this user's changes."),
@@ -47,9 +45,7 @@ def _filters(function: Callable[..., None]) -> Callable[..., None]:
 
 
 @click.command("history")
-@click.argument(
-    "words", nargs=-1, metavar="(TYPE NAME | TYPE/NAME)", shell_complete=completers.complete_objects
-)
+@shared_flags.objects(metavar="(TYPE NAME | TYPE/NAME)")
 @click.option(
     "--related",
     is_flag=True,

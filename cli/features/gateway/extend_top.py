@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.api.describe.table import Table, format_table
-from holdfast.cli import session
+from holdfast.cli import session, shared_flags
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
@@ -22,7 +22,7 @@ _TRAFFIC = ["REQUESTS/s", "ERRORS", "IN-FLIGHT", "P50", "P99"]
 
 @click.command("routes")
 @session.flags
-@click.option("-A", "--all-namespaces", is_flag=True, help="Include objects in all namespaces.")
+@shared_flags.all_namespaces
 @click.option("--no-headers", is_flag=True, help="Do not print headers.")
 @click.option(
     "-o",

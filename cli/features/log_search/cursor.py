@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from holdfast.api.messages import copy_of
 from holdfast.api.rpc.v1 import log_search_pb2 as wire
 
 OVERLAP_NS = 300 * 10**9
@@ -54,8 +55,7 @@ class LogCursor:
         newest_ns = min(max(self._positions.values(), default=0), now_ns)
         self._forget_before(newest_ns - OVERLAP_NS)
         self._printed, self._call_start_ns = dict(self._positions), self._start_ns
-        request = wire.LogSearchRequest()
-        request.CopyFrom(self._request)
+        request = copy_of(self._request)
         if not self._is_tail_pending:
             request.ClearField("tail_lines")
             # A millisecond earlier, because a float cannot hold the nanoseconds.

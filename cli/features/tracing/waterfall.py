@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from holdfast.api.escapes import printable
 from holdfast.api.identity import CONTROLLER_PREFIX
 
 if TYPE_CHECKING:
@@ -71,7 +72,7 @@ def _title(trace: ChangeTrace, started: str, spans: list[TraceSpan], columns: in
     user = next(filter(None, (span.attributes.get("user.name") for span in spans)), "")
     user = user.removeprefix(CONTROLLER_PREFIX)
     action = root.name.partition(" ")[0].lower()
-    origin = _printable(f"{started}{user and ' by '}{user}")
+    origin = printable(f"{started}{user and ' by '}{user}")
     identity = f"trace {trace.trace_id}"
     origins = [f"{origin}, {identity}"]
     return [
@@ -101,13 +102,13 @@ def _color(span: TraceSpan) -> str:
 
 
 def _detail(span: TraceSpan) -> str:
-    return _printable(span.attributes.get("holdfast.detail", ""))
+    return printable(span.attributes.get("holdfast.detail", ""))
 
 
 def _note(span: TraceSpan) -> str:
     """Return the line below a step that has failed or is unfinished."""
     if span.error:
-        return f"{'failing' if span.unfinished else 'failed'}: {_printable(span.error)}"
+        return f"{'failing' if span.unfinished else 'failed'}: {printable(span.error)}"
     return ": ".join(filter(None, ("in progress", _detail(span)))) if span.unfinished else ""
 
 
@@ -121,7 +122,3 @@ def _shorten(text: str, width: int) -> str:
         return text
     tail = width // 2
     return f"{text[: width - tail - 1]}…{text[-tail:]}"
-
-
-def _printable(text: str) -> str:
-    return "".join(letter if letter.isprintable() else " " for letter in text)

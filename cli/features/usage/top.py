@@ -13,7 +13,7 @@ import click
 
 from holdfast.api import kinds
 from holdfast.api.errors import ApiError
-from holdfast.cli import completers, session, waits
+from holdfast.cli import completers, session, shared_flags, waits
 from holdfast.cli.extensions import ExtensibleCommand
 from holdfast.cli.input import resource_args
 from holdfast.cli.input.pflag import KindGroup
@@ -154,7 +154,7 @@ def nodes(target: ClusterTarget, name: str, **opts: Any) -> None:
 @command.command("pod")
 @click.argument("name", required=False, default="", shell_complete=completers.names_of("pods"))
 @_flags
-@click.option("-A", "--all-namespaces", is_flag=True, help="Include objects in all namespaces.")
+@shared_flags.all_namespaces
 @click.option("--field-selector", default="", help="Field selector to filter on.")
 @click.option("--containers", is_flag=True, help="Show the usage of each container.")
 @click.option("--sum", "total", is_flag=True, help="Also show the total usage.")
@@ -187,9 +187,7 @@ def pods(target: ClusterTarget, name: str, **opts: Any) -> None:
 
 
 @command.command("workload")
-@click.argument(
-    "words", nargs=-1, metavar="[TYPE NAME | TYPE/NAME]", shell_complete=completers.complete_objects
-)
+@shared_flags.objects(metavar="[TYPE NAME | TYPE/NAME]")
 @session.flags
 @_since
 @click.option("--advice", is_flag=True, help="Suggest resource requests from the last day's usage.")

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from holdfast.api import selectors
+from holdfast.api.messages import copy_of
 from holdfast.api.rbac.v1 import rbac_pb2 as rbac
 
 
@@ -28,8 +29,7 @@ def aggregate(role: rbac.ClusterRole, all_roles: Iterable[rbac.ClusterRole]) -> 
                     unique_rules.setdefault(rule.SerializeToString(deterministic=True), rule)
     if list(unique_rules.values()) == list(role.rules):
         return role
-    new = rbac.ClusterRole()
-    new.CopyFrom(role)
+    new = copy_of(role)
     del new.rules[:]
     new.rules.extend(unique_rules.values())
     return new

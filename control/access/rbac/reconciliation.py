@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from holdfast.api.messages import copy_of
 from holdfast.api.rbac.v1 import rbac_pb2 as rbac
 from holdfast.control.access.rbac.defaults import AUTOUPDATE
 from holdfast.control.access.rbac.escalation import missing_permissions
@@ -35,8 +36,7 @@ def reconcile_default(existing: Any, desired: Any) -> Any:
     """Return the reconciled role or binding, or None if it needs no update or has opted out."""
     if _is_opted_out(existing):
         return None
-    new = type(existing)()
-    new.CopyFrom(existing)
+    new = copy_of(existing)
     for key, value in desired.metadata.labels.items():
         if key not in new.metadata.labels:
             new.metadata.labels[key] = value

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import multimaps
 from holdfast.api.crd.definitions import CLEANUP_FINALIZER, CRD_RESOURCE, ESTABLISHED
 from holdfast.api.kinds import CUSTOM
+from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.objects import readiness
 from holdfast.control.controllers.reconcile import (
     NOTHING,
@@ -30,7 +31,7 @@ from holdfast.control.controllers.reconcile import (
 )
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.controllers.updates import status_writes
-from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.registry.intents import Intent
 
 if TYPE_CHECKING:
     from holdfast.api.apiextensions.v1 import apiextensions_pb2 as wire
@@ -131,9 +132,7 @@ def _finalize(view: ClusterView, entry: CacheEntry, now: float) -> Decision:
     remaining = view.list(entry.key.name)
     if not remaining:
         copy = entry.copy_message()
-        copy.metadata.finalizers[:] = [
-            f for f in copy.metadata.finalizers if f != CLEANUP_FINALIZER
-        ]
+        remove_where(copy.metadata.finalizers, lambda f: f == CLEANUP_FINALIZER)
         return Decision([WriteAction(Intent.update_of(entry, copy))])
     to_delete = [
         instance
@@ -141,8 +140,7 @@ def _finalize(view: ClusterView, entry: CacheEntry, now: float) -> Decision:
         if not instance.message.metadata.HasField("deletionTimestamp")
     ]
     actions = [
-        WriteAction(Intent(IntentVerb.DELETE, *instance.key, uid=instance.message.metadata.uid))
-        for instance in to_delete[: WRITES_MAX - 1]
+        WriteAction(Intent.deletion_of(instance)) for instance in to_delete[: WRITES_MAX - 1]
     ]
     status: wire.CustomResourceDefinitionStatus = type(entry.message.status)()
     status.CopyFrom(entry.message.status)
@@ -163,8 +161,7 @@ def _compute_status(
 ) -> wire.CustomResourceDefinitionStatus:
     """Return the CRD's status, given the names that are already taken."""
     definition: wire.CustomResourceDefinition = entry.message
-    status = type(definition.status)()
-    status.CopyFrom(definition.status)
+    status = copy_of(definition.status)
     group, wanted, accepted = definition.spec.group, definition.spec.names, status.acceptedNames
     reason, message = "", ""
     for field, reason_prefix in (

@@ -101,9 +101,7 @@ class CsiAttacher:
         if not wanted:
             if csi.ON_NODE in entry.message.metadata.finalizers and not _is_fenced(view, node):
                 return NOTHING  # stay attached, so that the node's next pod can use it at once
-            return Decision(
-                [WriteAction(Intent(IntentVerb.DELETE, *entry.key, uid=entry.message.metadata.uid))]
-            )
+            return Decision([WriteAction(Intent.deletion_of(entry))])
         assert volume is not None
         if entry.message.status.attached:
             return _migrate_finalizer(view, entry, volume)

@@ -30,7 +30,7 @@ from holdfast.control.controllers.reconcile import (
     own_key,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
-from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.registry.intents import Intent
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -142,9 +142,7 @@ def _delete_object(entry: CacheEntry) -> Decision:
         return updates.update_object(
             entry, lambda copy: copy.metadata.finalizers.append(claims.PROVISIONER_FINALIZER)
         )
-    return Decision(
-        [WriteAction(Intent(IntentVerb.DELETE, *entry.key, uid=entry.message.metadata.uid))]
-    )
+    return Decision([WriteAction(Intent.deletion_of(entry))])
 
 
 def _on_deleted(key: Any, view: ClusterView, _reply: Any, _now: float) -> Decision:

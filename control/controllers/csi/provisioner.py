@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api import kinds
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.kinds.columns.storage import class_of
+from holdfast.api.messages import remove_where
 from holdfast.api.objects.storage import claims, csi, csi_migration, matching
 from holdfast.api.objects.storage.sidecars import Sidecar
 from holdfast.control.controllers import updates
@@ -234,12 +235,9 @@ def _on_error(
         has no space left, the claim's selected-node annotation is removed.
         """
         if error.final and copy.metadata.HasField("deletionTimestamp"):
-            remaining = [
-                finalizer
-                for finalizer in copy.metadata.finalizers
-                if finalizer != claims.PROVISIONING
-            ]
-            copy.metadata.finalizers[:] = remaining
+            remove_where(
+                copy.metadata.finalizers, lambda finalizer: finalizer == claims.PROVISIONING
+            )
         elif (
             error.code == RESOURCE_EXHAUSTED
             and waits_for_consumer

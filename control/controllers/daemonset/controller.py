@@ -15,6 +15,7 @@ from holdfast.api import kinds, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.backoff import backoff_s
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import dependencies, events, last_good, readiness
 from holdfast.control.controllers import history
 from holdfast.control.controllers.daemonset import nodes, rollout
@@ -112,8 +113,7 @@ class DaemonSetController:
         if revisions.current is None and history.has_name_collision(
             view, owner, template, collisions
         ):
-            status = apps.DaemonSetStatus()
-            status.CopyFrom(daemon_set.status)
+            status = copy_of(daemon_set.status)
             status.collisionCount += 1
             return Decision(status_writes(RESOURCE, daemon_set, status))
         if actions := history.sync_current(owner, revisions, template, collisions):
@@ -274,8 +274,7 @@ def compute_status(
 ) -> tuple[apps.DaemonSetStatus, float | None]:
     """Return the DaemonSet's status, and when the next ready pod will reach minReadySeconds."""
     daemon_set = snapshot.daemon_set
-    status = apps.DaemonSetStatus()
-    status.CopyFrom(daemon_set.status)
+    status = copy_of(daemon_set.status)
     scheduled = {
         node: [*filter(_is_active_on_node, snapshot.pods.get(node, ()))] for node in snapshot.fits
     }

@@ -10,6 +10,7 @@ from __future__ import annotations
 from enum import Enum
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import affinity, taints
 from holdfast.control.controllers.history import LABEL
 
@@ -31,8 +32,7 @@ def build_template(pod_template: core.PodTemplateSpec, digest: str) -> core.PodT
 
     `digest` is the revision's hash.
     """
-    template_copy = core.PodTemplateSpec()
-    template_copy.CopyFrom(pod_template)
+    template_copy = copy_of(pod_template)
     template_copy.metadata.labels[LABEL] = digest
     _add_tolerations(template_copy.spec)
     return template_copy
@@ -40,8 +40,7 @@ def build_template(pod_template: core.PodTemplateSpec, digest: str) -> core.PodT
 
 def pin_to_node(template: core.PodTemplateSpec, node: str) -> core.PodTemplateSpec:
     """Return a copy of the template whose node affinity allows only `node`."""
-    template_copy = core.PodTemplateSpec()
-    template_copy.CopyFrom(template)
+    template_copy = copy_of(template)
     required = (
         template_copy.spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution
     )

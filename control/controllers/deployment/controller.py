@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from holdfast.api import kinds, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.event_correlator import RecordedEvent
+from holdfast.api.messages import remove_where
 from holdfast.api.objects import events, intorstring, owners, rollouts
 from holdfast.control.controllers.deployment import progress, replacement, revisions, sizes
 from holdfast.control.controllers.ownership import OrphanIndex
@@ -123,7 +124,8 @@ class DeploymentController:
         status, computed = _status(rollout, now, actions, rejection)
         if computed.complete or (supervision.new_pods == 0 and not actions):
             prunable = [old for old in rollout.olds if old is not supervision.stable]
-            actions += map(_delete_old_set, revisions.beyond_history_limit(deployment, prunable))
+            expired = revisions.beyond_history_limit(deployment, prunable)
+            actions += [WriteAction(Intent.deletion_of(old)) for old in expired]
         return Decision((actions + status)[:WRITES_MAX], supervision.earliest(computed.requeue_at))
 
     def _set_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
@@ -361,16 +363,7 @@ def _update_owners(entry: CacheEntry, change: Callable[[Any], None]) -> WriteAct
 
 
 def _owner_remover(uid: str) -> Callable[[Any], None]:
-    def change(references: Any) -> None:
-        remaining = [reference for reference in references if reference.uid != uid]
-        del references[:]
-        references.extend(remaining)
-
-    return change
-
-
-def _delete_old_set(old: CacheEntry) -> WriteAction:
-    return WriteAction(Intent(IntentVerb.DELETE, *old.key, uid=old.message.metadata.uid))
+    return lambda references: remove_where(references, lambda reference: reference.uid == uid)
 
 
 def _has_pods(view: ClusterView, old: CacheEntry) -> bool:

@@ -23,6 +23,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api.apps.v1 import apps_pb2 as apps
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import readiness, rollouts
 from holdfast.api.objects.conditions import remove_conditions
 from holdfast.control.controllers.reconcile import set_count
@@ -127,8 +128,7 @@ def _count_replicas(
     all_sets = [*old_sets, *([new] if new else [])]
     requested = sum(entry.message.spec.replicas for entry in all_sets)
     available = sum(entry.message.status.availableReplicas for entry in all_sets)
-    status = apps.DeploymentStatus()
-    status.CopyFrom(deployment.status)
+    status = copy_of(deployment.status)
     status.observedGeneration = deployment.metadata.generation
     set_count(status, "replicas", sum(entry.message.status.replicas for entry in all_sets))
     set_count(status, "updatedReplicas", new.message.status.replicas if new else 0)

@@ -15,7 +15,7 @@ from holdfast.api.objects.labels import LEAVING
 from holdfast.control.controllers.pod_tally import ready_since
 from holdfast.control.controllers.reconcile import ClusterView, WriteAction
 from holdfast.control.controllers.updates import update_object
-from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.registry.intents import Intent
 
 if TYPE_CHECKING:
     from holdfast.api.apps.v1 import apps_pb2 as apps
@@ -48,8 +48,7 @@ def replace_pods(
         is_ready = readiness.pod_ready(pod.message)
         if not is_ready or deletable > 0:
             deletable -= is_ready
-            uid = pod.message.metadata.uid
-            actions.append(WriteAction(Intent(IntentVerb.DELETE, *pod.key, uid=uid)))
+            actions.append(WriteAction(Intent.deletion_of(pod)))
         elif surge > 0 and (writes := update_object(pod, _mark_leaving).actions):
             surge -= 1
             actions += writes

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import codec, kinds, names
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import configuration, dependencies, last_good, owners, rollouts, templates
 from holdfast.api.objects.labels import LAST_APPLIED
 
@@ -143,16 +144,14 @@ def _is_idle(message: apps.ReplicaSet) -> bool:
 
 
 def _hash(deployment: apps.Deployment) -> str:
-    template = core.PodTemplateSpec()
-    template.CopyFrom(deployment.spec.template)
+    template = copy_of(deployment.spec.template)
     codec.normalize(template)
     return templates.hash(template, deployment.status.collisionCount)
 
 
 def _encode_without_hash(template: core.PodTemplateSpec) -> bytes:
     """Return the template's deterministic encoding without the hash label."""
-    stripped = core.PodTemplateSpec()
-    stripped.CopyFrom(template)
+    stripped = copy_of(template)
     stripped.metadata.labels.pop(templates.HASH_LABEL, None)
     codec.normalize(stripped)
     return stripped.SerializeToString(deterministic=True)

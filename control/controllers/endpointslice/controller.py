@@ -84,7 +84,9 @@ class EndpointSliceController:
         }
         if entry is None:
             return Decision(
-                [_deletion(slice_entry) for slice_entry in managed.values()][:WRITES_MAX]
+                [WriteAction(Intent.deletion_of(slice_entry)) for slice_entry in managed.values()][
+                    :WRITES_MAX
+                ]
             )
         service: core.Service = entry.message
         if service.metadata.HasField("deletionTimestamp"):
@@ -107,7 +109,7 @@ class EndpointSliceController:
         actions = [_update(service, managed[name], rows) for name, rows in planned.updated.items()]
         if accepts_new_objects(view, key.namespace):
             actions += [_creation(service, group, rows) for group, rows in planned.created]
-        actions += [_deletion(managed[name]) for name in planned.deleted]
+        actions += [WriteAction(Intent.deletion_of(managed[name])) for name in planned.deleted]
         relabelled = [
             _update(service, slice_entry, None)
             for name, slice_entry in managed.items()
@@ -349,10 +351,6 @@ def _labels(service: core.Service) -> dict[str, str]:
     if service.spec.clusterIP == "None":
         labels[HEADLESS] = ""
     return {**labels, SERVICE_NAME: service.metadata.name, MANAGED_BY: MANAGER}
-
-
-def _deletion(entry: CacheEntry) -> WriteAction:
-    return WriteAction(Intent(IntentVerb.DELETE, *entry.key, uid=entry.message.metadata.uid))
 
 
 def _is_ours(entry: CacheEntry) -> bool:

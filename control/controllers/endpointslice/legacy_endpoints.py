@@ -69,8 +69,7 @@ class EndpointsController:
             should_delete = existing is not None and (key.uid or _is_ours(existing.message))
             if existing is None or not should_delete:
                 return NOTHING
-            uid = existing.message.metadata.uid
-            return Decision([WriteAction(Intent(IntentVerb.DELETE, *existing.key, uid=uid))])
+            return Decision([WriteAction(Intent.deletion_of(existing))])
         service: core.Service = service_entry.message
         if not _needs_endpoints(service):
             return NOTHING

@@ -106,8 +106,7 @@ def _family_actions(
     for entry, item in zip(managed, desired, strict=False):
         actions += _update_actions(entry, item)
     for entry in managed[len(desired) :]:
-        uid = entry.message.metadata.uid
-        actions.append(WriteAction(Intent(IntentVerb.DELETE, *entry.key, uid=uid)))
+        actions.append(WriteAction(Intent.deletion_of(entry)))
     if accepts_new_objects(view, key.namespace):
         for item in desired[len(managed) :]:
             item.metadata.generateName = key.name[:NAME_PREFIX_MAX] + "-"

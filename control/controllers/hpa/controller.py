@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.autoscaling.v1 import autoscaling_pb2 as scales
 from holdfast.api.autoscaling.v2 import autoscaling_pb2 as autoscaling
 from holdfast.api.event_correlator import RecordedEvent
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import events, readiness, scrape_annotations
 from holdfast.control.controllers.hpa import (
     metrics,
@@ -357,8 +358,7 @@ def _status_update(entry: CacheEntry, evaluation: HpaEvaluation) -> WriteAction:
 
 def _without_metrics(status: Status) -> Status:
     """Return a copy of the status without the metric values, which change constantly."""
-    copy = type(status)()
-    copy.CopyFrom(status)
+    copy = copy_of(status)
     copy.ClearField("currentMetrics")
     return copy
 

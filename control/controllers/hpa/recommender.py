@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import quantity
 from holdfast.api.autoscaling.v2 import autoscaling_pb2 as autoscaling
+from holdfast.api.messages import copy_of
 from holdfast.api.objects.conditions import is_true, set_condition, set_count
 from holdfast.control.controllers.hpa import metrics, normalization, request_rate
 from holdfast.control.controllers.hpa.metrics import HpaContext, MetricFailedError, ReplicaProposal
@@ -55,9 +56,7 @@ class _Proposals(NamedTuple):
 
 def copy_status(hpa: Autoscaler) -> Status:
     """Return a copy of the HPA's status that may be modified."""
-    status = type(hpa.status)()
-    status.CopyFrom(hpa.status)
-    return status
+    return copy_of(hpa.status)
 
 
 def set_hpa_condition(

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api import kinds, selectors
 from holdfast.api.batch.v1 import batch_pb2 as batch
 from holdfast.api.event_correlator import RecordedEvent
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import dependencies, events, owners, readiness
 from holdfast.control.controllers.job import completion, parallelism, pods, tracking
 from holdfast.control.controllers.job.tracking import JobSnapshot
@@ -303,8 +304,7 @@ def _carry_failure_counts(
 
 def _status_with_counts(snapshot: JobSnapshot) -> batch.JobStatus:
     """Return a copy of the status with the current pod counts."""
-    status = batch.JobStatus()
-    status.CopyFrom(snapshot.job.status)
+    status = copy_of(snapshot.job.status)
     set_count(status, "active", snapshot.running)
     status.ready = snapshot.ready
     status.terminating = snapshot.terminating_count

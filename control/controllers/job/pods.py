@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import readiness, requests, terminations
 
 if TYPE_CHECKING:
@@ -25,8 +26,7 @@ INDEX_VARIABLE = "JOB_COMPLETION_INDEX"
 
 def template(job: batch.Job, index: int = -1) -> core.PodTemplateSpec:
     """Return the template for a new pod. `index` is -1 if the Job is not indexed."""
-    pod_template = core.PodTemplateSpec()
-    pod_template.CopyFrom(job.spec.template)
+    pod_template = copy_of(job.spec.template)
     if TRACKED not in pod_template.metadata.finalizers:
         pod_template.metadata.finalizers.append(TRACKED)
     if index < 0:

@@ -18,6 +18,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.batch.v1 import batch_pb2 as batch
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import readiness
 from holdfast.control.controllers.job import indexes, pods, policies
 from holdfast.control.controllers.job.indexes import CompletionIndexes
@@ -174,8 +175,7 @@ class CountedPods(NamedTuple):
 
 def count(snapshot: JobSnapshot) -> CountedPods:
     """Count the next batch of finished pods. The batch is empty if all have been counted."""
-    status = batch.JobStatus()
-    status.CopyFrom(snapshot.job.status)
+    status = copy_of(snapshot.job.status)
     counted: list[CacheEntry] = []
     succeeded: set[int] = set()
     failed: set[int] = set()

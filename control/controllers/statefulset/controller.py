@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import kinds, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import events, last_good, readiness
 from holdfast.api.objects.storage.claims import CLAIMS, used_by
 from holdfast.control.controllers import history
@@ -102,8 +103,7 @@ class StatefulSetController:
         if revisions.current is None and history.has_name_collision(
             view, owner, template, collisions
         ):
-            status = apps.StatefulSetStatus()
-            status.CopyFrom(stateful_set.status)
+            status = copy_of(stateful_set.status)
             status.collisionCount += 1
             return Decision(status_writes(RESOURCE, stateful_set, status))
         if actions := history.sync_current(owner, revisions, template, collisions):
@@ -163,8 +163,7 @@ def compute_status(snapshot: StatefulSetSnapshot) -> apps.StatefulSetStatus:
     The update revision becomes the current revision once all members have it and are ready.
     """
     stateful_set = snapshot.stateful_set
-    status = apps.StatefulSetStatus()
-    status.CopyFrom(stateful_set.status)
+    status = copy_of(stateful_set.status)
     status.observedGeneration = stateful_set.metadata.generation
     status.updateRevision = snapshot.revision
     status.currentRevision = snapshot.current or snapshot.revision

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import kinds
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.objects import owners
 from holdfast.control.controllers.history import LABEL
 
@@ -40,17 +41,14 @@ def pod_template(
 
     `revision` is the name of the ControllerRevision that holds `template`.
     """
-    template_spec = core.PodTemplateSpec()
-    template_spec.CopyFrom(template)
+    template_spec = copy_of(template)
     name = f"{stateful_set.metadata.name}-{number}"
     template_spec.metadata.labels[NAME_LABEL] = name
     template_spec.metadata.labels[INDEX_LABEL] = str(number)
     template_spec.metadata.labels[LABEL] = revision
     template_spec.spec.hostname, template_spec.spec.subdomain = name, stateful_set.spec.serviceName
     claimed = {claim.metadata.name for claim in stateful_set.spec.volumeClaimTemplates}
-    volumes = [volume for volume in template_spec.spec.volumes if volume.name not in claimed]
-    del template_spec.spec.volumes[:]
-    template_spec.spec.volumes.extend(volumes)
+    remove_where(template_spec.spec.volumes, lambda volume: volume.name in claimed)
     for volume in sorted(claimed):
         source = template_spec.spec.volumes.add(name=volume).volumeSource.persistentVolumeClaim
         source.claimName = claim_name(stateful_set, volume, number)

@@ -120,7 +120,7 @@ def _remove_helpers(view: ClusterView, uid: str) -> Decision:
 def _deletion(entry: CacheEntry | None) -> list[WriteAction]:
     if entry is None or entry.message.metadata.HasField("deletionTimestamp"):
         return []
-    return [WriteAction(Intent(IntentVerb.DELETE, *entry.key, uid=entry.message.metadata.uid))]
+    return [WriteAction(Intent.deletion_of(entry))]
 
 
 class _ClaimPopulation:

@@ -346,7 +346,7 @@ def _maintain_copies(
             timers.unused_since[key] = now
             if not _mention(others, key):
                 copy = copies.existing[key]
-                delete = Intent(IntentVerb.DELETE, *copy.key, uid=copy.message.metadata.uid)
+                delete = Intent.deletion_of(copy)
                 actions.append(WriteAction(delete))
     oldest = min(timers.unused_since.values(), default=None)
     return Decision(actions, None if oldest is None else oldest + UNUSED_S)

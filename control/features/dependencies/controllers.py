@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api import identity, kinds, multimaps
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.kinds.indexes import SERVICE_LABEL
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import dependencies, dependency_states, events
 from holdfast.api.objects.dependencies import (
     CONTROLLER,
@@ -217,8 +218,7 @@ def _ungate(view: ClusterView, pods: Iterable[Any]) -> Decision:
     for pod in islice(pods, WRITES_MAX):
         entry = view.get(PODS, pod.metadata.namespace, pod.metadata.name)
         assert entry is not None, "the pod came from this view"
-        copy = type(pod)()
-        copy.CopyFrom(pod)
+        copy = copy_of(pod)
         del copy.spec.schedulingGates[:]
         copy.spec.schedulingGates.extend(
             gate for gate in pod.spec.schedulingGates if gate.name != dependencies.GATE

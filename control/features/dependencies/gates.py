@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import affinity, dependencies, rollouts
 from holdfast.api.objects.pods.mirrors import MIRROR
 from holdfast.control.cache.indexes import OWNER
@@ -69,8 +70,7 @@ class PodGates:
 def _gated(sent: Any) -> Any:
     if dependencies.is_gated(sent):
         return sent
-    pod = type(sent)()
-    pod.CopyFrom(sent)
+    pod = copy_of(sent)
     if pod.spec.nodeName and not pod.spec.schedulingGates:
         _replace_node_name(pod.spec)
     pod.spec.schedulingGates.add(name=dependencies.GATE)

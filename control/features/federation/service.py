@@ -25,6 +25,7 @@ from holdfast.control.access.authentication import bearer_token
 from holdfast.control.access.join_limiter import JoinRateLimiter
 from holdfast.control.features.federation import reports
 from holdfast.control.features.federation.federation_tokens import MemberTokenVerifier
+from holdfast.control.rpc.access import peer_identity
 from holdfast.control.rpc.interceptors import (
     Authenticate,
     Context,
@@ -89,7 +90,7 @@ class FederationService:
         }
         admit = leader_only(require, self._admit)  # It limits failed attempts by itself.
         handlers["Admit"] = unary(
-            "Federation/Admit", _network_address, wire.FederationAdmitRequest, admit
+            "Federation/Admit", peer_identity, wire.FederationAdmitRequest, admit
         )
         handlers["Heartbeat"] = unary(
             "Federation/Heartbeat", _token, wire.FederationHeartbeatRequest, self._heartbeat
@@ -168,8 +169,3 @@ class FederationService:
 
 async def _token(context: Context) -> str:
     return bearer_token(credentials_from_context(context))
-
-
-async def _network_address(context: Context) -> Identity:
-    """Identify a joining cluster by its address without the port, such as "ipv4:10.0.0.1"."""
-    return Identity(context.peer().rpartition(":")[0])

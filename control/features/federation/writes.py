@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.features.federation import federation
 from holdfast.api.federation.v1.federation_pb2 import FederationMember
 from holdfast.api.identity import for_controller
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import conditions
 from holdfast.control.features.federation.members import PeerState
 from holdfast.control.registry.intents import Intent, IntentVerb
@@ -28,7 +29,7 @@ _CONDITION_STATUS = {
 
 def create(member: FederationMember) -> Intent:
     """Return the write that creates a member. This cluster's own gets the finalizer."""
-    new = _copy(member)
+    new = copy_of(member)
     if federation.is_local(new):
         new.metadata.finalizers.append(federation.FINALIZER)
     return Intent(IntentVerb.CREATE, federation.RESOURCE, "", new.metadata.name, new)
@@ -36,7 +37,7 @@ def create(member: FederationMember) -> Intent:
 
 def update(entry: CacheEntry, member: FederationMember) -> Intent:
     """Return the write that gives a stored object the labels and spec of `member`."""
-    new = _copy(entry.message)
+    new = copy_of(entry.message)
     new.spec.CopyFrom(member.spec)
     new.metadata.labels.clear()
     new.metadata.labels.update(member.metadata.labels)
@@ -71,7 +72,7 @@ def status_update(
 
     While nothing is known, the condition stays as the previous leader left it.
     """
-    new = _copy(entry.message)
+    new = copy_of(entry.message)
     if entry.key.name == coordinator:
         new.status.coordinator = True
     else:
@@ -86,9 +87,3 @@ def status_update(
         return None
     uid = entry.message.metadata.uid
     return Intent(IntentVerb.UPDATE, *entry.key, new, subresource="status", uid=uid)
-
-
-def _copy(member: FederationMember) -> FederationMember:
-    copy = FederationMember()
-    copy.CopyFrom(member)
-    return copy

@@ -14,6 +14,7 @@ from hashlib import sha256
 from ipaddress import IPv4Network, IPv6Network, ip_address
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api.ip_families import canonical_address
 from holdfast.api.objects import intorstring, network_policy, readiness
 from holdfast.api.rpc.v1 import policies_pb2 as wire
 from holdfast.api.selectors.labels import EVERYTHING, Labels, LabelSelector, from_message
@@ -127,14 +128,6 @@ def network_pod(pod: core.Pod, created: int) -> NetworkPod | None:
         named_ports=named_ports,
         precedence=(not meta.HasField("deletionTimestamp"), created),
     )
-
-
-def canonical_address(text: str) -> str:
-    """Return the canonical form of an IP address, or "" if the text is not a plain address."""
-    try:
-        return "" if "%" in text else str(ip_address(text))
-    except ValueError:
-        return ""
 
 
 def compile_policy(policy: networking.NetworkPolicy, dns_namespace: Labels) -> CompiledPolicy:

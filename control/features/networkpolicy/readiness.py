@@ -11,6 +11,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import conditions, readiness
 
 TOO_OLD = "netproxy does not request NetworkPolicy rules, and may need an upgrade"
@@ -30,8 +31,7 @@ def desired_status(node: core.Node, problem: str | None, now: float) -> core.Nod
         message = f"NetworkPolicies select pods on this node, but are not enforced: {problem}"
     else:
         status, reason, message = "True", "KubeletReady", "kubelet is posting ready status"
-    desired = core.Node()
-    desired.CopyFrom(node)
+    desired = copy_of(node)
     changed = conditions.set_condition(
         desired.status.conditions, "Ready", status, now, reason, message
     )

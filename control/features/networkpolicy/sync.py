@@ -13,11 +13,11 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 from weakref import WeakKeyDictionary
 
+from holdfast.api.ip_families import canonical_address
 from holdfast.api.objects.network_policy import RESOURCE
 from holdfast.api.rpc.v1 import policies_pb2 as wire
 from holdfast.control.features.networkpolicy.feeds import PolicyFeeds
 from holdfast.control.features.networkpolicy.index import RESOURCES, IndexedPod, PolicyIndex
-from holdfast.control.features.networkpolicy.inputs import canonical_address
 from holdfast.control.features.networkpolicy.proxies import NodeProxy, ProxyStream
 from holdfast.control.sessions.liveness import GRACE_S
 from holdfast.control.timeslice import Slices, collect

@@ -12,40 +12,23 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 
 from holdfast.control.store.batches.checksums import row_checksum
-from holdfast.control.store.commands import Change, Key, StoreRow
+from holdfast.control.store.commands import Change, StoreRow
 from holdfast.control.store.retries import RetryTable
-from holdfast.control.store.state import CHECKSUM_MASK
+from holdfast.control.store.state import CHECKSUM_MASK, RowTables
 
 
-class EtcdReplicaState:
+class EtcdReplicaState(RowTables):
     """All current rows, with the latest change's revision and the history floor."""
 
     def __init__(self) -> None:
+        super().__init__()
         self.retries = RetryTable()
         self.revision = 0
         self.floor = 0
         self.checksum = 0
-        self._tables: dict[str, dict[Key, StoreRow]] = {}
-
-    def __len__(self) -> int:
-        return sum(map(len, self._tables.values()))
-
-    def row(self, key: Key) -> StoreRow | None:
-        """Return the object at `key`, or None."""
-        table = self._tables.get(key.resource)
-        return table.get(key) if table else None
-
-    def rows(self, resource: str) -> list[StoreRow]:
-        """Return the objects of a resource, sorted by namespace and name."""
-        return sorted(self._tables.get(resource, {}).values())
-
-    def all_rows(self) -> Iterator[StoreRow]:
-        """Yield every object, in no particular order."""
-        for table in self._tables.values():
-            yield from table.values()
 
     def load(self, rows: Iterable[StoreRow]) -> None:
         """Add rows whose keys are not present yet."""

@@ -83,9 +83,7 @@ def _validate_audit_annotations(
     for index, annotation in enumerate(annotations):
         key = f"{policy.metadata.name}/{annotation.key}"
         errors.rule(f"{path}[{index}].key", key, names.qualified(key))
-        if annotation.key in keys:
-            errors.duplicate(f"{path}[{index}].key", annotation.key)
-        keys.add(annotation.key)
+        errors.unique(f"{path}[{index}].key", annotation.key, keys)
         if len(annotation.valueExpression.encode()) > AUDIT_ANNOTATION_BYTES_MAX:
             errors.too_long(f"{path}[{index}].valueExpression", AUDIT_ANNOTATION_BYTES_MAX)
         else:
@@ -98,8 +96,7 @@ def _validate_audit_annotations(
 def validate_common(policy: Policy, errors: FieldErrors) -> None:
     """Validate the fields that validating and mutating policies share."""
     spec = policy.spec
-    if spec.failurePolicy not in FAILURE_POLICIES:
-        errors.unsupported("spec.failurePolicy", spec.failurePolicy, FAILURE_POLICIES)
+    errors.among("spec.failurePolicy", spec.failurePolicy, FAILURE_POLICIES)
     if spec.HasField("paramKind"):
         for name in ("apiVersion", "kind"):
             if not getattr(spec.paramKind, name):
@@ -227,8 +224,7 @@ def validate_rule(rule: api.RuleWithOperations, path: str, errors: FieldErrors) 
             message = f"if '*' is present, must not specify other {description}"
             errors.invalid(f"{path}.{name}", list(values), message)
     for index, entry in enumerate(rule.operations):
-        if entry not in _OPERATIONS:
-            errors.unsupported(f"{path}.operations[{index}]", entry, _OPERATIONS)
+        errors.among(f"{path}.operations[{index}]", entry, _OPERATIONS)
     for index, entry in enumerate(rule.rule.apiVersions):
         if not entry:
             errors.required(f"{path}.apiVersions[{index}]")
@@ -264,8 +260,7 @@ def validate_binding(binding: api.ValidatingAdmissionPolicyBinding, errors: Fiel
     validate_common_binding(binding, errors)
     actions, path = binding.spec.validationActions, "spec.validationActions"
     for index, action in enumerate(actions):
-        if action not in ACTIONS:
-            errors.unsupported(f"{path}[{index}]", action, ACTIONS)
+        errors.among(f"{path}[{index}]", action, ACTIONS)
         if action in actions[:index]:
             errors.duplicate(f"{path}[{index}]", action)
     if not actions:

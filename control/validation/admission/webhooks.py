@@ -66,10 +66,8 @@ def _validate_webhook(webhook: Webhook, path: str, errors: FieldErrors) -> None:
         errors.invalid(f"{path}.name", webhook.name, message)
     for index, rule in enumerate(webhook.rules):
         validate_rule(rule, f"{path}.rules[{index}]", errors)
-    if webhook.failurePolicy not in FAILURE_POLICIES:
-        errors.unsupported(f"{path}.failurePolicy", webhook.failurePolicy, FAILURE_POLICIES)
-    if webhook.matchPolicy not in MATCH_POLICIES:
-        errors.unsupported(f"{path}.matchPolicy", webhook.matchPolicy, MATCH_POLICIES)
+    errors.among(f"{path}.failurePolicy", webhook.failurePolicy, FAILURE_POLICIES)
+    errors.among(f"{path}.matchPolicy", webhook.matchPolicy, MATCH_POLICIES)
     if not webhook.HasField("sideEffects"):
         errors.required(f"{path}.sideEffects", f"must specify one of {', '.join(SIDE_EFFECTS)}")
     elif webhook.sideEffects not in SIDE_EFFECTS:

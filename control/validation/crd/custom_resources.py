@@ -11,6 +11,7 @@ from holdfast.api import codec
 from holdfast.api.crd import embedded
 from holdfast.api.crd.kind import CustomKind
 from holdfast.api.crd.objects import content_of, default_stored, value_at
+from holdfast.api.messages import copy_of
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.validation.crd import lists, values
 from holdfast.control.validation.crd.cel_rules import compiler, evaluation
@@ -53,8 +54,7 @@ def validate_unchanged(kind: CustomKind, message: Any, errors: FieldErrors) -> N
     rules = compiler.compile_schema(kind.schema)
     if rules is None or not rules.has_transitions or message.version != kind.version:
         return
-    defaulted = type(message)()
-    defaulted.CopyFrom(message)
+    defaulted = copy_of(message)
     default_stored(kind, defaulted)
     tree = _for_cel(_for_schema(kind, defaulted), defaulted)
     evaluation.check(tree, kind.schema, errors, tree)

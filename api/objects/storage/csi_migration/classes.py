@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.messages import copy_of
 from holdfast.api.objects.storage.csi_migration.topology import CURRENT, DEPRECATED
 from holdfast.api.storage.v1 import storage_pb2 as storage
 
@@ -108,8 +109,7 @@ def storage_class(original: storage.StorageClass) -> storage.StorageClass:
     rule = RULES.get(original.provisioner)
     if rule is None:
         return original
-    copy = storage.StorageClass()
-    copy.CopyFrom(original)
+    copy = copy_of(original)
     copy.provisioner = rule.driver
     copy.parameters.clear()
     zones: list[str] = []

@@ -58,10 +58,7 @@ def validate(
         detail = f"must be between 0 and {PARTITION_MAX}, inclusive"
         errors.invalid(f"{source_path}.partition", partition, detail)
     if volume_type == "azureDisk":
-        if volume_source.cachingMode not in CACHING_MODES:
-            errors.unsupported(
-                f"{source_path}.cachingMode", volume_source.cachingMode, CACHING_MODES
-            )
+        errors.among(f"{source_path}.cachingMode", volume_source.cachingMode, CACHING_MODES)
         if volume_source.kind == "Managed" and not volume_source.diskURI.startswith(MANAGED):
             uri_prefix = (
                 f"{MANAGED}{{sub-id}}/resourcegroups/{{group-name}}/providers/microsoft.compute"

@@ -12,6 +12,7 @@ from weakref import WeakValueDictionary
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups.restic import Restic, ResticCause, ResticError, layout
+from holdfast.api.messages import copy_of
 from holdfast.api.rpc.v1.repository_relay_pb2 import RelayOrder, RelayOutput
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess, VolumeTask, VolumeTaskUpdate
 from holdfast.control.features.backups.relay.process import run_relay
@@ -82,8 +83,7 @@ class RelayedTransfers:
                 await Restic(access, self._work_dir).unlock()
                 await run_relay(order, self._work_dir, _requests(first, read), on_output)
 
-        sent = VolumeTask()
-        sent.CopyFrom(task)
+        sent = copy_of(task)
         relayed = RepositoryAccess(password=order.node_password, relayed=True)
         layout.task_access(sent).CopyFrom(relayed)
         update = await self._caller.run(node, sent, on_progress, serve)

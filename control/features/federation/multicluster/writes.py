@@ -44,7 +44,7 @@ def put(view: ClusterView, resource: str, desired: Any) -> list[WriteAction]:
 def delete(*entries: CacheEntry | None) -> list[WriteAction]:
     """Return the deletions of those objects that exist and are not being deleted."""
     return [
-        WriteAction(Intent(IntentVerb.DELETE, *entry.key, uid=entry.message.metadata.uid))
+        WriteAction(Intent.deletion_of(entry))
         for entry in entries
         if entry is not None and not entry.message.metadata.HasField("deletionTimestamp")
     ]

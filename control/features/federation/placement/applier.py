@@ -24,6 +24,7 @@ from holdfast.api.features.federation.placements import PlacedPhase
 from holdfast.api.features.objectives import slo
 from holdfast.api.kinds import held_data
 from holdfast.api.kinds.table import declaration_of
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import conditions, template_namespaces
 from holdfast.api.placements.v1.placements_pb2 import PlacedState, PlacementReport
 from holdfast.control.controllers.reconcile import (
@@ -338,8 +339,7 @@ def _forget(view: ClusterView, stored: CacheEntry, now: float) -> Decision:
     since = previous.since.seconds if is_marked else int(now)
     if not is_orphan and not (previous.startedJobs and now < since + JOB_MEMORY_S):
         return Decision([WriteAction(_deletion(stored))])
-    report = PlacedState()
-    report.CopyFrom(previous)
+    report = copy_of(previous)
     for field in ("revision", "division"):
         report.ClearField(field)
     report.since.seconds = since

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api.errors import ApiError
 from holdfast.api.features.federation import placements
 from holdfast.api.features.federation.placements import PlacedPhase
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import conditions
 from holdfast.api.placements.v1.placements_pb2 import UnreadyTemplate
 from holdfast.api.rollout import status as rollout_status
@@ -133,8 +134,7 @@ def with_status(template: CacheEntry, summary: TemplateSummary, now: float) -> A
     spec, resource = summary.record, template.key.resource
     if spec is None or not spec.clusters:
         return None
-    workload = type(template.message)()
-    workload.CopyFrom(template.message)
+    workload = copy_of(template.message)
     if resource in placements.SINGLE_CLUSTER:
         report = summary.reports.get(spec.clusters[0].name)
         if report is None or report.revision != spec.revision:

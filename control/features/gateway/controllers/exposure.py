@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.gateway.gateway import SERVICE_LABEL, SETTINGS_NAMESPACE
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import host_ports, load_balancer_pool
 from holdfast.api.objects.conditions import condition
 from holdfast.control.controllers.endpointslice.controller import RESOURCE as SLICES
@@ -155,8 +156,7 @@ def _listening_ports(view: ClusterView, service: core.Service) -> set[int]:
 
 def _desired(current: core.Service, request: ExposureRequest) -> core.Service:
     """Return a copy of the Service as requested. What others have added to it is kept."""
-    service = core.Service()
-    service.CopyFrom(current)
+    service = copy_of(current)
     metadata, spec = service.metadata, service.spec
     metadata.namespace, metadata.name = request.namespace, request.name
     _replace_requested(service, metadata.annotations, request.annotations, REQUESTED_ANNOTATIONS)

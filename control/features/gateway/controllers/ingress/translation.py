@@ -15,6 +15,7 @@ from holdfast.api.features.gateway.ingress.annotations import FAILS_CLOSED, pars
 from holdfast.api.features.gateway.ingress.claims import ClaimType, IngressClaim, IngressPath
 from holdfast.api.features.gateway.ingress.problems import IngressProblem, IngressReason
 from holdfast.api.features.gateway.ingress.values import AnnotationValueError
+from holdfast.api.messages import copy_of
 from holdfast.api.rpc.v1 import gateways_pb2 as routing
 from holdfast.control.features.gateway.controllers import certificates
 from holdfast.control.features.gateway.controllers.ingress import authentication, frontends, matches
@@ -132,8 +133,7 @@ class _Translator:
         """Return what all rules for a host have in common."""
         if self._options.fails_closed:
             return routing.RouteRule(status=_UNAVAILABLE)
-        rule = routing.RouteRule()
-        rule.CopyFrom(self._options.rule)
+        rule = copy_of(self._options.rule)
         try:
             authentication.add_authentication(
                 rule, self._inputs, self._namespace, self._options, host
@@ -244,8 +244,7 @@ class _Translator:
         return rule
 
     def _rule(self, template: routing.RouteRule, path: IngressPath) -> routing.RouteRule:
-        rule = routing.RouteRule()
-        rule.CopyFrom(template)
+        rule = copy_of(template)
         if not rule.status and not rule.HasField("redirect"):
             self._add_backends(rule, path)
         if rule.HasField("affinity") and not rule.affinity.path:
