@@ -22,6 +22,13 @@ def copy_of(message: _Message) -> _Message:
     return copy
 
 
+def set_defaults(message: Message, **defaults: str | int) -> None:
+    """Set those of the given optional fields that are unset. An explicit 0 or "" stays."""
+    for field, value in defaults.items():
+        if not message.HasField(field):
+            setattr(message, field, value)
+
+
 def remove_where(items: MutableSequence[_Item], matches: Callable[[_Item], bool]) -> None:
     """Remove the matching items from a repeated field, and keep the order of the others."""
     for index in reversed(range(len(items))):

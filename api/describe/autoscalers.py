@@ -28,8 +28,7 @@ def describe_autoscaler(autoscaler: Any, related: RelatedObjects, now: float) ->
             ("Behavior", layout.block([("Scale Up", scale_up), ("Scale Down", scale_down)]))
         ]
     return [
-        *parts.name_fields(autoscaler),
-        *parts.labels_and_annotations(autoscaler),
+        *parts.metadata_fields(autoscaler),
         ("CreationTimestamp", parts.format_time(autoscaler.metadata.creationTimestamp)),
         ("Reference", f"{spec.scaleTargetRef.kind}/{spec.scaleTargetRef.name}"),
         ("Metrics ( current / target )", layout.block(metrics)),

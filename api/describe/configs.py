@@ -19,8 +19,7 @@ def describe_config_map(obj: Any, related: RelatedObjects, now: float) -> Fields
     """Describe a ConfigMap. Binary data is shown by size only."""
     texts = [(key, value.splitlines()) for key, value in sorted(obj.data.items())]
     return [
-        *parts.name_fields(obj),
-        *parts.labels_and_annotations(obj),
+        *parts.metadata_fields(obj),
         ("Data", DescribeBlock(list(texts))),
         ("BinaryData", _sizes(obj.binaryData)),
         ("Events", parts.events_table(related.events, now)),
@@ -30,8 +29,7 @@ def describe_config_map(obj: Any, related: RelatedObjects, now: float) -> Fields
 def describe_secret(obj: Any, related: RelatedObjects, now: float) -> Fields:
     """Describe a Secret by its keys and their sizes, never its values."""
     return [
-        *parts.name_fields(obj),
-        *parts.labels_and_annotations(obj),
+        *parts.metadata_fields(obj),
         ("Type", obj.type),
         ("Data", _sizes(obj.data)),
         ("Events", parts.events_table(related.events, now)),
@@ -45,8 +43,7 @@ def _sizes(data: Any) -> DescribeBlock:
 def describe_namespace(obj: Any, related: RelatedObjects, now: float) -> Fields:
     """Describe a Namespace with its status, resource quotas and limit ranges."""
     return [
-        *parts.name_fields(obj),
-        *parts.labels_and_annotations(obj),
+        *parts.metadata_fields(obj),
         ("Status", obj.status.phase),
         ("Conditions", parts.conditions_table(obj.status.conditions)),
         ("Resource Quotas", quotas.describe_quotas(related.quotas)),

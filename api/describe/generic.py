@@ -24,8 +24,7 @@ def describe_object(message: Any, related: RelatedObjects, now: float) -> Fields
     """Describe any object by its metadata, its other fields and its events."""
     tree = codec.to_json(message)
     return [
-        *parts.name_fields(message),
-        *parts.labels_and_annotations(message),
+        *parts.metadata_fields(message),
         ("CreationTimestamp", parts.format_time(message.metadata.creationTimestamp)),
         *configuration_fields(message),
         *((_label(k), _value(v)) for k, v in tree.items() if k not in _SHOWN_ABOVE),

@@ -23,8 +23,7 @@ def describe_node(node: Any, related: RelatedObjects, now: float) -> Fields:
     info = node.status.nodeInfo
     active = [pod for pod in related.pods if not readiness.pod_finished(pod)]
     return [
-        *parts.name_fields(node),
-        *parts.labels_and_annotations(node),
+        *parts.metadata_fields(node),
         ("CreationTimestamp", parts.format_time(node.metadata.creationTimestamp)),
         ("Taints", [format_taint(taint) for taint in node.spec.taints]),
         ("Unschedulable", parts.format_bool(node.spec.unschedulable).lower()),

@@ -9,6 +9,8 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 from typing import Any
 
+from google.protobuf.message import Message
+
 from holdfast.api.describe.layout import NONE, DescribeTable, Fields, key_value_lines
 from holdfast.api.kinds import cells
 from holdfast.api.objects import dependencies, owners
@@ -31,6 +33,11 @@ def name_fields(message: Any) -> Fields:
     if message.metadata.namespace:
         fields.append(("Namespace", message.metadata.namespace))
     return fields
+
+
+def metadata_fields(message: Message) -> Fields:
+    """Return the name, labels and annotations, with which most descriptions begin."""
+    return [*name_fields(message), *labels_and_annotations(message)]
 
 
 def labels_and_annotations(message: Any) -> Fields:

@@ -35,8 +35,7 @@ _SCOPES = {
 def resource_quota(obj: Any, related: RelatedObjects, now: float) -> Fields:
     """Describe a ResourceQuota with its usage and hard limits."""
     return [
-        *parts.name_fields(obj),
-        *parts.labels_and_annotations(obj),
+        *parts.metadata_fields(obj),
         *_scope_fields(obj),
         ("Resources", _usage_table(obj)),
         ("Events", parts.events_table(related.events, now)),
@@ -79,8 +78,7 @@ def _usage_table(quota: Any) -> DescribeTable:
 def limit_range(obj: Any, related: RelatedObjects, now: float) -> Fields:
     """Describe a LimitRange."""
     return [
-        *parts.name_fields(obj),
-        *parts.labels_and_annotations(obj),
+        *parts.metadata_fields(obj),
         ("Limits", describe_limit_ranges([obj])),
         ("Events", parts.events_table(related.events, now)),
     ]

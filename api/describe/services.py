@@ -26,8 +26,7 @@ def describe_service(found: Any, related: RelatedObjects, now: float) -> Fields:
     """Describe a Service with its addresses and the ready endpoints of each port."""
     spec = found.spec
     fields: Fields = [
-        *parts.name_fields(found),
-        *parts.labels_and_annotations(found),
+        *parts.metadata_fields(found),
         ("Selector", key_value_lines(spec.selector.items())),
         ("Type", spec.type),
     ]
@@ -109,8 +108,7 @@ def endpoint_slice(slice_obj: Any, related: RelatedObjects, now: float) -> Field
     ]
     endpoints = [(", ".join(e.addresses), DescribeBlock(_endpoint(e))) for e in slice_obj.endpoints]
     return [
-        *parts.name_fields(slice_obj),
-        *parts.labels_and_annotations(slice_obj),
+        *parts.metadata_fields(slice_obj),
         *parts.controlled_by(slice_obj),
         ("AddressType", slice_obj.addressType),
         ("Ports", DescribeTable(("Name", "Port", "Protocol"), ports)),

@@ -20,8 +20,7 @@ def describe_volume(found: Any, related: RelatedObjects, now: float) -> Fields:
     """Describe a PersistentVolume with its claim, node affinity and source."""
     spec = found.spec
     return [
-        *parts.name_fields(found),
-        *parts.labels_and_annotations(found),
+        *parts.metadata_fields(found),
         ("Finalizers", f"[{' '.join(found.metadata.finalizers)}]"),
         ("StorageClass", columns.class_of(found)),
         ("Status", _status(found, now)),

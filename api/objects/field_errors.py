@@ -121,6 +121,11 @@ class FieldErrors(list[Cause]):
             self.duplicate(path, value)
         seen.add(value)
 
+    def between(self, path: str, value: int, minimum: int, maximum: int) -> None:
+        """Check that a number is within a range, which includes both limits."""
+        if not minimum <= value <= maximum:
+            self.invalid(path, value, f"must be between {minimum} and {maximum}")
+
     def not_negative(self, path: str, value: int) -> None:
         """Check that a number is not negative."""
         if value < 0:

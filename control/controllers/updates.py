@@ -15,7 +15,7 @@ from holdfast.api import kinds
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.objects import conditions, events
 from holdfast.control.controllers.reconcile import NOTHING, Decision, ReconcileKey, WriteAction
-from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.registry.intents import Intent
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -51,7 +51,7 @@ def delete_after_ttl(entry: CacheEntry, now: float) -> Decision:
     expires_at = stored.status.completionTime.seconds + stored.spec.ttlSecondsAfterFinished
     if now < expires_at:
         return Decision(requeue_at=expires_at)
-    return Decision([WriteAction(Intent(IntentVerb.DELETE, *entry.key, uid=stored.metadata.uid))])
+    return Decision([WriteAction(Intent.deletion_of(entry))])
 
 
 def add_finalizer(entry: CacheEntry, finalizer: str) -> Decision:

@@ -26,8 +26,7 @@ def describe_backup(obj: Backup, related: RelatedObjects, now: float) -> Fields:
     hooks = [[hook.name, hook.state, str(len(hook.pods))] for hook in status.hooks]
     header = ("Claim", "Node", "Snapshot", "Size", "Added", "Point In Time", "Paused")
     return [
-        *parts.name_fields(obj),
-        *parts.labels_and_annotations(obj),
+        *parts.metadata_fields(obj),
         ("Repository", spec.repository),
         ("Namespaces", backups.scope_text(spec)),
         ("Schedule", spec.schedule),

@@ -11,6 +11,7 @@ import holdfast.api.features.backups.restic.layout as layout
 from holdfast.api import cron, names
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.standbys import StandbyPhase
+from holdfast.api.messages import set_defaults
 from holdfast.api.objects import labels
 from holdfast.api.objects.field_errors import IMMUTABLE
 
@@ -38,8 +39,7 @@ MAX_AGE_S_MAX = 366 * 86400
 
 def default_repository(repository: BackupRepository) -> None:
     """Fill in the sync period."""
-    if not repository.spec.HasField("syncPeriodSeconds"):
-        repository.spec.syncPeriodSeconds = 60
+    set_defaults(repository.spec, syncPeriodSeconds=60)
 
 
 def validate_repository(repository: BackupRepository, errors: FieldErrors) -> None:
@@ -51,7 +51,7 @@ def validate_repository(repository: BackupRepository, errors: FieldErrors) -> No
         errors.invalid_unquoted("spec.url", problem)  # A wrong URL may contain a password.
     errors.name("spec.secretRef.name", secret.name, names.subdomain(secret.name))
     errors.name("spec.secretRef.namespace", secret.namespace, names.label(secret.namespace))
-    _check_range("spec.syncPeriodSeconds", spec.syncPeriodSeconds, 1, _DAY_S, errors)
+    errors.between("spec.syncPeriodSeconds", spec.syncPeriodSeconds, 1, _DAY_S)
     for index, node in enumerate(spec.directAccess.nodes):
         errors.name(f"spec.directAccess.nodes[{index}]", node, names.subdomain(node))
     if spec.directAccess.nodes and not spec.directAccess.HasField("until"):
@@ -107,23 +107,19 @@ def validate_schedule(schedule: BackupSchedule, errors: FieldErrors) -> None:
     except ValueError as error:
         errors.invalid("spec.timeZone", spec.timeZone, str(error))
     if retention.HasField("count"):
-        _check_range("spec.retention.count", retention.count, 1, KEPT_MAX, errors)
+        errors.between("spec.retention.count", retention.count, 1, KEPT_MAX)
     if retention.HasField("maxAgeSeconds"):
         path = "spec.retention.maxAgeSeconds"
-        _check_range(path, retention.maxAgeSeconds, 1, 36500 * _DAY_S, errors)
+        errors.between(path, retention.maxAgeSeconds, 1, 36500 * _DAY_S)
     _validate_spec(spec.template, "spec.template", errors)
     if spec.template.schedule:
         errors.forbidden("spec.template.schedule", "is set automatically")
 
 
 def _default_spec(spec: BackupSpec) -> None:
-    if not spec.HasField("activeDeadlineSeconds"):
-        spec.activeDeadlineSeconds = _DAY_S
-    if not spec.HasField("retrySeconds"):
-        spec.retrySeconds = 300
+    set_defaults(spec, activeDeadlineSeconds=_DAY_S, retrySeconds=300)
     for hook in spec.hooks:
-        if not hook.HasField("timeoutSeconds"):
-            hook.timeoutSeconds = 300
+        set_defaults(hook, timeoutSeconds=300)
 
 
 def _validate_spec(spec: BackupSpec, path: str, errors: FieldErrors) -> None:
@@ -145,9 +141,9 @@ def _validate_spec(spec: BackupSpec, path: str, errors: FieldErrors) -> None:
         _validate_hook(spec, hook, f"{path}.hooks[{index}]", errors)
         if any(earlier.name == hook.name for earlier in spec.hooks[:index]):
             errors.duplicate(f"{path}.hooks[{index}].name", hook.name)
-    _check_range(f"{path}.maxPauseSeconds", spec.maxPauseSeconds, 0, 300, errors)
-    _check_range(f"{path}.activeDeadlineSeconds", spec.activeDeadlineSeconds, 1, 7 * _DAY_S, errors)
-    _check_range(f"{path}.retrySeconds", spec.retrySeconds, 0, _DAY_S, errors)
+    errors.between(f"{path}.maxPauseSeconds", spec.maxPauseSeconds, 0, 300)
+    errors.between(f"{path}.activeDeadlineSeconds", spec.activeDeadlineSeconds, 1, 7 * _DAY_S)
+    errors.between(f"{path}.retrySeconds", spec.retrySeconds, 0, _DAY_S)
 
 
 def _validate_hook(spec: BackupSpec, hook: BackupHook, path: str, errors: FieldErrors) -> None:
@@ -166,18 +162,12 @@ def _validate_hook(spec: BackupSpec, hook: BackupHook, path: str, errors: FieldE
     for field, command in (("before", hook.before), ("after", hook.after)):
         if command and not command[0]:
             errors.required(f"{path}.{field}[0]", "the program to run")
-    _check_range(f"{path}.timeoutSeconds", hook.timeoutSeconds, 1, _DAY_S, errors)
-
-
-def _check_range(path: str, value: int, minimum: int, maximum: int, errors: FieldErrors) -> None:
-    if not minimum <= value <= maximum:
-        errors.invalid(path, value, f"must be between {minimum} and {maximum}")
+    errors.between(f"{path}.timeoutSeconds", hook.timeoutSeconds, 1, _DAY_S)
 
 
 def default_standby(standby: Standby) -> None:
     """Fill in the age from which a backup is too old."""
-    if not standby.spec.HasField("maxAgeSeconds"):
-        standby.spec.maxAgeSeconds = MAX_AGE_S_DEFAULT
+    set_defaults(standby.spec, maxAgeSeconds=MAX_AGE_S_DEFAULT)
 
 
 def validate_standby(standby: Standby, errors: FieldErrors) -> None:

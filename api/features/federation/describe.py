@@ -31,8 +31,7 @@ def describe_member(member: FederationMember, related: RelatedObjects, now: floa
         state += f": {reachable.message}" if reachable.message else ""
     follows = [("Follows", f"{own.coordinator} (epoch {own.epoch})")]
     return [
-        *parts.name_fields(member),
-        *parts.labels_and_annotations(member),
+        *parts.metadata_fields(member),
         ("CreationTimestamp", parts.format_time(member.metadata.creationTimestamp)),
         ("State", state),
         *(follows if federation.is_local(member) else ()),
@@ -69,8 +68,7 @@ def describe_placement(placement: Placement, related: RelatedObjects, now: float
     ]
     unready = [[item.object, item.cluster or "-", item.message] for item in status.unready]
     return [
-        *parts.name_fields(placement),
-        *parts.labels_and_annotations(placement),
+        *parts.metadata_fields(placement),
         ("Selector", _selector(spec.selector)),
         ("Replica mode", spec.replicaMode),
         ("Rollout", spec.rollout),

@@ -15,6 +15,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.api.features.federation import multicluster, placements
 from holdfast.api.features.federation.federation import ENDPOINTS_MAX, GRACE_PERIOD_S, MEMBERS_MAX
+from holdfast.api.messages import set_defaults
 from holdfast.api.objects import labels, template_namespaces
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.rules import endpoints, services
@@ -45,8 +46,7 @@ def is_endpoint(text: str) -> bool:
 
 def default(member: FederationMember) -> None:
     """Fill in the grace period."""
-    if not member.spec.HasField("gracePeriodSeconds"):
-        member.spec.gracePeriodSeconds = GRACE_PERIOD_S
+    set_defaults(member.spec, gracePeriodSeconds=GRACE_PERIOD_S)
 
 
 def validate(member: FederationMember, errors: FieldErrors) -> None:
@@ -68,9 +68,9 @@ def validate(member: FederationMember, errors: FieldErrors) -> None:
         for index, text in enumerate(getattr(spec, field)[:RANGES_MAX]):
             if not _is_range(text):
                 errors.invalid(f"spec.{field}[{index}]", text, "must be a range like 10.1.0.0/16")
-    if not GRACE_PERIOD_S_MIN <= spec.gracePeriodSeconds <= GRACE_PERIOD_S_MAX:
-        limits = f"must be between {GRACE_PERIOD_S_MIN} and {GRACE_PERIOD_S_MAX}"
-        errors.invalid("spec.gracePeriodSeconds", spec.gracePeriodSeconds, limits)
+    errors.between(
+        "spec.gracePeriodSeconds", spec.gracePeriodSeconds, GRACE_PERIOD_S_MIN, GRACE_PERIOD_S_MAX
+    )
     if len(spec.clusterID) > CLUSTER_ID_BYTES_MAX:
         errors.too_long("spec.clusterID", CLUSTER_ID_BYTES_MAX)
     if spec.membership.coordinator == member.metadata.name and not spec.mayCoordinate:
@@ -141,8 +141,7 @@ def default_placement(placement: Placement) -> None:
     spec.replicaMode = spec.replicaMode or placements.DIVIDED
     spec.rollout = spec.rollout or placements.CLUSTER_BY_CLUSTER
     for choice in spec.clusters:
-        if not choice.HasField("weight"):
-            choice.weight = 1
+        set_defaults(choice, weight=1)
 
 
 def validate_placement(placement: Placement, errors: FieldErrors) -> None:
@@ -161,8 +160,7 @@ def validate_placement(placement: Placement, errors: FieldErrors) -> None:
         if choice.name and choice.name in named:
             errors.duplicate(f"{path}.name", choice.name)
         named.add(choice.name)
-        if not 0 <= choice.weight <= WEIGHT_MAX:
-            errors.invalid(f"{path}.weight", choice.weight, f"must be between 0 and {WEIGHT_MAX}")
+        errors.between(f"{path}.weight", choice.weight, 0, WEIGHT_MAX)
     if len(spec.overrides) > OVERRIDES_MAX:
         errors.too_many("spec.overrides", len(spec.overrides), OVERRIDES_MAX)
     for index, override in enumerate(spec.overrides[:OVERRIDES_MAX]):

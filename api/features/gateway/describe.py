@@ -22,8 +22,7 @@ def describe_ingress(ingress: Ingress, related: RelatedObjects, now: float) -> F
     addresses = filter(None, (point.ip or point.hostname for point in points))
     has_default = spec.HasField("defaultBackend")
     fields: Fields = [
-        *parts.name_fields(ingress),
-        *parts.labels_and_annotations(ingress),
+        *parts.metadata_fields(ingress),
         ("Address", ",".join(addresses) or NONE),
         ("Ingress Class", class_name(ingress) or NONE),
         ("Default backend", _backend(spec.defaultBackend, related) if has_default else "<default>"),

@@ -36,8 +36,7 @@ def describe_objective(
     burn_rates: Fields = [(burn.window, f"{burn.rate:g}") for burn in status.burnRates]
     source = f"histogram {spec.histogram.name}" if spec.HasField("histogram") else "gateway"
     return [
-        *parts.name_fields(objective),
-        *parts.labels_and_annotations(objective),
+        *parts.metadata_fields(objective),
         ("Selector", str(selectors.of_labels(spec.selector))),
         ("Target", f"{slo.format_target(objective)}, over {spec.window}"),
         ("Source", source),

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import names, selectors
 from holdfast.api.errors import ApiError
 from holdfast.api.features.objectives import slo
+from holdfast.api.messages import set_defaults
 from holdfast.api.objects import cost, labels
 
 if TYPE_CHECKING:
@@ -29,8 +30,7 @@ def default(objective: ServiceLevelObjective) -> None:
     spec = objective.spec
     spec.window = spec.window or "30d"
     spec.mode = spec.mode or slo.SCALE
-    if not spec.HasField("minReplicas"):
-        spec.minReplicas = 1
+    set_defaults(spec, minReplicas=1)
 
 
 def validate(objective: ServiceLevelObjective, errors: FieldErrors) -> None:

@@ -26,8 +26,7 @@ def describe_operation(obj: Operation, related: RelatedObjects, now: float) -> F
     """Describe an Operation with each pod's result and output."""
     spec, status = obj.spec, obj.status
     return [
-        *parts.name_fields(obj),
-        *parts.labels_and_annotations(obj),
+        *parts.metadata_fields(obj),
         ("Action", operations.action_text(spec)),
         ("Selector", cells.selector(spec.selector)),
         ("Pod Names", list(spec.podNames)),

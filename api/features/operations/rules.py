@@ -50,8 +50,7 @@ def validate(operation: Operation, errors: FieldErrors) -> None:
         errors.rule("spec.container", spec.container, names.label(spec.container))
     _validate_action(spec, errors)
     for field, (_, maximum) in _NUMBERS.items():
-        if not 1 <= (value := getattr(spec, field)) <= maximum:
-            errors.invalid(f"spec.{field}", value, f"must be between 1 and {maximum}")
+        errors.between(f"spec.{field}", getattr(spec, field), 1, maximum)
     errors.one_of("spec.failurePolicy", spec.failurePolicy, (STOP, CONTINUE))
     errors.not_negative("spec.ttlSecondsAfterFinished", spec.ttlSecondsAfterFinished)
     if not spec.cancel and spec.ByteSize() > SPEC_BYTES_MAX:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api import names
+from holdfast.api.messages import set_defaults
 
 if TYPE_CHECKING:
     from holdfast.api.objects.field_errors import FieldErrors
@@ -18,10 +19,7 @@ _SECONDS_MAX = 30 * 86400
 
 def default(move: VolumeMove) -> None:
     """Fill in the time limits."""
-    if not move.spec.HasField("activeDeadlineSeconds"):
-        move.spec.activeDeadlineSeconds = 86400
-    if not move.spec.HasField("downtimeLimitSeconds"):
-        move.spec.downtimeLimitSeconds = 600
+    set_defaults(move.spec, activeDeadlineSeconds=86400, downtimeLimitSeconds=600)
 
 
 def validate(move: VolumeMove, errors: FieldErrors) -> None:
@@ -31,8 +29,7 @@ def validate(move: VolumeMove, errors: FieldErrors) -> None:
     if spec.targetNode:
         errors.rule("spec.targetNode", spec.targetNode, names.subdomain(spec.targetNode))
     for field in ("activeDeadlineSeconds", "downtimeLimitSeconds"):
-        if not 1 <= (value := getattr(spec, field)) <= _SECONDS_MAX:
-            errors.invalid(f"spec.{field}", value, f"must be between 1 and {_SECONDS_MAX}")
+        errors.between(f"spec.{field}", getattr(spec, field), 1, _SECONDS_MAX)
     errors.not_negative("spec.ttlSecondsAfterFinished", spec.ttlSecondsAfterFinished)
 
 

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import names
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.messages import set_defaults
 from holdfast.api.objects.field_errors import IMMUTABLE
 from holdfast.api.objects.pods import overheads, placement
 
@@ -44,8 +45,7 @@ SYSTEM_CLASSES = {
 
 def default_priority_class(item: scheduling.PriorityClass) -> None:
     """Default the preemption policy to PreemptLowerPriority."""
-    if not item.HasField("preemptionPolicy"):
-        item.preemptionPolicy = PREEMPT
+    set_defaults(item, preemptionPolicy=PREEMPT)
 
 
 def validate_priority_class(item: scheduling.PriorityClass, errors: FieldErrors) -> None:

@@ -14,6 +14,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api import names
+from holdfast.api.messages import set_defaults
 from holdfast.api.objects import labels
 from holdfast.api.objects.field_errors import IMMUTABLE
 from holdfast.api.objects.pods import resources
@@ -35,13 +36,11 @@ _NOT_INLINE = "may not be specified in the context of inline volumes"
 def default_driver(driver: storage.CSIDriver) -> None:
     """Fill in the defaults of a CSIDriver, such as `attachRequired` and `fsGroupPolicy`."""
     spec = driver.spec
-    if not spec.HasField("attachRequired"):
-        spec.attachRequired = True
+    set_defaults(spec, attachRequired=True)
     for name in ("podInfoOnMount", "storageCapacity", "requiresRepublish", "seLinuxMount"):
         if not spec.HasField(name):
             setattr(spec, name, False)
-    if not spec.HasField("fsGroupPolicy"):
-        spec.fsGroupPolicy = "ReadWriteOnceWithFSType"
+    set_defaults(spec, fsGroupPolicy="ReadWriteOnceWithFSType")
     if not spec.preventPodSchedulingIfMissing:
         spec.ClearField("preventPodSchedulingIfMissing")
     if not spec.volumeLifecycleModes:

@@ -38,9 +38,7 @@ def validate(schema: flowcontrol.FlowSchema, errors: FieldErrors) -> None:
     """Validate a FlowSchema's precedence, distinguisher, priority level and rules."""
     spec = schema.spec
     minimum = 1 if schema.metadata.name == EXEMPT else 2
-    if not minimum <= spec.matchingPrecedence <= PRECEDENCE_MAX:
-        detail = f"must be between {minimum} and {PRECEDENCE_MAX}"
-        errors.invalid("spec.matchingPrecedence", spec.matchingPrecedence, detail)
+    errors.between("spec.matchingPrecedence", spec.matchingPrecedence, minimum, PRECEDENCE_MAX)
     if (
         spec.HasField("distinguisherMethod")
         and spec.distinguisherMethod.type not in _DISTINGUISHER_METHODS

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import names, quantity
 from holdfast.api.kinds.columns.hpa import SOURCES
+from holdfast.api.messages import set_defaults
 from holdfast.api.objects.pods import resources
 
 if TYPE_CHECKING:
@@ -48,8 +49,7 @@ REQUEST_RATE_METRIC = "requests-per-second"
 def default(autoscaler: autoscaling.HorizontalPodAutoscaler) -> None:
     """Default to `minReplicas: 1` and a target of 80% CPU, and complete a partial `behavior`."""
     spec = autoscaler.spec
-    if not spec.HasField("minReplicas"):
-        spec.minReplicas = 1
+    set_defaults(spec, minReplicas=1)
     if not spec.metrics:
         metric = spec.metrics.add(type="Resource")
         metric.resource.name = "cpu"
@@ -57,8 +57,7 @@ def default(autoscaler: autoscaling.HorizontalPodAutoscaler) -> None:
         metric.resource.target.averageUtilization = CPU_PERCENT
     if spec.HasField("behavior"):
         scale_up, scale_down = spec.behavior.scaleUp, spec.behavior.scaleDown
-        if not scale_up.HasField("stabilizationWindowSeconds"):
-            scale_up.stabilizationWindowSeconds = 0
+        set_defaults(scale_up, stabilizationWindowSeconds=0)
         _default_policies(scale_up, (("Pods", 4), ("Percent", 100)))
         _default_policies(scale_down, (("Percent", 100),))
 
@@ -66,8 +65,7 @@ def default(autoscaler: autoscaling.HorizontalPodAutoscaler) -> None:
 def _default_policies(
     rules: autoscaling.HPAScalingRules, policies: tuple[tuple[str, int], ...]
 ) -> None:
-    if not rules.HasField("selectPolicy"):
-        rules.selectPolicy = "Max"
+    set_defaults(rules, selectPolicy="Max")
     if not rules.policies:
         for policy_type, value in policies:
             rules.policies.add(type=policy_type, value=value, periodSeconds=PERIOD_S)

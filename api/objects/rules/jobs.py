@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import cron, names, selectors
-from holdfast.api.messages import copy_of
+from holdfast.api.messages import copy_of, set_defaults
 from holdfast.api.objects import labels, metadata
 from holdfast.api.objects.field_errors import IMMUTABLE
 from holdfast.api.objects.pods import defaults
@@ -80,12 +80,10 @@ def _default_spec(spec: batch.JobSpec) -> None:
     defaults.default_spec(spec.template.spec)
     if not spec.HasField("completions") and not spec.HasField("parallelism"):
         spec.completions = 1
-    if not spec.HasField("parallelism"):
-        spec.parallelism = 1
+    set_defaults(spec, parallelism=1)
     if not spec.HasField("backoffLimit"):
         spec.backoffLimit = NUMBER_MAX if spec.HasField("backoffLimitPerIndex") else BACKOFF_LIMIT
-    if not spec.HasField("completionMode"):
-        spec.completionMode = "NonIndexed"
+    set_defaults(spec, completionMode="NonIndexed")
     for field in ("suspend", "manualSelector"):
         if not spec.HasField(field):
             setattr(spec, field, False)
@@ -102,12 +100,12 @@ def default_cron_job(cron_job: batch.CronJob) -> None:
     spec = cron_job.spec
     defaults.default_spec(spec.jobTemplate.spec.template.spec)
     spec.concurrencyPolicy = spec.concurrencyPolicy or "Allow"
-    if not spec.HasField("suspend"):
-        spec.suspend = False
-    if not spec.HasField("successfulJobsHistoryLimit"):
-        spec.successfulJobsHistoryLimit = SUCCESSES_KEPT
-    if not spec.HasField("failedJobsHistoryLimit"):
-        spec.failedJobsHistoryLimit = FAILURES_KEPT
+    set_defaults(
+        spec,
+        suspend=False,
+        successfulJobsHistoryLimit=SUCCESSES_KEPT,
+        failedJobsHistoryLimit=FAILURES_KEPT,
+    )
 
 
 def validate_cron_job(cron_job: batch.CronJob, errors: FieldErrors) -> None:

@@ -13,6 +13,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import TYPE_CHECKING
 
 from holdfast.api import names
+from holdfast.api.messages import set_defaults
 from holdfast.api.objects import intorstring, labels, network_policy
 from holdfast.api.objects.network_policy import DOMAINS_ANNOTATION, EGRESS, INGRESS
 
@@ -37,8 +38,7 @@ def default(policy: networking.NetworkPolicy) -> None:
         spec.policyTypes.extend((INGRESS, EGRESS) if spec.egress else (INGRESS,))
     for rule in network_policy.written_rules(policy):
         for port in rule.ports:
-            if not port.HasField("protocol"):
-                port.protocol = "TCP"
+            set_defaults(port, protocol="TCP")
 
 
 def validate(policy: networking.NetworkPolicy, errors: FieldErrors) -> None:

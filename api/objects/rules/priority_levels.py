@@ -8,6 +8,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Any
 
+from holdfast.api.messages import set_defaults
 from holdfast.api.objects.flowcontrol import EXEMPT
 
 if TYPE_CHECKING:
@@ -38,8 +39,7 @@ def default(level: flowcontrol.PriorityLevelConfiguration) -> None:
 def _default_shares(config: Any, shares: int) -> None:
     if not config.HasField("nominalConcurrencyShares"):
         config.nominalConcurrencyShares = shares
-    if not config.HasField("lendablePercent"):
-        config.lendablePercent = 0
+    set_defaults(config, lendablePercent=0)
 
 
 def validate(level: flowcontrol.PriorityLevelConfiguration, errors: FieldErrors) -> None:
@@ -84,8 +84,7 @@ def _validate_queuing(
 ) -> None:
     if queuing.queueLengthLimit <= 0:
         errors.invalid(f"{path}.queueLengthLimit", queuing.queueLengthLimit, "must be positive")
-    if not 0 < queuing.queues <= QUEUES_MAX:
-        errors.invalid(f"{path}.queues", queuing.queues, f"must be between 1 and {QUEUES_MAX}")
+    errors.between(f"{path}.queues", queuing.queues, 1, QUEUES_MAX)
     if not 0 < queuing.handSize <= queuing.queues:
         errors.invalid(f"{path}.handSize", queuing.handSize, "must be between 1 and queues")
     elif queuing.handSize * math.log2(queuing.queues) > HAND_BITS_MAX:

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import names, quantity
-from holdfast.api.messages import copy_of
+from holdfast.api.messages import copy_of, set_defaults
 from holdfast.api.objects import changes, requests
 from holdfast.api.objects.field_errors import IMMUTABLE
 from holdfast.api.objects.pods import placement, volumes
@@ -43,8 +43,7 @@ def default_volume(volume: core.PersistentVolume) -> None:
     spec = volume.spec
     if not spec.persistentVolumeReclaimPolicy:
         spec.persistentVolumeReclaimPolicy = "Retain"
-    if not spec.HasField("volumeMode"):
-        spec.volumeMode = "Filesystem"
+    set_defaults(spec, volumeMode="Filesystem")
     requests.round_up(spec.capacity)
     source = spec.persistentVolumeSource
     if source.HasField("hostPath") and not source.hostPath.HasField("type"):
@@ -72,10 +71,7 @@ def default_claim(claim: core.PersistentVolumeClaim) -> None:
 
 def default_class(item: storage.StorageClass) -> None:
     """Default a StorageClass to the Delete reclaim policy and Immediate binding."""
-    if not item.HasField("reclaimPolicy"):
-        item.reclaimPolicy = "Delete"
-    if not item.HasField("volumeBindingMode"):
-        item.volumeBindingMode = "Immediate"
+    set_defaults(item, reclaimPolicy="Delete", volumeBindingMode="Immediate")
 
 
 def validate_volume(volume: core.PersistentVolume, errors: FieldErrors) -> None:

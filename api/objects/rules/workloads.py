@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import names
-from holdfast.api.messages import copy_of
+from holdfast.api.messages import copy_of, set_defaults
 from holdfast.api.objects import intorstring, metadata
 from holdfast.api.objects.field_errors import IMMUTABLE
 from holdfast.api.objects.pods import defaults
@@ -65,10 +65,7 @@ def default_deployment(deployment: apps.Deployment) -> None:
         for field in ("maxUnavailable", "maxSurge"):
             if not rolling.HasField(field):
                 intorstring.set_text(getattr(rolling, field), DEFAULT_ROLLING_PERCENT)
-    if not spec.HasField("revisionHistoryLimit"):
-        spec.revisionHistoryLimit = HISTORY
-    if not spec.HasField("progressDeadlineSeconds"):
-        spec.progressDeadlineSeconds = PROGRESS_DEADLINE_S
+    set_defaults(spec, revisionHistoryLimit=HISTORY, progressDeadlineSeconds=PROGRESS_DEADLINE_S)
 
 
 def default_replica_set(replica_set: apps.ReplicaSet) -> None:
@@ -106,8 +103,7 @@ def default_daemon_set(daemon_set: apps.DaemonSet) -> None:
         for field in ("maxUnavailable", "maxSurge"):
             if not spec.updateStrategy.rollingUpdate.HasField(field):
                 intorstring.set_number(getattr(spec.updateStrategy.rollingUpdate, field), 0)
-    if not spec.HasField("revisionHistoryLimit"):
-        spec.revisionHistoryLimit = HISTORY
+    set_defaults(spec, revisionHistoryLimit=HISTORY)
 
 
 def default_stateful_set(stateful_set: apps.StatefulSet) -> None:
@@ -122,15 +118,13 @@ def default_stateful_set(stateful_set: apps.StatefulSet) -> None:
         "rollingUpdate"
     ):
         rolling = spec.updateStrategy.rollingUpdate
-        if not rolling.HasField("partition"):
-            rolling.partition = 0
+        set_defaults(rolling, partition=0)
         if not rolling.HasField("maxUnavailable"):
             intorstring.set_number(rolling.maxUnavailable, 1)
     policy = spec.persistentVolumeClaimRetentionPolicy
     policy.whenDeleted = policy.whenDeleted or "Retain"
     policy.whenScaled = policy.whenScaled or "Retain"
-    if not spec.HasField("revisionHistoryLimit"):
-        spec.revisionHistoryLimit = HISTORY
+    set_defaults(spec, revisionHistoryLimit=HISTORY)
     for claim in spec.volumeClaimTemplates:
         storage.default_claim(claim)
 
@@ -142,8 +136,7 @@ def _default_replicas(
     | core.ReplicationControllerSpec,
 ) -> None:
     """Default to one replica, and fill in the pod template's defaults."""
-    if not spec.HasField("replicas"):
-        spec.replicas = 1
+    set_defaults(spec, replicas=1)
     defaults.default_spec(spec.template.spec)
 
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import names, quantity
 from holdfast.api.kinds.columns.storage import ACCESS_MODES
+from holdfast.api.messages import set_defaults
 from holdfast.api.objects import labels, requests
 from holdfast.api.objects.pods.resources import parse_quantity
 from holdfast.api.objects.storage import claims
@@ -30,8 +31,7 @@ _ONCE_POD = "ReadWriteOncePod"
 
 def default(spec: core.PersistentVolumeClaimSpec) -> None:
     """Default volumeMode to Filesystem, and round quantities up to whole thousandths."""
-    if not spec.HasField("volumeMode"):
-        spec.volumeMode = "Filesystem"
+    set_defaults(spec, volumeMode="Filesystem")
     requests.round_up(spec.resources.limits)
     requests.round_up(spec.resources.requests)
 

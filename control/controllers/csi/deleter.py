@@ -19,6 +19,7 @@ from holdfast.control.controllers import updates
 from holdfast.control.controllers.csi import requests, services, sidecars
 from holdfast.control.controllers.csi.attacher import ATTACHER_FINALIZER_PREFIX
 from holdfast.control.controllers.csi.provisioner import DELETION_SECRET
+from holdfast.control.controllers.persistentvolume.lifecycle import detached_volume
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     ClusterView,
@@ -49,7 +50,7 @@ class CsiDeleter:
     def __init__(self) -> None:
         self.event_handlers: Mapping[str, EventHandler] = {
             VOLUMES: own_key,
-            csi.ATTACHMENTS: _on_detached,
+            csi.ATTACHMENTS: detached_volume,
             csi.NODES: _drivers_changed,
         }
 
@@ -161,12 +162,6 @@ def _on_error(key: Any, view: ClusterView, error: CsiDriverError, _now: float) -
 
 def _volume_of(attachment: Any) -> str:
     return str(attachment.spec.source.persistentVolumeName)
-
-
-def _on_detached(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    if update.new is not None or update.old is None:
-        return ()
-    return (ReconcileKey("", _volume_of(update.old.message)),)
 
 
 def _drivers_changed(view: ClusterView, _update: CacheUpdate) -> Iterable[ReconcileKey]:

@@ -60,7 +60,7 @@ class VolumeLifecycleController:
             CLAIMS: _claim_changed,
             "nodes": _node_gone,
             "pods": _pod_ready,
-            csi.ATTACHMENTS: _attachment_gone,
+            csi.ATTACHMENTS: detached_volume,
         }
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
@@ -224,7 +224,8 @@ def _pod_ready(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]
                 yield ReconcileKey("", claim.message.spec.volumeName)
 
 
-def _attachment_gone(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+def detached_volume(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+    """Return the key of the volume whose VolumeAttachment was deleted, if one was."""
     if update.new is not None or update.old is None:
         return ()
     return (ReconcileKey("", _attached_volume(update.old.message)),)

@@ -26,7 +26,7 @@ from holdfast.control.admission.podsecurity.levels import (
     PodSecurityLevel,
     parse_labels,
 )
-from holdfast.control.admission.podsecurity.violations import PodUnderCheck
+from holdfast.control.admission.podsecurity.violations import PodUnderCheck, containers
 from holdfast.control.registry.drafts import Draft, RegistryView
 
 PODS_MAX = 3000
@@ -93,12 +93,7 @@ def _images(pod: Any) -> list[tuple[str, str]]:
 
     They are the only fields relevant to Pod Security that an update of a pod can change.
     """
-    spec = pod.spec
-    ephemeral = [container.ephemeralContainerCommon for container in spec.ephemeralContainers]
-    return [
-        (container.name, container.image)
-        for container in (*spec.initContainers, *spec.containers, *ephemeral)
-    ]
+    return [(container.name, container.image) for container in containers(pod.spec)]
 
 
 def _check_namespace(draft: Draft, view: RegistryView) -> tuple[str, ...]:

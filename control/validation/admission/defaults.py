@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
+from holdfast.api.messages import set_defaults
 from holdfast.api.objects import webhook_client_config
 
 if TYPE_CHECKING:
@@ -23,16 +24,14 @@ WEBHOOK_TIMEOUT_S = 10
 
 def _default_matching(config: Selecting) -> None:
     """Default the matchPolicy and the label selectors of a webhook or of matchResources."""
-    if not config.HasField("matchPolicy"):
-        config.matchPolicy = "Equivalent"
+    set_defaults(config, matchPolicy="Equivalent")
     config.namespaceSelector.SetInParent()
     config.objectSelector.SetInParent()
 
 
 def _default_rules(rules: Iterable[api.RuleWithOperations]) -> None:
     for rule in rules:
-        if not rule.rule.HasField("scope"):
-            rule.rule.scope = "*"
+        set_defaults(rule.rule, scope="*")
 
 
 def _default_resources(resources: api.MatchResources) -> None:
@@ -43,8 +42,7 @@ def _default_resources(resources: api.MatchResources) -> None:
 
 def default_policy(policy: Policy) -> None:
     """Default a policy's failurePolicy to Fail, and apply the defaults of its matchConstraints."""
-    if not policy.spec.HasField("failurePolicy"):
-        policy.spec.failurePolicy = "Fail"
+    set_defaults(policy.spec, failurePolicy="Fail")
     if policy.spec.HasField("matchConstraints"):
         _default_resources(policy.spec.matchConstraints)
 
@@ -61,15 +59,11 @@ def default_webhooks(configuration: Configuration) -> None:
         _default_matching(webhook)
         _default_rules(webhook.rules)
         webhook_client_config.default(webhook.clientConfig)
-        if not webhook.HasField("failurePolicy"):
-            webhook.failurePolicy = "Fail"
-        if not webhook.HasField("timeoutSeconds"):
-            webhook.timeoutSeconds = WEBHOOK_TIMEOUT_S
+        set_defaults(webhook, failurePolicy="Fail", timeoutSeconds=WEBHOOK_TIMEOUT_S)
 
 
 def default_mutating_webhooks(configuration: api.MutatingWebhookConfiguration) -> None:
     """Default each mutating webhook like any other, and with reinvocationPolicy Never."""
     default_webhooks(configuration)
     for webhook in configuration.Webhooks:
-        if not webhook.HasField("reinvocationPolicy"):
-            webhook.reinvocationPolicy = "Never"
+        set_defaults(webhook, reinvocationPolicy="Never")
