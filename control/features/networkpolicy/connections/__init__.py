@@ -2,7 +2,6 @@
 
 `explanation` answers `holdfast why connection`. It uses `targets` to turn the user's words into
 pods and addresses, and `proposals` to write the policies that would allow a denied connection.
-`losses` lists the connections that `holdfast plan` would deny.
 
 The meaning of a policy is not defined here, but in `api.objects.connectivity`.
 """
