@@ -9,13 +9,13 @@ credentials and permissions are checked before each one.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
 import grpc
 
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.storage import claims
 from holdfast.api.rpc.v1 import overview_pb2 as wire
@@ -182,9 +182,7 @@ class OverviewService:
                     yield (sent := data)
                 await asyncio.sleep(min(max(PAUSE_S_MIN, IDLE_FACTOR * cost_s), PAUSE_S_MAX))
                 if is_complete():
-                    with contextlib.suppress(TimeoutError):
-                        async with asyncio.timeout(REFRESH_S):
-                            await changed.wait()
+                    await wait_for_event(changed, REFRESH_S)
                 await self._require()
                 identity = await reauthenticate()
 
