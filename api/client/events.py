@@ -6,9 +6,10 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import Any, NamedTuple
+from typing import Any, Generic, NamedTuple
 
 from holdfast.api.errors import ApiError
+from holdfast.api.messages import MessageT_co
 
 
 class EventType(StrEnum):
@@ -33,10 +34,10 @@ class Event(NamedTuple):
     """The object, with `metadata.resourceVersion` set, or None for a bookmark."""
 
 
-class Listed(NamedTuple):
+class Listed(NamedTuple, Generic[MessageT_co]):
     """The result of `Client.list`."""
 
-    objects: list[Any]
+    objects: list[MessageT_co]
     revision: int
     """The revision of the list. A watch that starts after it misses no change."""
     continue_token: str = ""

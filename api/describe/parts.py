@@ -20,6 +20,15 @@ VALUE_SHOWN_MAX = 140
 """Annotation values are truncated to this many characters."""
 
 
+def run_times(status: Any) -> Fields:
+    """Return the start and completion times that are set in a status."""
+    return [
+        (label, format_time(getattr(status, field)))
+        for label, field in (("Started", "startTime"), ("Finished", "completionTime"))
+        if status.HasField(field)
+    ]
+
+
 def format_time(value: Any) -> str:
     """Format a timestamp as "Sat, 21 Nov 2026 13:40:20 +0000", or as "<unset>"."""
     if not value.seconds:

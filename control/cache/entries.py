@@ -17,9 +17,10 @@ from collections import OrderedDict
 from collections.abc import Sequence
 from enum import IntEnum
 from functools import lru_cache
-from typing import Any, NamedTuple
+from typing import Any, Generic, NamedTuple
 
 from holdfast.api.codec import with_revision
+from holdfast.api.messages import MessageT_co
 from holdfast.api.objects.labels import pairs
 from holdfast.control.cache.indexes import OWNER_AT
 from holdfast.control.store.commands import Key
@@ -64,7 +65,7 @@ class CachedLabels(dict[str, str]):
 _shared_labels = lru_cache(LABEL_SETS_MAX)(CachedLabels)
 
 
-class CacheEntry:
+class CacheEntry(Generic[MessageT_co]):
     """An object at one revision.
 
     - `created` is the revision at which the object was created.
@@ -104,9 +105,9 @@ class CacheEntry:
         self._was_deleting = False  # `is_deleting`, saved when the message is dropped
 
     @property
-    def message(self) -> Any:
+    def message(self) -> MessageT_co:
         """The decoded object, or None if `is_opaque`. Two reads may return different copies."""
-        message = self._message
+        message: MessageT_co = self._message
         if message is None and self._message_type is not None:
             message = self._message = self._message_type.FromString(self.data)
             if self._pool is not None:
@@ -119,7 +120,7 @@ class CacheEntry:
         return self._message_type is None
 
     @property
-    def labels(self) -> CachedLabels:
+    def labels(self: CacheEntry) -> CachedLabels:
         """The object's labels, which stay available without decoding the object again."""
         if self._labels is None:
             label_pairs = () if self.is_opaque else pairs(self.message.metadata.labels)
@@ -206,13 +207,13 @@ class MessagePool:
 _RECENT, _FREQUENT = MessagePool(RECENT_BYTES_MAX), MessagePool(FREQUENT_BYTES_MAX)
 
 
-class CacheUpdate(NamedTuple):
+class CacheUpdate(NamedTuple, Generic[MessageT_co]):
     """One change to a cached object."""
 
     type: CacheEventType
-    old: CacheEntry | None
+    old: CacheEntry[MessageT_co] | None
     """The previous entry, or None for ADDED."""
-    new: CacheEntry | None
+    new: CacheEntry[MessageT_co] | None
     """The new entry, or None for DELETED."""
     revision: int
     """The revision of this change."""

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from google.protobuf.message import Message
 
     from holdfast.api.identity import Identity
+    from holdfast.api.messages import ApiObject
     from holdfast.control.cache import CacheEntry
 
 
@@ -101,7 +102,7 @@ class Intent(NamedTuple):
     """For DELETE. A finalizer to remove in the same write."""
 
     @classmethod
-    def update_of(cls, entry: CacheEntry, message: Message, subresource: str = "") -> Intent:
+    def update_of(cls, entry: CacheEntry, message: ApiObject, subresource: str = "") -> Intent:
         """Return the update of a cached object that fails if the object has changed since."""
         return cls(IntentVerb.UPDATE, *entry.key, message, subresource, entry.revision)
 
