@@ -6,7 +6,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.features.backups import backup_damage, backups, restores
 from holdfast.api.features.backups.backups import BackupPhase
@@ -14,6 +14,7 @@ from holdfast.api.objects.storage import claims
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRetention
+    from holdfast.api.messages import ObjectView
 
 FAILED_KEPT_MAX = 3
 
@@ -81,7 +82,7 @@ def _last_copies(good: Sequence[Backup]) -> set[str]:
     return names
 
 
-def in_use(view: Any) -> dict[str, str]:
+def in_use(view: ObjectView) -> dict[str, str]:
     """Return a claim that is still being filled from it, for each backup that has one.
 
     `view` is a view of the control node's cache. A claim that asks for data which the backup lacks

@@ -33,11 +33,7 @@ def describe_backup(obj: Backup, related: RelatedObjects, now: float) -> Fields:
         ("Creator", status.creator.username),
         ("Phase", status.phase),
         ("Message", status.message),
-        *[
-            (label, parts.format_time(getattr(status, field)))
-            for label, field in (("Started", "startTime"), ("Finished", "completionTime"))
-            if status.HasField(field)
-        ],
+        *parts.run_times(status),
         ("Verified", verified.message if verified else "never"),
         ("Objects", str(status.objects)),
         ("Objects Snapshot", status.objectsSnapshot[:8]),

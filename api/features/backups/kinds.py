@@ -7,7 +7,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api import names
 from holdfast.api.kinds import cells, held_data
@@ -15,7 +15,7 @@ from holdfast.api.kinds.declaration import BuiltinKind, CacheIndexes, KindRules
 from holdfast.api.kinds.kind import AGE, NAME, Column, field_column
 
 if TYPE_CHECKING:
-    from holdfast.api.backups.v1.backups_pb2 import Backup, BackupSchedule
+    from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRepository, BackupSchedule
     from holdfast.api.standbys.v1.standbys_pb2 import Standby
 
 
@@ -55,7 +55,7 @@ def _backup_indexes() -> CacheIndexes:
 
 
 def _condition_column(name: str, condition_type: str, field: str) -> Column:
-    def cell(message: Any, _now: float) -> str:
+    def cell(message: BackupSchedule | BackupRepository, _now: float) -> str:
         matching = (item for item in message.status.conditions if item.type == condition_type)
         return next((str(getattr(item, field)) for item in matching), "")
 

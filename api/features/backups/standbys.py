@@ -6,12 +6,12 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api.kinds import cells
-from holdfast.api.objects import conditions
 
 if TYPE_CHECKING:
+    from holdfast.api.meta.v1.meta_pb2 import Condition
     from holdfast.api.standbys.v1.standbys_pb2 import Standby
 
 RESOURCE = "standbys.holdfast.dev"
@@ -45,12 +45,12 @@ class StandbyReason(StrEnum):
     INCOMPLETE = "PromotionIncomplete"
 
 
-def ready(standby: Standby) -> Any:
+def ready(standby: Standby) -> Condition | None:
     """Return the condition `READY`, or None."""
-    return conditions.condition(standby.status.conditions, READY)
+    return next((found for found in standby.status.conditions if found.type == READY), None)
 
 
-def problem(standby: Standby) -> Any:
+def problem(standby: Standby) -> Condition | None:
     """Return the condition that says why a person must act, or None."""
     condition = ready(standby)
     return condition if condition is not None and condition.status == "False" else None

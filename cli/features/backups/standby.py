@@ -202,10 +202,11 @@ async def _wait(client: Client, name: str, goal: StandbyReason) -> None:
                     raise
                 line.text(error.message)
                 continue
-            is_final = standby.status.phase == StandbyPhase.PROMOTED
-            if is_final or standby.status.observedGeneration >= standby.metadata.generation:
-                condition = standbys.ready(standby)
-                if is_final or condition.reason == goal or standbys.problem(standby):
+            if standby.status.phase == StandbyPhase.PROMOTED:
+                break
+            condition = standbys.ready(standby)
+            if condition and standby.status.observedGeneration >= standby.metadata.generation:
+                if condition.reason == goal or standbys.problem(standby):
                     break
                 line.text(condition.message)
     _show(standby)

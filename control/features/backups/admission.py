@@ -11,7 +11,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Cause, Reason
 from holdfast.api.features.backups import backups
@@ -29,13 +29,17 @@ from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store import formats
 from holdfast.control.store.commands import StoreWrite
 
+if TYPE_CHECKING:
+    from holdfast.api.backups.v1 import backups_pb2
+    from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRepository, BackupSchedule
+
 
 class _BackupKindStrategy(Strategy):
     """What the three kinds have in common."""
 
     checks_permissions = True
 
-    def validate_status(self, _new: Any, _old: Any, context: RequestContext) -> list[Cause]:
+    def validate_status(self, _new: object, _old: object, context: RequestContext) -> list[Cause]:
         errors = FieldErrors()
         if ADMINS not in context.caller.groups:  # Its members can impersonate anyone anyway.
             errors.forbidden("status", "only Holdfast writes it")
@@ -45,7 +49,9 @@ class _BackupKindStrategy(Strategy):
 class BackupRepositoryStrategy(_BackupKindStrategy):
     """Lets only those write a repository's spec who could back up the whole cluster."""
 
-    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+    def admit(
+        self, new: BackupRepository, old: BackupRepository | None, context: RequestContext
+    ) -> None:
         if old is None or new.spec != old.spec:
             _admit(backups.REPOSITORIES, new.metadata.name, (), context)
 
@@ -53,12 +59,16 @@ class BackupRepositoryStrategy(_BackupKindStrategy):
 class BackupScheduleStrategy(_BackupKindStrategy):
     """Records who last changed a schedule's spec."""
 
-    def allocate(self, new: Any, old: Any, context: RequestContext) -> list[StoreWrite]:
+    def allocate(
+        self, new: BackupSchedule, old: BackupSchedule | None, context: RequestContext
+    ) -> list[StoreWrite]:
         if old is None or new.spec != old.spec:
             _record_creator(new.status, context.caller)
         return []
 
-    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+    def admit(
+        self, new: BackupSchedule, old: BackupSchedule | None, context: RequestContext
+    ) -> None:
         if old is not None and new.spec == old.spec:
             return
         _admit(backups.SCHEDULES, new.metadata.name, new.spec.template.namespaces, context)
@@ -70,7 +80,7 @@ class BackupScheduleStrategy(_BackupKindStrategy):
 class BackupStrategy(_BackupKindStrategy):
     """Records who creates a Backup, and keeps it until its data has been deleted."""
 
-    def before_create(self, new: Any, context: RequestContext) -> None:
+    def before_create(self, new: Backup, context: RequestContext) -> None:
         if backups.FINALIZER not in new.metadata.finalizers:
             new.metadata.finalizers.append(backups.FINALIZER)
         if context.caller.is_controller and new.status.id:
@@ -83,12 +93,12 @@ class BackupStrategy(_BackupKindStrategy):
         )
         _record_creator(status, context.caller)
 
-    def before_update(self, new: Any, old: Any) -> None:
+    def before_update(self, new: Backup, old: Backup) -> None:
         super().before_update(new, old)
         if not backups.is_deleted(old) and backups.FINALIZER not in new.metadata.finalizers:
             new.metadata.finalizers.append(backups.FINALIZER)  # A replaced manifest lacks it.
 
-    def check_delete(self, old: Any, context: RequestContext) -> None:
+    def check_delete(self, old: Backup, context: RequestContext) -> None:
         """Keep data from `delete backups --all`, which may be meant for another tool's Backups."""
         name = old.metadata.name
         repository = context.view.get(backups.REPOSITORIES, "", old.spec.repository)
@@ -106,7 +116,7 @@ class BackupStrategy(_BackupKindStrategy):
             )
             raise ApiError(Reason.FORBIDDEN, message, backups.BACKUPS, name)
 
-    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+    def admit(self, new: Backup, old: Backup | None, context: RequestContext) -> None:
         _admit_owners(new, old, context)
         if old is not None:
             return
@@ -138,7 +148,7 @@ def _admit_history(schedule: str, context: RequestContext) -> None:
             raise ApiError(Reason.FORBIDDEN, message, backups.SCHEDULES, schedule) from None
 
 
-def _admit_owners(new: Any, old: Any, context: RequestContext) -> None:
+def _admit_owners(new: Backup, old: Backup | None, context: RequestContext) -> None:
     """Raise ApiError if the caller may not delete a Backup, but has the garbage collector do so."""
     owners, name = new.metadata.ownerReferences, new.metadata.name
     if old is None or not owners or owners == old.metadata.ownerReferences:
@@ -165,7 +175,9 @@ def _admit(resource: str, name: str, namespaces: Sequence[str], context: Request
                 raise ApiError(Reason.FORBIDDEN, f"{message}: {decision.reason}", resource, name)
 
 
-def _record_creator(status: Any, caller: Identity) -> None:
+def _record_creator(
+    status: backups_pb2.BackupStatus | backups_pb2.BackupScheduleStatus, caller: Identity
+) -> None:
     status.ClearField("creator")
     status.creator.username = caller.name
     if caller.uid:

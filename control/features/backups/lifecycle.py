@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api import cron, kinds, times
 from holdfast.api.backups.v1.backups_pb2 import Backup, BackupSchedule
@@ -30,6 +30,9 @@ from holdfast.control.controllers.reconcile import (
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
+    from holdfast.api.messages import ApiObject
     from holdfast.control.cache import CacheUpdate
 
 SOURCE = events.EventSource("backup-controller")
@@ -38,7 +41,7 @@ OVERDUE_S_MIN = 3600
 IN_USE_RECHECK_S = 10.0
 
 
-def event(message: Any, reason: str, text: str, *, warning: bool = False) -> RecordedEvent:
+def event(message: ApiObject, reason: str, text: str, *, warning: bool = False) -> RecordedEvent:
     """Return an Event about a BackupRepository, a BackupSchedule or a Backup."""
     kind = kinds.by_kind("holdfast.dev/v1", message.DESCRIPTOR.name)
     severity = events.EventSeverity.WARNING if warning else events.EventSeverity.NORMAL
@@ -69,7 +72,9 @@ class BackupScheduleController:
         self._rejections: dict[str, str] = {}
         """By the schedule's name, why its last Backup could not be created."""
 
-    def _schedule_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+    def _schedule_changed(
+        self, view: ClusterView, update: CacheUpdate[BackupSchedule]
+    ) -> Iterable[ReconcileKey]:
         if update.old and (
             update.new is None or update.new.message.spec != update.old.message.spec
         ):
@@ -121,7 +126,7 @@ class BackupScheduleController:
         )
 
 
-def _schedule_of_backup(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+def _schedule_of_backup(_view: ClusterView, update: CacheUpdate[Backup]) -> Iterable[ReconcileKey]:
     entry = update.entry
     is_progress = update.old and update.new and not backups.is_finished(entry.message)
     name = entry.message.spec.schedule
@@ -204,7 +209,7 @@ def _report(
     conditions.set_condition(status.conditions, backups.HEALTHY, health[0], now, *health[1:])
 
 
-def _set_time(status: Any, field: str, seconds: float | None) -> None:
+def _set_time(status: Message, field: str, seconds: float | None) -> None:
     status.ClearField(field)
     if seconds:
         getattr(status, field).seconds = int(seconds)

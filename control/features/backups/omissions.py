@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api.backups.v1.backups_pb2 import BackupOmission
 from holdfast.api.features.operations import operations
@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import BackupStatus
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.api.kinds import Kind
+    from holdfast.api.messages import UnknownObject
 
 LISTED_MAX = 200
 PATH_CHARACTERS_MAX = 200
@@ -45,7 +46,7 @@ class OmissionList:
         self._status = status
         self._seen: set[tuple[str, str]] = set()
 
-    def add(self, kind: Kind, message: Any) -> None:
+    def add(self, kind: Kind, message: UnknownObject) -> None:
         """Record what is left out of an object. A pod does not repeat its workload's volumes."""
         meta, status = message.metadata, self._status
         may_repeat = kind.resource in ("pods", "jobs.batch") and meta.ownerReferences
@@ -60,7 +61,7 @@ class OmissionList:
                 status.omitted.append(omission)
 
 
-def _unsaved_data(resource: str, message: Any) -> Iterator[str]:
+def _unsaved_data(resource: str, message: UnknownObject) -> Iterator[str]:
     if resource in _POD_SPECS:
         yield from _unsaved_volumes(attrgetter(_POD_SPECS[resource])(message))
     elif resource != claims.VOLUMES or message.status.phase in ("Available", "Released", "Failed"):

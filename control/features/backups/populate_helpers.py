@@ -10,11 +10,11 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.backups import restores
 from holdfast.api.kinds.columns.storage import class_of
+from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 from holdfast.api.objects.storage import claims
 from holdfast.control.controllers.reconcile import ReconcileKey
 
@@ -31,7 +31,7 @@ def name_for(uid: str) -> str:
     return PREFIX + uid
 
 
-def target_of(metadata: Any) -> ReconcileKey | None:
+def target_of(metadata: ObjectMeta) -> ReconcileKey | None:
     """Return the claim that an object is a helper of, or None if it is no helper."""
     if not restores.is_helper(metadata.namespace, metadata.name):
         return None
@@ -81,6 +81,6 @@ def has_mounted(pod: core.Pod) -> bool:
     )
 
 
-def _set_metadata(metadata: Any, claim: core.PersistentVolumeClaim) -> None:
+def _set_metadata(metadata: ObjectMeta, claim: core.PersistentVolumeClaim) -> None:
     metadata.namespace, metadata.name = NAMESPACE, name_for(claim.metadata.uid)
     metadata.annotations[TARGET] = f"{claim.metadata.namespace}/{claim.metadata.name}"

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import hashlib
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.features.backups import backups, restores
 from holdfast.api.features.backups.restores import RestoreReason
@@ -39,6 +39,7 @@ from holdfast.control.registry.intents import Intent, IntentVerb
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import BackupVolumeStatus
     from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.api.storage.v1.storage_pb2 import StorageClass
     from holdfast.control.cache import CacheEntry
 
 POD_WAIT_S = 5.0
@@ -89,7 +90,7 @@ def next_step(
     return _ClaimPopulation(view, entry, report, now).step()
 
 
-def choose_node(view: ClusterView, storage_class: Any, source: BackupVolumeStatus) -> str:
+def choose_node(view: ClusterView, storage_class: StorageClass, source: BackupVolumeStatus) -> str:
     """Return a node for a built-in volume that no pod uses, or "" if none is usable.
 
     Volumes that shared a node get the same node again, because one pod may need all of them.
@@ -139,7 +140,7 @@ class _ClaimPopulation:
         self._helper_claim = view.get(claims.CLAIMS, helpers.NAMESPACE, name)
         self._helper_pod = view.get("pods", helpers.NAMESPACE, name)
         class_entry = view.get(claims.CLASSES, "", class_of(self._claim))
-        self._class: Any = class_entry.message if class_entry else None
+        self._class: StorageClass | None = class_entry.message if class_entry else None
 
     def step(self) -> PopulateStep:
         claim, volume = self._claim, self._volume()
@@ -167,7 +168,7 @@ class _ClaimPopulation:
             return self._fill_through_helpers(self._helper_claim, volume, source)
         return self._request_volume(source)
 
-    def _volume(self) -> CacheEntry | None:
+    def _volume(self) -> CacheEntry[core.PersistentVolume] | None:
         """Return the volume that belongs to the claim or to its helper."""
         for volume in self._reserved_for(self._entry):
             if claims.may_bind(self._claim, volume.message):
@@ -224,7 +225,7 @@ class _ClaimPopulation:
         is_builtin = storage_class is not None and storage_class.provisioner == claims.LOCAL
         if not is_builtin or claim.spec.volumeName:
             return self._create(claims.CLAIMS, helpers.build_claim(claim))
-        if has_node or not needs_node:
+        if has_node or storage_class is None or not needs_node:
             return self._waiting("waiting for its volume")
         node = choose_node(self._view, storage_class, source)
         return self._select_node(node) if node else self._waiting("no node can take its volume")
@@ -238,12 +239,12 @@ class _ClaimPopulation:
         return any(class_of(volume.message) == class_of(claim) for volume in free)
 
     def _select_node(self, node: str) -> PopulateStep:
-        def select(copy: Any) -> None:
+        def select(copy: core.PersistentVolumeClaim) -> None:
             copy.metadata.annotations[claims.SELECTED_NODE] = node
 
         return PopulateStep(updates.update_object(self._entry, select))
 
-    def _create(self, resource: str, helper: Any) -> PopulateStep:
+    def _create(self, resource: str, helper: core.PersistentVolumeClaim | core.Pod) -> PopulateStep:
         intent = Intent(IntentVerb.CREATE, resource, helpers.NAMESPACE, "", helper)
         failure = updates.volume_event(self._entry, RestoreReason.FAILED, "{error}", warning=True)
         return PopulateStep(Decision([WriteAction(intent, failure_event=failure)]))
@@ -283,7 +284,7 @@ class _ClaimPopulation:
             if self._helper_pod or claims.SELECTED_NODE not in self._claim.metadata.annotations:
                 return None
 
-            def clear_node(copy: Any) -> None:
+            def clear_node(copy: core.PersistentVolumeClaim) -> None:
                 del copy.metadata.annotations[claims.SELECTED_NODE]
 
             # The provisioner has rejected the node, so the scheduler must choose again.
@@ -305,14 +306,14 @@ class _ClaimPopulation:
         if report.reason is not RestoreReason.RESTORED:
             return self._status(report.reason, report.message)._replace(order=order)
 
-        def record(copy: Any) -> None:
+        def record(copy: core.PersistentVolumeClaim) -> None:
             copy.metadata.annotations[claims.RESTORED_FOR] = self._claim.metadata.uid
             if location.directory:
                 copy.metadata.annotations[directories.ANNOTATION] = DirectoryState.CREATED
 
         return PopulateStep(updates.update_object(volume, record), order)
 
-    def _hand_over(self, volume: CacheEntry) -> PopulateStep:
+    def _hand_over(self, volume: CacheEntry[core.PersistentVolume]) -> PopulateStep:
         """Give a filled volume to the claim, once no helper pod has it mounted."""
         if actions := _deletion(self._helper_pod):
             return PopulateStep(Decision(actions))
@@ -333,7 +334,7 @@ class _ClaimPopulation:
         """Set the claim's condition, with an Event if its reason changes."""
         status = "True" if reason is RestoreReason.RESTORED else "False"
 
-        def report(copy: Any) -> None:
+        def report(copy: core.PersistentVolumeClaim) -> None:
             conditions.set_condition(
                 copy.status.conditions, restores.CONDITION, status, self._now, reason, message
             )
@@ -347,7 +348,7 @@ class _ClaimPopulation:
 
 
 def _reserve(volume: CacheEntry, claim: core.PersistentVolumeClaim) -> Decision:
-    def set_claim_ref(copy: Any) -> None:
+    def set_claim_ref(copy: core.PersistentVolume) -> None:
         copy.spec.claimRef.CopyFrom(local_provisioner.claim_reference(claim))
 
     return updates.update_object(volume, set_claim_ref)

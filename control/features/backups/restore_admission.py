@@ -8,9 +8,8 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from typing import Any
-
 from holdfast.api import names
+from holdfast.api.core.v1.core_pb2 import PersistentVolumeClaim
 from holdfast.api.errors import ApiError, Cause, Reason, invalid
 from holdfast.api.features.backups import restores
 from holdfast.api.objects.field_errors import FieldErrors
@@ -22,7 +21,9 @@ from holdfast.control.store import formats
 _PATH = f"metadata.annotations[{restores.SOURCE_CLAIM}]"
 
 
-def admit(new: Any, old: Any, context: RequestContext) -> None:
+def admit(
+    new: PersistentVolumeClaim, old: PersistentVolumeClaim | None, context: RequestContext
+) -> None:
     """Raise ApiError unless the caller may write this claim's source."""
     if not claims.backup_of(new):
         return
@@ -44,7 +45,7 @@ def admit(new: Any, old: Any, context: RequestContext) -> None:
         raise ApiError(Reason.FORBIDDEN, denial, claims.CLAIMS, new.metadata.name)
 
 
-def source_changes(new: Any, old: Any) -> list[Cause]:
+def source_changes(new: PersistentVolumeClaim, old: PersistentVolumeClaim) -> list[Cause]:
     """Return the error for a changed source. A status update can change annotations too."""
     errors = FieldErrors()
     if claims.backup_of(old) and restores.source_claim(old) != restores.source_claim(new):
@@ -52,7 +53,9 @@ def source_changes(new: Any, old: Any) -> list[Cause]:
     return errors
 
 
-def _denial(claim: Any, namespace: str, name: str, context: RequestContext) -> str:
+def _denial(
+    claim: PersistentVolumeClaim, namespace: str, name: str, context: RequestContext
+) -> str:
     """Return why the caller may not restore the claim `name` of `namespace`, or ""."""
     if formats.in_view(context.view) < formats.DATA_PROTECTION:
         return f"claims from backups are unavailable {formats.until(formats.DATA_PROTECTION)}"

@@ -17,6 +17,7 @@ from holdfast.control.features.backups.repository import OpenedRepository
 
 if TYPE_CHECKING:
     from holdfast.api.identity import Identity
+    from holdfast.api.messages import ApiObject
     from holdfast.control.cache import Cache, CacheEntry
     from holdfast.control.features.backups.cluster_file import ClusterFile
     from holdfast.control.recorder import EventRecorder
@@ -56,7 +57,7 @@ class BackupTerm:
         self.next_change.set()
         self.next_change = asyncio.Event()
 
-    def current(self, resource: str, message: Any) -> CacheEntry | None:
+    def current(self, resource: str, message: ApiObject) -> CacheEntry | None:
         """Return the latest version of an object, or None if it is gone or was replaced."""
         meta = message.metadata
         entry = self.cache.get(resource, meta.namespace, meta.name)
@@ -93,7 +94,7 @@ class BackupTerm:
         return None
 
     async def update_status(
-        self, resource: str, message: Any, change: Callable[[Any], None]
+        self, resource: str, message: ApiObject, change: Callable[[Any], None]
     ) -> ApiError | None:
         """Apply `change` to a copy of an object's latest version, if any, and store its status."""
         return await self.update(lambda: self.current(resource, message), change, "status")

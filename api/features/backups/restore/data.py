@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable, Mapping
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.bulk import calls, object_watch
 from holdfast.api.bulk.batching import BulkKey
@@ -16,6 +16,7 @@ from holdfast.api.objects import conditions
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+    from holdfast.api.core.v1.core_pb2 import PersistentVolumeClaim
 
 UNSUCCESSFUL = (RestoreReason.FAILED, RestoreReason.ABANDONED)
 
@@ -69,7 +70,7 @@ async def wait_for_data(
     return states
 
 
-def _progress(claim: Any) -> ClaimProgress:
+def _progress(claim: PersistentVolumeClaim) -> ClaimProgress:
     if claim is None or claim.metadata.HasField("deletionTimestamp"):
         return ClaimProgress(RestoreReason.ABANDONED, "the claim was deleted")
     condition = conditions.condition(claim.status.conditions, restores.CONDITION)

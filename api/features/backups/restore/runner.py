@@ -38,7 +38,9 @@ from holdfast.api.features.backups.restore.plan import (
 from holdfast.api.objects.storage import claims
 
 if TYPE_CHECKING:
+    from holdfast.api.batch.v1.batch_pb2 import Job
     from holdfast.api.client import Client
+    from holdfast.api.messages import ApiObject
 
 CONFLICTS_MAX = 20
 """How often an update is tried while others change the object, as they do to bind a new claim."""
@@ -148,7 +150,7 @@ class RestoreRunner:
             rewriting.drop_cluster_ips(tree)
             rewriting.drop_node_ports(tree)
 
-        def replacement(stored: Any) -> Any:
+        def replacement(stored: ApiObject) -> Any:
             message = _decode(item.key, tree)
             message.metadata.resourceVersion = stored.metadata.resourceVersion
             message.metadata.finalizers.extend(stored.metadata.finalizers)
@@ -165,7 +167,7 @@ class RestoreRunner:
             if owner["uid"] in self._new_uids
         ]
 
-        def with_owners(stored: Any) -> Any:
+        def with_owners(stored: ApiObject) -> Any:
             present = stored.metadata.ownerReferences
             missing = [
                 reference
@@ -187,7 +189,7 @@ class RestoreRunner:
         """Give the fields back to their managers, whose next server-side apply would conflict."""
         entries = _decode(item.key, {"metadata": item.saved["metadata"]}).metadata.managedFields
 
-        def with_managers(stored: Any) -> Any:
+        def with_managers(stored: ApiObject) -> Any:
             del stored.metadata.managedFields[:]
             stored.metadata.managedFields.extend(e for e in entries if e.subresource != "status")
             return stored
@@ -207,7 +209,7 @@ class RestoreRunner:
         The Job stays suspended, so it never runs, whether or not this succeeds.
         """
 
-        def with_status(stored: Any) -> Any:
+        def with_status(stored: Job) -> Any:
             if is_finished_job(codec.to_json(stored)) or not stored.spec.suspend:
                 return None
             stored.status.CopyFrom(_decode(item.key, item.saved).status)

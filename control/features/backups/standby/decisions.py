@@ -11,7 +11,7 @@ from __future__ import annotations
 import copy
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import phrases
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
@@ -36,6 +36,7 @@ from holdfast.api.objects.template_namespaces import KINDS, TEMPLATES_FOR
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup
     from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.api.messages import ApiObject
     from holdfast.api.standbys.v1.standbys_pb2 import Standby
 
 OWNER = "holdfast.dev/standby"
@@ -180,9 +181,9 @@ def owner_mark(uid: str, key: BulkKey) -> str:
     return f"{uid} {key.namespace}/{key.name}"
 
 
-def owns(uid: str, key: BulkKey, message: Any) -> bool:
+def owns(uid: str, key: BulkKey, message: ApiObject) -> bool:
     """Return whether the standby with this UID has restored an object."""
-    return bool(message.metadata.annotations.get(OWNER) == owner_mark(uid, key))
+    return message.metadata.annotations.get(OWNER) == owner_mark(uid, key)
 
 
 def marked(item: RestoreItem, uid: str) -> RestoreItem:

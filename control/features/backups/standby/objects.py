@@ -22,6 +22,7 @@ from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.timeslice import Slices
 
 if TYPE_CHECKING:
+    from holdfast.api.messages import ApiObject
     from holdfast.api.standbys.v1.standbys_pb2 import Standby
     from holdfast.control.features.backups.standby.decisions import StandbyTarget
     from holdfast.control.features.backups.term import BackupTerm
@@ -41,7 +42,7 @@ class _FencedClient(Client):
 
     standby: Standby
 
-    async def update(self, resource: str, message: Any, **options: Any) -> Any:
+    async def update(self, resource: str, message: ApiObject, **options: Any) -> Any:
         latest = await self.get(standbys.RESOURCE, self.standby.metadata.name)
         expected = self.standby.metadata.uid, self.standby.status.phase
         if (latest.metadata.uid, latest.status.phase) != expected:

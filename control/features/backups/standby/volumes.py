@@ -161,7 +161,7 @@ class StandbyVolumes:
             if incoming := decisions.recorded_source(claim, INCOMING):
                 await self._term.agents.cancel(self._node(claim), _task_id(claim, incoming))
 
-    def _claim(self, key: BulkKey) -> Any:
+    def _claim(self, key: BulkKey) -> core.PersistentVolumeClaim | None:
         entry = self._cache.get(*key)
         return entry.message if entry else None
 
@@ -189,7 +189,7 @@ class StandbyVolumes:
                 for key in keys
                 if key not in nodes and classes[key].allowedTopologies
                 for entry in self._cache.list("nodes")
-                if not local_provisioner.allows_node(classes[key], entry.message.metadata.labels)
+                if not local_provisioner.allows_node(classes[key], entry.labels)
             }
             required = {nodes[key] for key in keys if nodes.get(key)}
             node, reason = placement.schedule(view, pod, required, excluded, rng)
@@ -205,9 +205,9 @@ class StandbyVolumes:
 
     async def _cluster_model(self) -> PlacementView:
         view, slices = create_view(self._cache), Slices()
-        for entry in self._cache.list("nodes"):
+        for node in self._cache.list("nodes"):
             await slices.pause()
-            view.table.set_node(entry.message)
+            view.table.set_node(node.message)
         for entry in self._cache.list("pods"):
             await slices.pause()
             pod = entry.message
@@ -264,7 +264,7 @@ class StandbyVolumes:
     async def _replace_files(self, key: BulkKey, source: VolumeSource, backup: Backup) -> None:
         claim, agents = self._claim(key), self._term.agents
         volume = self._cache.get(claims.VOLUMES, "", claim.spec.volumeName) if claim else None
-        if volume is None or not claims.is_builtin(volume.message):
+        if claim is None or volume is None or not claims.is_builtin(volume.message):
             raise _failure(key, "its volume is gone: delete the claim to have it restored again")
         node, earlier = node_of(volume.message), decisions.recorded_source(claim, INCOMING)
         if earlier is not None and earlier != source:
@@ -313,7 +313,9 @@ class StandbyVolumes:
 
         await self._change(key, change)
 
-    async def _change(self, key: BulkKey, change: Callable[[Any], None]) -> None:
+    async def _change(
+        self, key: BulkKey, change: Callable[[core.PersistentVolumeClaim], None]
+    ) -> None:
         def owned() -> CacheEntry:
             entry = self._cache.get(*key)
             if entry is None or not decisions.owns(self._uid, key, entry.message):
