@@ -8,7 +8,7 @@ from __future__ import annotations
 import graphlib
 import re
 from collections.abc import Collection, Sequence
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import kinds
 from holdfast.api.objects import completion
@@ -17,6 +17,11 @@ from holdfast.cli.features.compose import names, status
 from holdfast.cli.features.compose.context import Tree
 from holdfast.cli.features.compose.errors import invalid
 from holdfast.cli.features.compose.projects import ComposeProject
+
+if TYPE_CHECKING:
+    from holdfast.api.apps.v1.apps_pb2 import Deployment, ReplicaSet
+    from holdfast.api.core.v1.core_pb2 import Pod, PodTemplateSpec
+    from holdfast.api.messages import ApiObject, UnknownObject
 
 RESOURCES = {
     "NetworkPolicy": "networkpolicies.networking.k8s.io",
@@ -36,12 +41,12 @@ class ProjectObject(NamedTuple):
     """A live object that a project created."""
 
     kind: str
-    message: Any
+    message: UnknownObject
 
     @property
     def name(self) -> str:
         """Return metadata.name."""
-        return str(self.message.metadata.name)
+        return self.message.metadata.name
 
     @property
     def service(self) -> str:
@@ -66,7 +71,7 @@ def claim_sizes(objects: Sequence[ProjectObject]) -> dict[str, str]:
     return {name: amounts.get("storage").string for name, amounts in requests.items()}
 
 
-def servers(objects: Sequence[ProjectObject], pods: Sequence[Any]) -> dict[str, list[str]]:
+def servers(objects: Sequence[ProjectObject], pods: Sequence[Pod]) -> dict[str, list[str]]:
     """Return the value of `ConvertOptions.servers`."""
     repeating = {
         status.service_of(pod)
@@ -192,7 +197,9 @@ def replaced(live: Sequence[ProjectObject], objects: Sequence[Tree]) -> list[Pro
     ]
 
 
-def has_started(workload: ProjectObject, replica_sets: Sequence[Any], pods: Sequence[Any]) -> bool:
+def has_started(
+    workload: ProjectObject, replica_sets: Sequence[ReplicaSet], pods: Sequence[Pod]
+) -> bool:
     """Return whether the current revision of a workload has started a container, or needs none.
 
     Raises ApiError if a pod of that revision cannot start, or if a Job has failed.
@@ -223,7 +230,7 @@ def has_started(workload: ProjectObject, replica_sets: Sequence[Any], pods: Sequ
     return not wanted or any(map(status.has_started, own_pods))
 
 
-def _has_unpatchable_ports(deployment: Any, tree: Tree) -> bool:
+def _has_unpatchable_ports(deployment: Deployment, tree: Tree) -> bool:
     old = [
         (port.containerPort, port.protocol, port.hostIP, port.hostPort)
         for port in deployment.spec.template.spec.containers[0].ports
@@ -235,11 +242,11 @@ def _has_unpatchable_ports(deployment: Any, tree: Tree) -> bool:
     return old != new and any(len({port[0] for port in ports}) < len(ports) for ports in (old, new))
 
 
-def _is_owned(message: Any, owner_uids: Collection[str]) -> bool:
+def _is_owned(message: ApiObject, owner_uids: Collection[str]) -> bool:
     return any(owner.uid in owner_uids for owner in message.metadata.ownerReferences)
 
 
-def _is_used(item: ProjectObject, templates: Sequence[Any]) -> bool:
+def _is_used(item: ProjectObject, templates: Sequence[PodTemplateSpec]) -> bool:
     if item.kind == "NetworkPolicy":
         labels = dict(item.message.spec.podSelector.matchLabels).items()
         return any(labels <= dict(template.metadata.labels).items() for template in templates)

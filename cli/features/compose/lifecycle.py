@@ -21,6 +21,7 @@ from holdfast.cli.progress import StatusLine
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+    from holdfast.api.core.v1.core_pb2 import Pod
 
 POLL_S = 0.25
 STOP_MARGIN_S = 60.0
@@ -45,7 +46,7 @@ class ProjectClient:
         selector = names.project_selector(self.name)
         return (await self.client.list(resource, self.namespace, labels=selector)).objects
 
-    async def pods(self) -> list[Any]:
+    async def pods(self) -> list[Pod]:
         """Return the project's pods, sorted by service and age."""
         return sorted(
             await self.labelled("pods"),

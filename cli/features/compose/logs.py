@@ -12,7 +12,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -25,6 +25,8 @@ from holdfast.cli.features.compose.lifecycle import POLL_S, ProjectClient
 
 if TYPE_CHECKING:
     from asyncio import Task
+
+    from holdfast.api.core.v1.core_pb2 import Pod
 
 STREAMS_MAX = 100
 LINE_BYTES_MAX = 1 << 20
@@ -85,7 +87,7 @@ class LogPrinter:
         finally:
             await cancel_and_wait(*tasks.values())
 
-    async def _have_finished(self, pods: Sequence[Any]) -> bool:
+    async def _have_finished(self, pods: Sequence[Pod]) -> bool:
         """Return whether the pods have ended, and none of the services is about to get another."""
         return all(map(status.has_finished, pods)) and not any(
             deployment.spec.replicas
@@ -93,7 +95,7 @@ class LogPrinter:
             if self._services is None or status.service_of(deployment) in self._services
         )
 
-    async def _pods(self) -> list[Any]:
+    async def _pods(self) -> list[Pod]:
         pods = await self._project.pods()
         if self._services is not None:
             pods = [pod for pod in pods if status.service_of(pod) in self._services]
@@ -104,7 +106,7 @@ class LogPrinter:
             self._titles[uid] = known.get(uid) or f"{service}-{self._counts[service]}"
         return pods
 
-    def _prefix(self, pod: Any) -> bytes:
+    def _prefix(self, pod: Pod) -> bytes:
         if not self._options.prefix:
             return b""
         service = status.service_of(pod)
@@ -114,7 +116,7 @@ class LogPrinter:
             text = click.style(text, fg=_COLORS[list(self._counts).index(service) % len(_COLORS)])
         return text.encode()
 
-    async def _print(self, pod: Any, *, follow: bool) -> None:
+    async def _print(self, pod: Pod, *, follow: bool) -> None:
         options, prefix, rest = self._options, self._prefix(pod), b""
         broken_at = self._broken_at.pop(_run_of(pod), None)
         request = sessions_pb2.LogsRequest(
@@ -144,6 +146,6 @@ class LogPrinter:
             await self._output.write(prefix + rest + b"\n")
 
 
-def _run_of(pod: Any) -> tuple[str, int]:
+def _run_of(pod: Pod) -> tuple[str, int]:
     """Return what identifies one run of a pod's container."""
     return pod.metadata.uid, pod.status.containerStatuses[0].restartCount

@@ -12,7 +12,7 @@ import tempfile
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING
 
 from holdfast.api import codec
 from holdfast.api.bulk import lookups
@@ -38,6 +38,9 @@ from holdfast.cli.features.compose.lifecycle import POLL_S, ProjectClient
 from holdfast.cli.features.compose.projects import ComposeProject
 from holdfast.cli.input.manifests import ObjectManifest
 from holdfast.cli.progress import StatusLine
+
+if TYPE_CHECKING:
+    from holdfast.api.core.v1.core_pb2 import Node
 
 TOOLS_IMAGE = "localhost/holdfast-demo:1"
 """The built-in image with a static busybox, which every node has."""
@@ -83,7 +86,7 @@ class ProjectStartup:
         self._selected = selected
         self._options = options
         self._warn = warn
-        self._nodes: list[Any] = []  # Empty if the user may not list them.
+        self._nodes: list[Node] = []  # Empty if the user may not list them.
 
     async def apply(self, failures: ErrorCollector) -> None:
         """Bring the project's objects up to date. Errors are raised, or counted in `failures`."""

@@ -7,10 +7,14 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterable, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from holdfast.cli.features.compose import names
 from holdfast.cli.features.compose.short_forms import ALL_ADDRESSES
+
+if TYPE_CHECKING:
+    from holdfast.api.core.v1.core_pb2 import Pod, Service
+    from holdfast.api.messages import ApiObject
 
 COLUMNS = ("Name", "Image", "Command", "Service", "Created", "Status", "Ports")
 _COMMAND_SHOWN_MAX = 20
@@ -25,12 +29,12 @@ _CANNOT_START = {
 _AGES = (("day", 86400), ("hour", 3600), ("minute", 60), ("second", 1))
 
 
-def service_of(message: Any) -> str:
+def service_of(message: ApiObject) -> str:
     """Return the Compose service of an object or pod, or "" if the whole project shares it."""
-    return str(message.metadata.labels.get(names.SERVICE_LABEL, ""))
+    return message.metadata.labels.get(names.SERVICE_LABEL, "")
 
 
-def has_started(pod: Any) -> bool:
+def has_started(pod: Pod) -> bool:
     """Return whether a pod's container runs or has run."""
     return any(
         status.restartCount
@@ -40,20 +44,20 @@ def has_started(pod: Any) -> bool:
     )
 
 
-def has_finished(pod: Any) -> bool:
+def has_finished(pod: Pod) -> bool:
     """Return whether a pod's container has exited for good."""
     return pod.status.phase in ("Succeeded", "Failed")
 
 
-def start_failure(pod: Any) -> str:
+def start_failure(pod: Pod) -> str:
     """Return why a pod cannot start without the user's help, or ""."""
     for status in (*pod.status.initContainerStatuses, *pod.status.containerStatuses):
         if status.state.waiting.reason in _CANNOT_START:
-            return str(status.state.waiting.message or status.state.waiting.reason)
+            return status.state.waiting.message or status.state.waiting.reason
     return ""
 
 
-def row(pod: Any, services: Iterable[Any], now: float) -> dict[str, Any]:
+def row(pod: Pod, services: Iterable[Service], now: float) -> dict[str, Any]:
     """Return a pod's entry in `ps`. `services` are the project's Services."""
     container = pod.spec.containers[0]
     state, text, health, exit_code = _state(pod, now)
@@ -95,7 +99,7 @@ def table(rows: Sequence[dict[str, Any]]) -> str:
     return "\n".join("   ".join(map(str.ljust, line, widths)).rstrip() for line in lines)
 
 
-def _state(pod: Any, now: float) -> tuple[str, str, str, int]:
+def _state(pod: Pod, now: float) -> tuple[str, str, str, int]:
     """Return Docker's state, status text, health and exit code."""
     for status in pod.status.containerStatuses:
         state = status.state
