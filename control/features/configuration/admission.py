@@ -11,10 +11,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from difflib import get_close_matches
-from typing import Any
+from typing import TYPE_CHECKING
 
 from holdfast.api import identity
 from holdfast.api.errors import invalid
+from holdfast.api.messages import ApiObject
 from holdfast.api.objects import configuration, last_good, reloader
 from holdfast.api.objects.configuration import COPY_OF, RECORD, ROLL_ON_CHANGE, PendingChange
 from holdfast.api.objects.field_errors import FieldErrors
@@ -24,6 +25,9 @@ from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.registry.strategies.secrets import SecretStrategy
 from holdfast.control.store import formats
 from holdfast.control.store.commands import StoreWrite
+
+if TYPE_CHECKING:
+    from holdfast.api.messages import RollingWorkload
 
 _CONTROLLER = identity.for_controller(configuration.CONTROLLER)
 _KINDS = ("Deployment", "StatefulSet", "DaemonSet")
@@ -36,7 +40,9 @@ _COMPARED_MAX = 20
 class SourceStrategy(Strategy):
     """The strategy of ConfigMaps, and the base of that of Secrets."""
 
-    def allocate(self, new: Any, old: Any, context: RequestContext) -> list[StoreWrite]:
+    def allocate(
+        self, new: ApiObject, old: ApiObject | None, context: RequestContext
+    ) -> list[StoreWrite]:
         """Keep the mark of a copy as it is stored. Nothing is allocated."""
         if context.caller != _CONTROLLER:
             _keep_annotation(new, old, COPY_OF)
@@ -47,7 +53,9 @@ class _SecretSourceStrategy(SourceStrategy, SecretStrategy):
     """The strategy of Secrets."""
 
 
-def prepare_workload(new: Any, old: Any, context: RequestContext) -> None:
+def prepare_workload(
+    new: RollingWorkload, old: RollingWorkload | None, context: RequestContext
+) -> None:
     """Validate a workload's opt-in and keep its record. Raises ApiError Invalid.
 
     A new template marks the record as pending in the same write, so that it is never rolled out
@@ -68,7 +76,7 @@ def prepare_workload(new: Any, old: Any, context: RequestContext) -> None:
         new.metadata.annotations[RECORD] = record._replace(pending=PendingChange.TEMPLATE).encode()
 
 
-def warnings(workload: Any) -> Iterator[str]:
+def warnings(workload: RollingWorkload) -> Iterator[str]:
     """Yield a warning for each annotation of a workload that does not do what it seems to."""
     if workload.DESCRIPTOR.name not in _KINDS:
         return
@@ -83,7 +91,7 @@ def warnings(workload: Any) -> Iterator[str]:
         yield f"a change of {unread} starts no rollout, because the pod template does not read it"
 
 
-def _unread_sources(workload: Any) -> Iterator[str]:
+def _unread_sources(workload: RollingWorkload) -> Iterator[str]:
     """Yield the sources that an opted-in workload lists by name or pattern but does not read."""
     read = {*configuration.used_keys(workload.spec.template)}
     if any(
@@ -104,7 +112,7 @@ def _unread_sources(workload: Any) -> Iterator[str]:
                 yield configuration.label(resource, pattern[: reloader.PATTERN_CHARACTERS_MAX])
 
 
-def _validate(new: Any, old: Any, *, is_available: bool) -> None:
+def _validate(new: RollingWorkload, old: RollingWorkload | None, *, is_available: bool) -> None:
     value = new.metadata.annotations.get(ROLL_ON_CHANGE)
     if value is None or (old is not None and value == old.metadata.annotations.get(ROLL_ON_CHANGE)):
         return
@@ -123,7 +131,7 @@ def _validate(new: Any, old: Any, *, is_available: bool) -> None:
         raise invalid(new.DESCRIPTOR.name, new.metadata.name, errors)
 
 
-def _keep_annotation(new: Any, old: Any, key: str) -> None:
+def _keep_annotation(new: ApiObject, old: ApiObject | None, key: str) -> None:
     stored = None if old is None else old.metadata.annotations.get(key)
     if stored is not None:
         new.metadata.annotations[key] = stored

@@ -22,6 +22,7 @@ from holdfast.control.controllers import history
 from holdfast.control.controllers.deployment import revisions
 
 if TYPE_CHECKING:
+    from holdfast.api.messages import RollingWorkload
     from holdfast.control.cache import CacheEntry
     from holdfast.control.controllers.reconcile import ClusterView
     from holdfast.control.features.configuration.copies import CopySet
@@ -29,7 +30,9 @@ if TYPE_CHECKING:
 REPLICA_SETS = "replicasets.apps"
 
 
-def desired_record(view: ClusterView, entry: CacheEntry, copies: CopySet) -> ConfigurationRecord:
+def desired_record(
+    view: ClusterView, entry: CacheEntry[RollingWorkload], copies: CopySet
+) -> ConfigurationRecord:
     """Return the record that the workload should have. It may name `copies.missing`."""
     workload = entry.message
     recorded = configuration.record_of(workload)
@@ -60,7 +63,9 @@ def fallback_record(entry: CacheEntry, error: str) -> ConfigurationRecord:
     return ConfigurationRecord(bindings, changed=changed, error=error)
 
 
-def _selected(entry: CacheEntry, copies: CopySet) -> dict[SourceKey, frozenset[str] | None]:
+def _selected(
+    entry: CacheEntry[RollingWorkload], copies: CopySet
+) -> dict[SourceKey, frozenset[str] | None]:
     """Return the names in the template that the workload selects, with the keys that it reads."""
     workload = entry.message
     if not configuration.is_opted_in(workload):

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api import identity, kinds, multimaps
 from holdfast.api.objects import configuration, events, last_good, rollouts
@@ -45,6 +45,8 @@ from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.store import formats
 
 if TYPE_CHECKING:
+    from holdfast.api.core.v1.core_pb2 import ConfigMap, Secret
+    from holdfast.api.messages import ApiObject, RollingWorkload
     from holdfast.control.cache import CacheEntry, CacheUpdate
 
 QUIET_S = 2.0
@@ -132,7 +134,9 @@ class ConfigurationController:
         deadlines = filter(None, (pinning.requeue_at, maintenance.requeue_at))
         return replace(maintenance, requeue_at=min(deadlines, default=None))
 
-    def _workload_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+    def _workload_changed(
+        self, view: ClusterView, update: CacheUpdate[RollingWorkload]
+    ) -> Iterable[ReconcileKey]:
         entry = update.entry
         key = ReconcileKey(entry.key.namespace, entry.key.name, resource=entry.key.resource)
         workload = entry.message
@@ -188,7 +192,7 @@ class ConfigurationController:
 
 def _wait_for_quiet(
     view: ClusterView,
-    entry: CacheEntry,
+    entry: CacheEntry[RollingWorkload],
     desired: ConfigurationRecord,
     timers: _WorkloadTimers,
     now: float,
@@ -234,7 +238,7 @@ def _create_copies(
 def _creations(
     entry: CacheEntry, copies: CopySet, on_rejected: Callable[[str], None]
 ) -> list[WriteAction]:
-    def create(resource: str, copy: Any) -> WriteAction:
+    def create(resource: str, copy: ConfigMap | Secret) -> WriteAction:
         source = copy.metadata.annotations.get(configuration.COPY_OF, "").partition(" ")[0]
         prefix = f"{configuration.label(resource, source)} cannot be copied: "
         key = resource, entry.key.namespace, copy.metadata.name
@@ -368,12 +372,12 @@ def _record_action(entry: CacheEntry, record: ConfigurationRecord) -> WriteActio
     return WriteAction(_update(entry, workload), failure_event=failure)
 
 
-def _update(entry: CacheEntry, message: Any) -> Intent:
+def _update(entry: CacheEntry, message: ApiObject) -> Intent:
     revision = entry.revision
     return Intent(IntentVerb.UPDATE, *entry.key, message, expect_revision=revision, caller=IDENTITY)
 
 
-def _only_status_differs(old: Any, new: Any) -> bool:
+def _only_status_differs(old: RollingWorkload, new: RollingWorkload) -> bool:
     before, after = old.metadata, new.metadata
     return bool(
         (before.uid, before.generation) == (after.uid, after.generation)
