@@ -5,13 +5,18 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
+from holdfast.api.core.v1.core_pb2 import Pod, PodSpec
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import affinity, dependencies, rollouts
 from holdfast.api.objects.pods.mirrors import MIRROR
 from holdfast.control.cache.indexes import OWNER
-from holdfast.control.features.dependencies.lookup import CachedNamespace, IndexedView
+from holdfast.control.features.dependencies.lookup import CachedNamespace
+
+if TYPE_CHECKING:
+    from holdfast.api.messages import Workload
+    from holdfast.control.controllers.reconcile import ClusterView
 
 
 class PodGates:
@@ -19,12 +24,12 @@ class PodGates:
 
     __slots__ = ("_started", "_view", "_waiting")
 
-    def __init__(self, view: IndexedView) -> None:
+    def __init__(self, view: ClusterView) -> None:
         self._view = view
         self._waiting: dict[str, Any] = {}  # by a pod's owner's UID: its waiting workload or None
         self._started: dict[tuple[str, str], bool] = {}  # by that UID and the pod's revision
 
-    def apply(self, pod: Any, namespace: str) -> Any:
+    def apply(self, pod: Pod, namespace: str) -> Pod:
         """Return the pod, or a gated copy of it if it must wait."""
         metadata = pod.metadata
         if metadata.ownerReferences:
@@ -41,7 +46,7 @@ class PodGates:
             return pod
         return _gated(pod) if dependencies.of(pod) else pod
 
-    def _has_started(self, pod: Any, workload: Any) -> bool:
+    def _has_started(self, pod: Pod, workload: Workload) -> bool:
         """Return whether the pod's revision has started.
 
         The last good revision has, even if it predates the dependencies or is no longer listed.
@@ -60,14 +65,14 @@ class PodGates:
         )
         return any(record and record.phase is rollouts.RevisionPhase.STABLE for record in records)
 
-    def _waiting_workload(self, pod: Any, namespace: str) -> Any:
+    def _waiting_workload(self, pod: Pod, namespace: str) -> Any:
         workload = dependencies.top_workload(pod, CachedNamespace(self._view, namespace).get)
         if workload is None or workload is pod or not dependencies.is_waiting(workload):
             return None
         return workload
 
 
-def _gated(sent: Any) -> Any:
+def _gated(sent: Pod) -> Pod:
     if dependencies.is_gated(sent):
         return sent
     pod = copy_of(sent)
@@ -77,7 +82,7 @@ def _gated(sent: Any) -> Any:
     return pod
 
 
-def _replace_node_name(spec: Any) -> None:
+def _replace_node_name(spec: PodSpec) -> None:
     """Name the node by affinity, because a node starts the pods that are bound to it at once."""
     required = spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution
     for term in required.nodeSelectorTerms or [required.nodeSelectorTerms.add()]:
@@ -85,7 +90,7 @@ def _replace_node_name(spec: Any) -> None:
     spec.ClearField("nodeName")
 
 
-def keep_gate(new: Any, old: Any) -> None:
+def keep_gate(new: Pod, old: Pod) -> None:
     """Let the manifest of a waiting pod be applied again, without starting the pod."""
     if not dependencies.is_gated(old):
         return
