@@ -6,13 +6,14 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api.identity import FEDERATION_MEMBERS, FEDERATION_PREFIX, Identity
 from holdfast.api.objects import conditions
 
 if TYPE_CHECKING:
     from holdfast.api.federation.v1.federation_pb2 import FederationMember
+    from holdfast.api.meta.v1.meta_pb2 import Condition
 
 RESOURCE = "federationmembers.holdfast.dev"
 MEMBERS_MAX = 32
@@ -41,7 +42,7 @@ def is_local(member: FederationMember) -> bool:
     return member.spec.HasField("membership")
 
 
-def trouble_of(member: FederationMember) -> Any:
+def trouble_of(member: FederationMember) -> Condition | None:
     """Return the member's Reachable condition if it reports a problem, or else None."""
     reachable = conditions.condition(member.status.conditions, REACHABLE)
     return reachable if reachable is not None and reachable.message else None

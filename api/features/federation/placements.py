@@ -13,12 +13,14 @@ import hashlib
 import math
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api import selectors
 from holdfast.api.objects import template_namespaces
 
 if TYPE_CHECKING:
+    from holdfast.api.messages import ApiObject, ObjectView
+    from holdfast.api.meta.v1.meta_pb2 import LabelSelector
     from holdfast.api.placements.v1.placements_pb2 import Placement, UnreadyTemplate
 
 RESOURCE = "placements.holdfast.dev"
@@ -94,19 +96,18 @@ def selects(placement: Placement, labels: Mapping[str, str]) -> bool:
     return not is_deleted and selectors.from_message(placement.spec.selector).matches(labels)
 
 
-def placement_of(view: Any, template: Any, current: str) -> Placement | None:
+def placement_of(view: ObjectView, template: ApiObject, current: str) -> Placement | None:
     """Return the Placement of a template: `current` while that selects it, or else the first."""
     namespace, labels = template.metadata.namespace, template.metadata.labels
     entry = view.get(RESOURCE, namespace, current)
     if entry is not None and selects(entry.message, labels):
-        placement: Placement = entry.message
-        return placement
+        return entry.message
     candidates = (entry.message for entry in view.list(RESOURCE, namespace))
     return next((candidate for candidate in candidates if selects(candidate, labels)), None)
 
 
 def matching_members(
-    name: str, selector: Any, members: Mapping[str, Mapping[str, str]]
+    name: str, selector: LabelSelector, members: Mapping[str, Mapping[str, str]]
 ) -> list[str]:
     """Return the member called `name`, or without a name, those whose labels match `selector`."""
     if name:

@@ -21,6 +21,8 @@ from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.rules import endpoints, services
 
 if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
     from holdfast.api.federation.v1.federation_pb2 import FederationMember
     from holdfast.api.multicluster.v1.multicluster_pb2 import ExportedService
     from holdfast.api.placements.v1.placements_pb2 import Placement, PlacementOverride
@@ -187,7 +189,7 @@ def parse_patch(text: str) -> dict[str, Any]:
 
 
 def _validate_members(
-    message: Any, path: str, name_field: str, selector_field: str, errors: FieldErrors
+    message: Message, path: str, name_field: str, selector_field: str, errors: FieldErrors
 ) -> None:
     name, has_selector = getattr(message, name_field), message.HasField(selector_field)
     if name and has_selector:

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from google.protobuf.message import Message
 
     from holdfast.api.client import Client
+    from holdfast.api.federation.v1.federation_pb2 import FederationMember
     from holdfast.api.rpc.v1.federation_pb2 import FederationApplicant, FederationReply
 
 _SERVICE = "/holdfast.api.rpc.v1.Federation/"
@@ -279,7 +280,7 @@ async def list_(client: Client, _target: ClusterTarget, wide: bool) -> None:
     click.echo("\n".join(format_table(table.header(), rows)))
 
 
-async def _members(client: Client) -> list[Any]:
+async def _members(client: Client) -> list[FederationMember]:
     try:
         return (await client.list(RESOURCE)).objects
     except ApiError as error:

@@ -24,6 +24,7 @@ from holdfast.cli.commands import get
 from holdfast.cli.output import printer, sorting
 
 if TYPE_CHECKING:
+    from holdfast.api.federation.v1.federation_pb2 import FederationMember
     from holdfast.cli.failures import ErrorCollector
     from holdfast.cli.input.resource_args import ResourceArgument
     from holdfast.cli.session import ClusterTarget
@@ -50,7 +51,7 @@ async def show(
         raise ApiError(Reason.BAD_REQUEST, "--all-clusters: this cluster is in no federation")
     contexts = _contexts(target)
 
-    async def read(member: Any) -> list[list[Any]]:
+    async def read(member: FederationMember) -> list[list[Any]]:
         if federation.is_local(member):
             return [await _fetch(client, item, get_flags) for item in resource_args]
         endpoint = _endpoint_for(member, contexts)
@@ -103,7 +104,7 @@ def _contexts(target: ClusterTarget) -> list[tuple[str, Endpoint]]:
     return contexts
 
 
-def _endpoint_for(member: Any, contexts: Sequence[tuple[str, Endpoint]]) -> Endpoint:
+def _endpoint_for(member: FederationMember, contexts: Sequence[tuple[str, Endpoint]]) -> Endpoint:
     """Return the first context with the member's CA, preferring one that has the member's name."""
     ca_pem = member.spec.caCertificate.encode().strip()
     matching = [context for context in contexts if ca_pem in context[1].ca_pem]

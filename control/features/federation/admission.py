@@ -9,7 +9,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from ipaddress import ip_network
-from typing import Any
+from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Cause, Reason, invalid
 from holdfast.api.features.federation import federation, peer_nodes
@@ -26,6 +26,10 @@ from holdfast.control.registry.strategies.addresses import ServiceCidrStrategy
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store import formats
 
+if TYPE_CHECKING:
+    from holdfast.api.federation.v1.federation_pb2 import FederationMember
+    from holdfast.api.multicluster.v1.multicluster_pb2 import ExportedService
+
 _COORDINATOR_FIELDS = ("mayCoordinate", "gracePeriodSeconds")
 _OWN_FIELDS = ("endpoints", "fixedEndpoints")
 
@@ -35,7 +39,9 @@ class FederationMemberStrategy(Strategy):
 
     checks_permissions = True
 
-    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+    def admit(
+        self, new: FederationMember, old: FederationMember | None, context: RequestContext
+    ) -> None:
         if context.caller.is_controller:
             return
         if old is None:
@@ -53,13 +59,15 @@ class FederationMemberStrategy(Strategy):
         if errors:
             raise invalid("FederationMember", new.metadata.name, errors)
 
-    def validate_status(self, _new: Any, _old: Any, context: RequestContext) -> list[Cause]:
+    def validate_status(
+        self, _new: FederationMember, _old: FederationMember, context: RequestContext
+    ) -> list[Cause]:
         errors = FieldErrors()
         if not context.caller.is_controller:
             errors.forbidden("status", "only Holdfast writes the status of a FederationMember")
         return errors
 
-    def check_removal(self, old: Any, context: RequestContext) -> None:
+    def check_removal(self, old: FederationMember, context: RequestContext) -> None:
         if context.caller.is_controller:
             return
         if federation.is_local(old):
@@ -71,7 +79,9 @@ class FederationMemberStrategy(Strategy):
         raise ApiError(Reason.FORBIDDEN, message, federation.RESOURCE, old.metadata.name)
 
 
-def _check_spec(new: Any, old: Any, not_coordinator: str, errors: FieldErrors) -> None:
+def _check_spec(
+    new: FederationMember, old: FederationMember, not_coordinator: str, errors: FieldErrors
+) -> None:
     """Report forbidden changes. `not_coordinator` is the error if another cluster coordinates."""
     for field in new.spec.DESCRIPTOR.fields:
         name, path = field.name, f"spec.{field.name}"
@@ -94,7 +104,9 @@ class ExportedServiceStrategy(Strategy):
 
     checks_permissions = True
 
-    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+    def admit(
+        self, new: ExportedService, old: ExportedService | None, context: RequestContext
+    ) -> None:
         if old is None and not context.caller.is_controller:
             message = "Holdfast creates ExportedServices; create a ServiceExport instead"
             raise ApiError(Reason.FORBIDDEN, message, EXPORTED_SERVICES, new.metadata.name)
@@ -103,7 +115,7 @@ class ExportedServiceStrategy(Strategy):
 class PeerNodeStrategy(Strategy):
     """Keeps PeerNodes out of a store that older control nodes still read."""
 
-    def admit(self, _new: Any, old: Any, context: RequestContext) -> None:
+    def admit(self, _new: object, old: object, context: RequestContext) -> None:
         if old is None and formats.in_view(context.view) < formats.DATA_PROTECTION:
             message = f"PeerNodes are unavailable {formats.until(formats.DATA_PROTECTION)}"
             raise ApiError(Reason.FORBIDDEN, message, peer_nodes.RESOURCE)

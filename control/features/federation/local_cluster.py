@@ -47,7 +47,7 @@ class LocalCluster:
     def _key(self) -> keys.PrivateKey:
         return signing_key(self.ca)
 
-    def entries(self) -> list[CacheEntry]:
+    def entries(self) -> list[CacheEntry[FederationMember]]:
         """Return the entries of all FederationMembers, ordered by name."""
         return self.cache.list(federation.RESOURCE)
 
@@ -55,7 +55,7 @@ class LocalCluster:
         """Return all FederationMembers, ordered by name."""
         return [entry.message for entry in self.entries()]
 
-    def local_entry(self) -> CacheEntry | None:
+    def local_entry(self) -> CacheEntry[FederationMember] | None:
         """Return the entry of this cluster's own object, or None if it is in no federation."""
         entries = self.cache.by_index(federation.RESOURCE, federation.LOCAL_INDEX, "true")
         return entries[0] if entries else None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api.crd.objects import content_of
 from holdfast.api.features.federation import federation, multicluster, placements
@@ -10,6 +10,7 @@ from holdfast.api.objects import conditions
 from holdfast.control.monitoring.state.samples import Samples, StateFamily, StateKind, label
 
 if TYPE_CHECKING:
+    from holdfast.api.meta.v1.custom_pb2 import CustomObject
     from holdfast.api.multicluster.v1.multicluster_pb2 import ExportedService
     from holdfast.api.placements.v1.placements_pb2 import Placement
 
@@ -37,7 +38,7 @@ def _ready_endpoints(exported: ExportedService) -> Samples:
     return ((label("source_cluster", exported.cluster), sum(ready)),)
 
 
-def _problems(message: Any) -> Samples:
+def _problems(message: CustomObject) -> Samples:
     return (("", len(multicluster.problems(content_of(message)))),)
 
 

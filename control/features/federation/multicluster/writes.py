@@ -5,17 +5,18 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.control.controllers.reconcile import WriteAction, accepts_new_objects
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
+    from holdfast.api.messages import ApiObject
     from holdfast.control.cache import CacheEntry
     from holdfast.control.controllers.reconcile import ClusterView
 
 
-def put(view: ClusterView, resource: str, desired: Any) -> list[WriteAction]:
+def put(view: ClusterView, resource: str, desired: ApiObject) -> list[WriteAction]:
     """Return the write, if one is needed, that creates or updates an object.
 
     `desired` replaces the object's content, labels and annotations, and its owners if it has any.
@@ -28,12 +29,10 @@ def put(view: ClusterView, resource: str, desired: Any) -> list[WriteAction]:
         return [WriteAction(create)] if accepts_new_objects(view, wanted.namespace) else []
     metadata = type(wanted)()
     metadata.CopyFrom(entry.message.metadata)
-    for field in (
-        "labels",
-        "annotations",
-        *(["ownerReferences"] if wanted.ownerReferences else []),
-    ):
-        metadata.ClearField(field)
+    metadata.ClearField("labels")
+    metadata.ClearField("annotations")
+    if wanted.ownerReferences:
+        metadata.ClearField("ownerReferences")
     metadata.MergeFrom(wanted)
     wanted.CopyFrom(metadata)
     if desired == entry.message:

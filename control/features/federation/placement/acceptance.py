@@ -9,7 +9,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api.features.federation import placements
 from holdfast.api.identity import ACCOUNT_PREFIX, ACCOUNTS
@@ -20,6 +20,7 @@ from holdfast.control.admission.podsecurity.levels import BASELINE, PREFIX, PodS
 from holdfast.control.admission.podsecurity.violations import PodUnderCheck
 
 if TYPE_CHECKING:
+    from holdfast.api.messages import UnknownObject
     from holdfast.api.placements.v1.placements_pb2 import PlacedObjectSpec
     from holdfast.control.cache import CacheEntry
     from holdfast.control.controllers.reconcile import ClusterView
@@ -31,7 +32,7 @@ _STANDARD_SOURCES = ("", "snapshot.storage.k8s.io")
 
 def is_accepted_by(entry: CacheEntry, spec: PlacedObjectSpec) -> bool:
     """Return whether a namespace or an object has the label that accepts a record's templates."""
-    return bool(entry.message.metadata.labels.get(placements.PLACED_FROM) == spec.templateNamespace)
+    return entry.message.metadata.labels.get(placements.PLACED_FROM) == spec.templateNamespace
 
 
 def location_problem(
@@ -72,7 +73,7 @@ def creation_problem(view: ClusterView, namespace: str) -> str:
     return ""
 
 
-def content_problem(resource: str, message: Any, namespace: CacheEntry) -> str:
+def content_problem(resource: str, message: UnknownObject, namespace: CacheEntry) -> str:
     """Return what an object would gain that the coordinator must not have, or ""."""
     if resource == "secrets" and message.type == "kubernetes.io/service-account-token":
         return "a Secret with a service account's token cannot be placed"

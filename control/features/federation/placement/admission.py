@@ -8,12 +8,11 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from typing import Any
-
 from holdfast.api import names
 from holdfast.api.core.v1.core_pb2 import Namespace
 from holdfast.api.errors import ApiError, Cause, Reason, invalid
 from holdfast.api.features.federation import federation, placements
+from holdfast.api.messages import ApiObject
 from holdfast.api.objects import template_namespaces
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.access.authorization import decide
@@ -27,7 +26,7 @@ _LABEL_PATH = f"metadata.labels[{template_namespaces.TEMPLATES_FOR}]"
 class PlacementStrategy(Strategy):
     """Checks a Placement's namespace and cluster."""
 
-    def admit(self, new: Any, _old: Any, context: RequestContext) -> None:
+    def admit(self, new: ApiObject, _old: object, context: RequestContext) -> None:
         namespace = new.metadata.namespace
         if not template_namespaces.target_namespace(context.view, namespace):
             message = (
@@ -46,7 +45,7 @@ class PlacementRecordStrategy(Strategy):
     def __init__(self, resource: str) -> None:
         self._resource = resource
 
-    def admit(self, new: Any, _old: Any, context: RequestContext) -> None:
+    def admit(self, new: ApiObject, _old: object, context: RequestContext) -> None:
         if not context.caller.is_controller:
             message = f"only Holdfast writes {self._resource}; change a template or its Placement"
             raise ApiError(Reason.FORBIDDEN, message, self._resource, new.metadata.name)
@@ -61,7 +60,7 @@ def other_coordinator(context: RequestContext) -> str:
     return local.spec.membership.coordinator
 
 
-def require_coordinator(resource: str, new: Any, context: RequestContext) -> None:
+def require_coordinator(resource: str, new: ApiObject, context: RequestContext) -> None:
     """Raise ApiError Forbidden if another cluster coordinates, so that a write would do nothing."""
     if context.caller.is_controller or new.metadata.HasField("deletionTimestamp"):
         return

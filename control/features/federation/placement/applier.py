@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 import holdfast.control.cache.served_kinds as served_kinds
 from holdfast.api import codec
@@ -47,6 +47,8 @@ from holdfast.control.features.federation.placement.observation import set_phase
 from holdfast.control.registry.intents import ApplyConfiguration, Intent, IntentVerb
 
 if TYPE_CHECKING:
+    from holdfast.api.apps.v1.apps_pb2 import Deployment, StatefulSet
+    from holdfast.api.batch.v1.batch_pb2 import Job
     from holdfast.api.placements.v1.placements_pb2 import PlacedCluster, PlacedObjectSpec
     from holdfast.control.cache import CacheEntry, CacheUpdate
     from holdfast.control.features.federation.placement.state import PeerKnowledge
@@ -58,7 +60,12 @@ AUTOSCALED_POLL_S = 60.0
 STARTED_JOBS_MAX = 32
 JOB_MEMORY_S = 7 * 86400
 """How long a cluster remembers the Jobs that it has started, once their record is gone."""
-_MUTABLE_JOB_FIELDS = ("suspend", "parallelism", "activeDeadlineSeconds", "ttlSecondsAfterFinished")
+_MUTABLE_JOB_FIELDS: Final = (
+    "suspend",
+    "parallelism",
+    "activeDeadlineSeconds",
+    "ttlSecondsAfterFinished",
+)
 
 
 @dataclass(slots=True)
@@ -72,7 +79,7 @@ class _Subject:
     namespace: CacheEntry | None
     existing: CacheEntry | None
     """The local object with the record's name, whether or not it was placed."""
-    stored: CacheEntry | None
+    stored: CacheEntry[PlacementReport] | None
     """The stored report."""
     previous: PlacedState
     """The content of the stored report, which is empty if there is none."""
@@ -291,7 +298,7 @@ class PlacementApplier:
 
 
 def _subject(
-    view: ClusterView, record: CacheEntry, stored: CacheEntry | None, now: float
+    view: ClusterView, record: CacheEntry, stored: CacheEntry[PlacementReport] | None, now: float
 ) -> _Subject:
     spec: PlacedObjectSpec = record.message.spec
     previous = stored.message.report if stored else PlacedState()
@@ -351,7 +358,9 @@ def _forget(view: ClusterView, stored: CacheEntry, now: float) -> Decision:
     return Decision(actions, None if is_orphan else since + JOB_MEMORY_S)
 
 
-def _report_write(name: str, stored: CacheEntry | None, report: PlacedState) -> list[WriteAction]:
+def _report_write(
+    name: str, stored: CacheEntry[PlacementReport] | None, report: PlacedState
+) -> list[WriteAction]:
     message = PlacementReport(report=report)
     if report.availableReplicas > 0:
         message.metadata.labels[placements.AVAILABLE] = ""
@@ -388,7 +397,7 @@ def _deletion(entry: CacheEntry) -> Intent:
     return Intent(IntentVerb.DELETE, *entry.key, expect_revision=entry.revision)
 
 
-def _job_update(existing: CacheEntry, wanted: Any) -> Intent:
+def _job_update(existing: CacheEntry, wanted: Job) -> Intent:
     """Return an update of a Job's mutable fields. Unlike an apply, it can never create the Job."""
     job = type(wanted)()
     job.CopyFrom(existing.message)
@@ -401,7 +410,7 @@ def _job_update(existing: CacheEntry, wanted: Any) -> Intent:
     return Intent.update_of(existing, job)
 
 
-def _is_autoscaled(view: ClusterView, workload: Any) -> bool:
+def _is_autoscaled(view: ClusterView, workload: Deployment | StatefulSet) -> bool:
     autoscalers = view.list(placements.AUTOSCALERS, workload.metadata.namespace)
     wanted = (workload.DESCRIPTOR.name, workload.metadata.name)
     # An autoscaler does not act on a workload without replicas, unless it may scale to zero.

@@ -17,6 +17,7 @@ from holdfast.api.objects.rules import jobs
 
 if TYPE_CHECKING:
     from holdfast.api.kinds import Kind
+    from holdfast.api.messages import UnknownObject
     from holdfast.api.placements.v1.placements_pb2 import PlacedObjectSpec
 
 Tree = dict[str, Any]
@@ -29,7 +30,7 @@ def to_text(tree: Tree) -> str:
     return orjson.dumps(tree, option=orjson.OPT_SORT_KEYS).decode()
 
 
-def manifest_of(kind: Kind, template: Any) -> str:
+def manifest_of(kind: Kind, template: UnknownObject) -> str:
     """Return a template as JSON, without its replicas and without what its cluster has assigned."""
     tree = codec.to_json(template, kind)
     tree.pop("status", None)

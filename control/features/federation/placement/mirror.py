@@ -90,7 +90,7 @@ class PlacementMirror:
         coordinator = federation.members[federation.coordinator]
         return placements.digest(coordinator.name, coordinator.cluster_id, str(federation.epoch))
 
-    def _own_template(self, view: ClusterView, copy: CacheEntry) -> CacheEntry | None:
+    def _own_template(self, view: ClusterView, copy: CacheEntry[PlacedObject]) -> CacheEntry | None:
         """Return the template of a record that this cluster wrote as the coordinator."""
         spec = copy.message.spec
         if (

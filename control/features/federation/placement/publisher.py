@@ -115,7 +115,7 @@ class PlacementPublisher:
         return Decision(self._write(record, spec, failure))
 
     def _context(
-        self, view: ClusterView, key: ReconcileKey, record: CacheEntry | None
+        self, view: ClusterView, key: ReconcileKey, record: CacheEntry[PlacedObject] | None
     ) -> PublishContext:
         name = placements.placed_name(key.resource, key.namespace, key.name)
         placement = record.message.spec.placement if record else ""
@@ -146,7 +146,11 @@ class PlacementPublisher:
         return record is not None and not self._peers.is_current(record.message.spec)
 
     def _inherit(
-        self, view: ClusterView, record: CacheEntry, template: CacheEntry | None, now: float
+        self,
+        view: ClusterView,
+        record: CacheEntry[PlacedObject],
+        template: CacheEntry | None,
+        now: float,
     ) -> Decision:
         """Make an earlier coordinator's record this one's, and restore its template with it."""
         spec = PlacedObjectSpec()
@@ -179,7 +183,7 @@ class PlacementPublisher:
 
     def _write(
         self,
-        record: CacheEntry | None,
+        record: CacheEntry[PlacedObject] | None,
         spec: PlacedObjectSpec,
         failure: RecordedEvent | None = None,
     ) -> list[WriteAction]:
@@ -198,7 +202,9 @@ class PlacementPublisher:
             return []
         return [WriteAction(intent, failure_event=failure)]
 
-    def _record_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+    def _record_changed(
+        self, _view: ClusterView, update: CacheUpdate[PlacedObject]
+    ) -> Iterable[ReconcileKey]:
         """Index a record, and return its template and those that were waiting for it."""
         key = state.template_key(state.changed_entry(update).message.spec)
         before, after = _relations(update.old), _relations(update.new)

@@ -67,7 +67,7 @@ def template_key(spec: PlacedObjectSpec) -> ReconcileKey:
     return ReconcileKey(spec.templateNamespace, spec.name, resource=spec.resource)
 
 
-def record_of(view: ClusterView, key: ReconcileKey) -> CacheEntry | None:
+def record_of(view: ClusterView, key: ReconcileKey) -> CacheEntry[PlacedObject] | None:
     """Return the record of a template."""
     name = placements.placed_name(key.resource, key.namespace, key.name)
     return view.get(placements.PLACED, "", name)

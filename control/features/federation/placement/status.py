@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api import codec
 from holdfast.api.event_correlator import RecordedEvent
@@ -32,6 +32,7 @@ from holdfast.control.features.federation.placement import state, summaries
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
+    from holdfast.api.messages import Workload
     from holdfast.control.cache import CacheEntry, CacheUpdate
     from holdfast.control.features.federation.placement.state import PeerKnowledge
 
@@ -265,7 +266,7 @@ def _set_conditions(status: PlacementStatus, unknown: list[str], now: float) -> 
         conditions.set_condition(status.conditions, condition_type, str(holds), now, *explanation)
 
 
-def _placement_write(entry: CacheEntry, status: PlacementStatus) -> list[WriteAction]:
+def _placement_write(entry: CacheEntry[Placement], status: PlacementStatus) -> list[WriteAction]:
     """Return the write of a status, with an Event if the Placement becomes stalled or degraded."""
     event = None
     for condition in status.conditions:
@@ -276,7 +277,7 @@ def _placement_write(entry: CacheEntry, status: PlacementStatus) -> list[WriteAc
 
 
 def _status_write(
-    entry: CacheEntry, message: Any, event: RecordedEvent | None = None
+    entry: CacheEntry, message: Placement | Workload, event: RecordedEvent | None = None
 ) -> list[WriteAction]:
     codec.normalize(message.status)
     if message.status == entry.message.status:

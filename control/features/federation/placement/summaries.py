@@ -24,6 +24,8 @@ from holdfast.control.features.federation.placement import records, shares, stat
 from holdfast.control.features.federation.placement.observation import MESSAGE_CHARACTERS_MAX
 
 if TYPE_CHECKING:
+    from holdfast.api.apps.v1.apps_pb2 import Deployment
+    from holdfast.api.messages import UnknownObject
     from holdfast.api.placements.v1.placements_pb2 import PlacedObjectSpec, PlacedState
     from holdfast.control.cache import CacheEntry
     from holdfast.control.features.federation.placement.state import PeerKnowledge
@@ -159,7 +161,7 @@ def with_status(template: CacheEntry, summary: TemplateSummary, now: float) -> A
 
 
 def _set_deployment_conditions(
-    deployment: Any, unready: UnreadyTemplate | None, now: float
+    deployment: Deployment, unready: UnreadyTemplate | None, now: float
 ) -> None:
     status = deployment.status
     if status.availableReplicas >= min(1, deployment.spec.replicas):
@@ -176,7 +178,7 @@ def _set_deployment_conditions(
     conditions.set_condition(status.conditions, "Progressing", *progress)
 
 
-def _looks_done(resource: str, workload: Any) -> bool:
+def _looks_done(resource: str, workload: UnknownObject) -> bool:
     try:
         return _ROLLOUT_STATUS[resource](workload).done
     except ApiError:
