@@ -20,6 +20,7 @@ from holdfast.cli.output import write_results
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+    from holdfast.api.core.v1.core_pb2 import Service, ServicePort
 
 HTTP_PORT = 80
 POLLS_MAX = 20
@@ -60,7 +61,7 @@ async def _get_or_none(client: Client, resource: str, name: str, namespace: str)
     return None
 
 
-def _backend_port(wanted: Any, existing: Any, opts: dict[str, Any]) -> int:
+def _backend_port(wanted: Service, existing: Service | None, opts: dict[str, Any]) -> int:
     """Return the Service's port for the Ingress. Raises ApiError if the Service does not fit."""
     wanted_ports = [port for port in wanted.spec.ports if port.protocol == "TCP"]
     if not wanted_ports:
@@ -89,7 +90,7 @@ def _backend_port(wanted: Any, existing: Any, opts: dict[str, Any]) -> int:
     return _http_port(ports)
 
 
-def _http_port(ports: list[Any]) -> int:
+def _http_port(ports: list[ServicePort]) -> int:
     """Return the only port, or else the one that is named "http" or has the number 80."""
     likely = ports
     if len(ports) > 1:
@@ -97,10 +98,10 @@ def _http_port(ports: list[Any]) -> int:
     if len(likely) != 1:
         numbers = ", ".join(str(port.port) for port in ports)
         raise ApiError(Reason.BAD_REQUEST, f"--host needs one of the ports {numbers}: give --port")
-    return int(likely[0].port)
+    return likely[0].port
 
 
-def _ingress(service: Any, port: int, opts: dict[str, Any]) -> dict[str, Any]:
+def _ingress(service: Service, port: int, opts: dict[str, Any]) -> dict[str, Any]:
     """Return the JSON of the Ingress, which has the Service's name and labels."""
     name, host = service.metadata.name, opts["host"]
     metadata = {

@@ -8,8 +8,6 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from typing import Any
-
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway.ingress import claims
 from holdfast.api.features.gateway.ingress.annotations import parse_options
@@ -21,6 +19,7 @@ from holdfast.api.features.gateway.ingress.classes import (
     served_classes,
 )
 from holdfast.api.features.gateway.rules import CLASS_ANNOTATION
+from holdfast.api.networking.v1.networking_pb2 import Ingress
 from holdfast.api.objects import template_namespaces
 from holdfast.control.features.gateway.gateway_warnings import GatewayWarner
 from holdfast.control.features.gateway.ingress_claims import (
@@ -40,7 +39,9 @@ WARNINGS_MAX = 50
 class IngressStrategy(Strategy):
     """Assigns the default IngressClass. If several are marked as default, the newest wins."""
 
-    def allocate(self, new: Any, old: Any, context: RequestContext) -> list[StoreWrite]:
+    def allocate(
+        self, new: Ingress, old: Ingress | None, context: RequestContext
+    ) -> list[StoreWrite]:
         """Set the default class on a new Ingress. No address is allocated, so return no writes."""
         has_legacy_annotation = CLASS_ANNOTATION in new.metadata.annotations
         if old is not None or has_legacy_annotation or new.spec.HasField("ingressClassName"):
@@ -56,7 +57,7 @@ class IngressStrategy(Strategy):
             new.spec.ingressClassName = defaults[0].metadata.name
         return []
 
-    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+    def admit(self, new: Ingress, old: Ingress | None, context: RequestContext) -> None:
         """Reject an update that would take a host from another namespace.
 
         The oldest Ingress owns a host, so an old one must not add a host that a newer one has.
@@ -68,7 +69,7 @@ class IngressStrategy(Strategy):
         if stored is None or not (served := stored_classes(view)).serves(new):
             return
         added = set(claims.claimed_hosts(new, parse_options(new)))
-        if served.serves(old):
+        if old is not None and served.serves(old):
             added.difference_update(claims.claimed_hosts(old, parse_options(old)))
         for wildcard in [host for host in added if host.startswith("*")]:
             added |= covered_hosts(view, wildcard)
@@ -83,7 +84,7 @@ class IngressStrategy(Strategy):
                 )
                 raise ApiError(Reason.FORBIDDEN, message, INGRESSES)
 
-    def content_warnings(self, new: Any, context: RequestContext) -> tuple[str, ...]:
+    def content_warnings(self, new: Ingress, context: RequestContext) -> tuple[str, ...]:
         """Warn about unsupported and invalid annotations, and about other namespaces' hosts."""
         if context.caller.is_controller:
             return ()
@@ -99,7 +100,7 @@ class IngressStrategy(Strategy):
         return tuple(problem.message for problem in problems[:WARNINGS_MAX])
 
 
-def _unknown_class_warnings(new: Any, context: RequestContext) -> tuple[str, ...]:
+def _unknown_class_warnings(new: Ingress, context: RequestContext) -> tuple[str, ...]:
     """Warn if the annotation names a class that neither exists nor has given it an address."""
     name = "" if new.spec.ingressClassName else new.metadata.annotations.get(CLASS_ANNOTATION, "")
     if not name or new.status.loadBalancer.ingress or context.view.get(INGRESS_CLASSES, "", name):

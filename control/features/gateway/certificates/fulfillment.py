@@ -12,7 +12,7 @@ import asyncio
 import concurrent.futures
 import threading
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api import identity
 from holdfast.api.core.v1.core_pb2 import ConfigMap, Secret
@@ -191,7 +191,12 @@ class OrderFulfiller:
         return OwnerReference(apiVersion="v1", kind="Namespace", name=order.namespace, uid=uid)
 
     async def _write(
-        self, resource: str, message: Any, subject: str, *, replaces: CacheEntry | None
+        self,
+        resource: str,
+        message: Secret | ConfigMap,
+        subject: str,
+        *,
+        replaces: CacheEntry | None,
     ) -> None:
         metadata = message.metadata
         intent = Intent(IntentVerb.CREATE, resource, metadata.namespace, metadata.name, message)

@@ -6,7 +6,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api import multimaps, names
 from holdfast.api.core.v1.core_pb2 import ObjectReference
@@ -21,6 +21,7 @@ from holdfast.control.features.gateway.controllers.gateway_api.objects import ob
 from holdfast.control.features.gateway.controllers.ingress import frontends, queries
 
 if TYPE_CHECKING:
+    from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
     from holdfast.control.cache import CacheEntry, CacheUpdate
 
 RESOURCES = (INGRESSES, gateway.GATEWAYS)
@@ -123,7 +124,7 @@ def parse_requester(entry: CacheEntry) -> CertificateRequester | None:
     return requester
 
 
-def has_cert_manager_annotations(metadata: Any) -> bool:
+def has_cert_manager_annotations(metadata: ObjectMeta) -> bool:
     """Return whether an object is cert-manager's responsibility."""
     return any(key.startswith(CERT_MANAGER_PREFIXES) for key in metadata.annotations)
 

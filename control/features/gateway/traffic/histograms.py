@@ -191,7 +191,7 @@ class HistogramCollector:
         ]
 
     def _update_pod(
-        self, objective: _HistogramObjective, entry: CacheEntry, *, exists: bool
+        self, objective: _HistogramObjective, entry: CacheEntry[core.Pod], *, exists: bool
     ) -> bool:
         """Add, update or remove a pod. Return whether the subscription may have changed."""
         pod = entry.message
@@ -238,7 +238,7 @@ def _objective_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[Reco
     return (ReconcileKey(versions[0].key.namespace, versions[0].key.name),)
 
 
-def _interest_of(entry: CacheEntry | None) -> MetricInterest | None:
+def _interest_of(entry: CacheEntry[ServiceLevelObjective] | None) -> MetricInterest | None:
     if entry is None or not entry.message.spec.HasField("histogram"):
         return None
     spec = entry.message.spec

@@ -207,7 +207,9 @@ class IngressController:
         ]
 
 
-def _has_same_content(old: CacheEntry, new: CacheEntry) -> bool:
+def _has_same_content(
+    old: CacheEntry[networking.Ingress], new: CacheEntry[networking.Ingress]
+) -> bool:
     before, after = old.message, new.message
     return bool(
         before.spec == after.spec and before.metadata.annotations == after.metadata.annotations
@@ -215,7 +217,7 @@ def _has_same_content(old: CacheEntry, new: CacheEntry) -> bool:
 
 
 def _write_status(
-    entry: CacheEntry, desired: networking.IngressLoadBalancerStatus
+    entry: CacheEntry[networking.Ingress], desired: networking.IngressLoadBalancerStatus
 ) -> list[WriteAction]:
     if entry.message.status.loadBalancer == desired:
         return []

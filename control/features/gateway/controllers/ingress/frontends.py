@@ -20,6 +20,7 @@ from holdfast.control.features.gateway.controllers.exposure import (
 )
 
 if TYPE_CHECKING:
+    from holdfast.api.core.v1.core_pb2 import Service
     from holdfast.control.cache import CacheEntry
 
 HTTP_PORT, HTTPS_PORT = PORTS = (80, 443)
@@ -57,7 +58,7 @@ def reconcile_frontends(view: ClusterView, *, is_needed: bool) -> Decision:
     return Decision(exposure.actions, routing=items)
 
 
-def addresses_of(service: CacheEntry | None) -> list[tuple[str, str]]:
+def addresses_of(service: CacheEntry[Service] | None) -> list[tuple[str, str]]:
     """Return the Service's external addresses, each as an IP address and a host name."""
     if service is None or service.message.metadata.labels.get(SERVICE_LABEL) != _KIND:
         return []

@@ -27,6 +27,7 @@ from holdfast.control.features.gateway.controllers.ingress.matches import MatchR
 
 if TYPE_CHECKING:
     from holdfast.api.features.gateway.ingress.directives import SnippetResponse
+    from holdfast.api.networking.v1.networking_pb2 import Ingress
     from holdfast.control.cache import CacheEntry
     from holdfast.control.features.gateway.controllers.ingress.inputs import IngressInputs
 
@@ -47,7 +48,7 @@ def translate(inputs: IngressInputs, entry: CacheEntry) -> TranslatedIngress:
 
 
 class _Translator:
-    def __init__(self, inputs: IngressInputs, entry: CacheEntry) -> None:
+    def __init__(self, inputs: IngressInputs, entry: CacheEntry[Ingress]) -> None:
         self._inputs = inputs
         self._ingress = entry.message
         self._created = entry.created
