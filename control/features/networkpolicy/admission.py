@@ -9,9 +9,9 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from itertools import islice
-from typing import Any
 
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.networking.v1.networking_pb2 import NetworkPolicy
 from holdfast.api.objects import network_policy
 from holdfast.api.objects.rules import addresses, network_policies
 from holdfast.control.registry.drafts import RequestContext
@@ -27,12 +27,12 @@ WARNINGS_MAX = 10
 class NetworkPolicyStrategy(Strategy):
     """Rejects policies during an upgrade, and warns about rules that cannot match."""
 
-    def admit(self, _new: Any, _old: Any, context: RequestContext) -> None:
+    def admit(self, _new: NetworkPolicy, _old: object, context: RequestContext) -> None:
         if formats.in_view(context.view) < FORMAT_MIN:
             message = f"NetworkPolicy is unavailable {formats.until(FORMAT_MIN)}"
             raise ApiError(Reason.FORBIDDEN, message, network_policy.RESOURCE)
 
-    def content_warnings(self, new: Any, context: RequestContext) -> tuple[str, ...]:
+    def content_warnings(self, new: NetworkPolicy, context: RequestContext) -> tuple[str, ...]:
         service_cidrs = [
             cidr
             for entry in context.view.list(addresses.CIDRS)
