@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import re
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api import times
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Mapping
 
+    from holdfast.api.messages import ObjectView, RollingWorkload
     from holdfast.api.slo.v1.slo_pb2 import ServiceLevelObjective
 
 RESOURCE = "servicelevelobjectives.holdfast.dev"
@@ -41,13 +42,6 @@ class ServiceLevel(NamedTuple):
     """The share of requests that must be good, above 0 and below 1."""
     latency_ms: int | None
     """The longest that a good request may take, or None if only errors count."""
-
-
-class ObjectiveIndex(Protocol):
-    """The cache, or a view of it."""
-
-    def by_index(self, resource: str, index: str, value: str) -> Sequence[Any]:
-        """Return the cache's entries with this value in an index."""
 
 
 def parse_percent(text: str) -> float:
@@ -120,7 +114,7 @@ def index_value(objective: ServiceLevelObjective) -> str:
     return f"{objective.metadata.namespace}/{key}={value}"
 
 
-def selecting(view: ObjectiveIndex, namespace: str, labels: Mapping[str, str]) -> list[Any]:
+def selecting(view: ObjectView, namespace: str, labels: Mapping[str, str]) -> list[Any]:
     """Return the cache entries of the objectives that cover pods with some labels, oldest first."""
     entries = [
         entry
@@ -131,7 +125,7 @@ def selecting(view: ObjectiveIndex, namespace: str, labels: Mapping[str, str]) -
     return sorted(entries, key=lambda entry: (entry.created, entry.key.name))
 
 
-def scaling(view: ObjectiveIndex, workload: Any) -> Any:
+def scaling(view: ObjectView, workload: RollingWorkload) -> Any:
     """Return the cache entry of the oldest objective that asks to scale a workload, or None."""
     if workload.DESCRIPTOR.name not in ("Deployment", "StatefulSet"):
         return None
@@ -140,7 +134,7 @@ def scaling(view: ObjectiveIndex, workload: Any) -> Any:
     return next((entry for entry in acting if not excludes(entry.message, workload)), None)
 
 
-def sets_replicas(view: ObjectiveIndex, workload: Any) -> bool:
+def sets_replicas(view: ObjectView, workload: RollingWorkload) -> bool:
     """Return whether an objective scales a workload, and does not merely select its pods."""
     entry = scaling(view, workload)
     left_alone = (workload.DESCRIPTOR.name, workload.metadata.name, NOT_MEASURED)
@@ -150,12 +144,12 @@ def sets_replicas(view: ObjectiveIndex, workload: Any) -> bool:
     )
 
 
-def is_named(objective: ServiceLevelObjective, workload: Any) -> bool:
+def is_named(objective: ServiceLevelObjective, workload: RollingWorkload) -> bool:
     """Return whether `spec.workloads` lists a workload."""
     name = f"{workload.DESCRIPTOR.name.lower()}/{workload.metadata.name}"
     return name in objective.spec.workloads
 
 
-def excludes(objective: ServiceLevelObjective, workload: Any) -> bool:
+def excludes(objective: ServiceLevelObjective, workload: RollingWorkload) -> bool:
     """Return whether `spec.workloads` lists only other workloads."""
     return bool(objective.spec.workloads) and not is_named(objective, workload)

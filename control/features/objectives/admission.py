@@ -8,9 +8,8 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
-from holdfast.api.apps.v1.apps_pb2 import Deployment, StatefulSet
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.objectives import slo
 from holdfast.api.identity import ADMINS
@@ -20,11 +19,17 @@ from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store import formats
 
+if TYPE_CHECKING:
+    from holdfast.api.apps.v1.apps_pb2 import Deployment, StatefulSet
+    from holdfast.api.slo.v1.slo_pb2 import ServiceLevelObjective
+
 
 class ObjectiveStrategy(Strategy):
     """Checks the data format and the caller's permissions, and warns about likely mistakes."""
 
-    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+    def admit(
+        self, new: ServiceLevelObjective, old: ServiceLevelObjective | None, context: RequestContext
+    ) -> None:
         if old is None and formats.in_view(context.view) < formats.APPLICATIONS:
             message = f"{slo.KIND} is unavailable {formats.until(formats.APPLICATIONS)}"
             raise ApiError(Reason.FORBIDDEN, message, slo.RESOURCE)
@@ -40,7 +45,9 @@ class ObjectiveStrategy(Strategy):
                 )
                 raise ApiError(Reason.FORBIDDEN, message, slo.RESOURCE, new.metadata.name)
 
-    def content_warnings(self, new: Any, _context: RequestContext) -> tuple[str, ...]:
+    def content_warnings(
+        self, new: ServiceLevelObjective, _context: RequestContext
+    ) -> tuple[str, ...]:
         ratio = slo.service_level(new).ratio
         if ratio >= 0.01:
             return ()

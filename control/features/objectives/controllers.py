@@ -205,7 +205,7 @@ class ObjectiveController:
         reference = events.object_reference(kinds.by_resource(slo.RESOURCE), entry.message)
         return RecordedEvent(reference, info, self._source)
 
-    def _state(self, view: ClusterView, entry: CacheEntry) -> ObjectiveState:
+    def _state(self, view: ClusterView, entry: CacheEntry[ServiceLevelObjective]) -> ObjectiveState:
         """Return the state of an objective, brought up to date with the cache."""
         key, objective = ReconcileKey(entry.key.namespace, entry.key.name), entry.message
         state = self.states.get(key)
@@ -263,7 +263,9 @@ class ObjectiveController:
         targets = self._inventory.update_autoscaler(update)
         return self._invalidate(view, (view.get(*target) for target in targets))
 
-    def _objective_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+    def _objective_changed(
+        self, view: ClusterView, update: CacheUpdate[ServiceLevelObjective]
+    ) -> Iterable[ReconcileKey]:
         """Queue an objective with a new spec, and those with which it shares workloads."""
         old, new, self._is_used = update.old, update.new, True
         if old and new and _version(old.message) == _version(new.message):

@@ -6,15 +6,18 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api import multimaps
+from holdfast.api.apps.v1.apps_pb2 import DaemonSet, Deployment, StatefulSet
 from holdfast.api.features.objectives import slo
 from holdfast.api.objects import dependencies, rollouts
 from holdfast.control.controllers.deployment.revisions import REVISION
 from holdfast.control.store.commands import Key
 
 if TYPE_CHECKING:
+    from holdfast.api.autoscaling.v2.autoscaling_pb2 import HorizontalPodAutoscaler
+    from holdfast.api.messages import RollingWorkload
     from holdfast.control.cache import CacheEntry, CacheUpdate
     from holdfast.control.controllers.reconcile import ClusterView
     from holdfast.control.sessions.request_metrics import SeriesLabels
@@ -71,7 +74,7 @@ class WorkloadInventory:
 
     def selected(
         self, view: ClusterView, namespace: str, selector: Mapping[str, str]
-    ) -> list[CacheEntry]:
+    ) -> list[CacheEntry[RollingWorkload]]:
         """Return the workloads whose pods have all these labels, sorted by resource and name."""
         sets = [self._by_label.get((namespace, *label), set()) for label in selector.items()]
         keys = (key for key in min(sets, key=len, default=set()) if all(key in s for s in sets))
@@ -101,28 +104,28 @@ class WorkloadInventory:
         return objectives.values(), workload
 
 
-def pod_labels(workload: CacheEntry) -> Mapping[str, str]:
+def pod_labels(workload: CacheEntry[RollingWorkload]) -> Mapping[str, str]:
     """Return the labels of a workload's pod template."""
-    labels: Mapping[str, str] = workload.message.spec.template.metadata.labels
-    return labels
+    return workload.message.spec.template.metadata.labels
 
 
-def desired_replicas(workload: Any) -> int:
+def desired_replicas(workload: RollingWorkload) -> int:
     """Return the number of pods that a Deployment, StatefulSet or DaemonSet should have."""
-    is_daemon_set = workload.DESCRIPTOR.name == "DaemonSet"
-    return int(workload.status.desiredNumberScheduled if is_daemon_set else workload.spec.replicas)
+    if isinstance(workload, DaemonSet):
+        return workload.status.desiredNumberScheduled
+    return workload.spec.replicas
 
 
-def revision_of(workload: Any) -> str:
+def revision_of(workload: Deployment | StatefulSet) -> str:
     """Return the revision that a Deployment or StatefulSet rolls out or runs."""
-    if workload.DESCRIPTOR.name == "Deployment":
-        return str(workload.metadata.annotations.get(REVISION, ""))
-    return str(workload.status.updateRevision)
+    if isinstance(workload, Deployment):
+        return workload.metadata.annotations.get(REVISION, "")
+    return workload.status.updateRevision
 
 
-def is_rolling_out(workload: Any) -> bool:
+def is_rolling_out(workload: Deployment | StatefulSet) -> bool:
     """Return whether a Deployment or StatefulSet is replacing the pods of an older revision."""
-    if workload.DESCRIPTOR.name == "StatefulSet":
+    if isinstance(workload, StatefulSet):
         strategy = workload.spec.updateStrategy
         if strategy.type == "OnDelete" or strategy.rollingUpdate.partition:
             return False  # Its revisions may stay mixed for good.
@@ -141,7 +144,7 @@ def _workload_of(owner: CacheEntry) -> Key:
     return owner.key
 
 
-def _target_of(autoscaler: CacheEntry | None) -> Key | None:
+def _target_of(autoscaler: CacheEntry[HorizontalPodAutoscaler] | None) -> Key | None:
     if autoscaler is None:
         return None
     reference = autoscaler.message.spec.scaleTargetRef
