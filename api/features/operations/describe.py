@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from holdfast.api.operations.v1.operations_pb2 import (
         Operation,
         OperationPodStatus,
-        OperationStatus,
     )
 
 
@@ -37,17 +36,9 @@ def describe_operation(obj: Operation, related: RelatedObjects, now: float) -> F
         ("Respects Budgets", parts.format_bool(operations.disrupts(spec))),
         ("Phase", status.phase),
         ("Message", operations.summary(status)),
-        *_times(status),
+        *parts.run_times(status),
         ("Pods", DescribeBlock([(target.name, _pod_block(target)) for target in status.pods])),
         ("Events", parts.events_table(related.events, now)),
-    ]
-
-
-def _times(status: OperationStatus | OperationPodStatus) -> Fields:
-    return [
-        (label, parts.format_time(getattr(status, field)))
-        for label, field in (("Started", "startTime"), ("Finished", "completionTime"))
-        if status.HasField(field)
     ]
 
 
@@ -55,7 +46,7 @@ def _pod_block(target: OperationPodStatus) -> DescribeBlock:
     fields: Fields = [("Result", operations.result_text(target))]
     if target.container:
         fields.append(("Container", f"{target.container} on node {target.node}"))
-    fields += _times(target)
+    fields += parts.run_times(target)
     if lines := operations.output_lines(target):
         fields.append(("Output", lines))
     return DescribeBlock(fields)

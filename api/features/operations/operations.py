@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import shlex
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api import selectors
 from holdfast.api.identity import Identity
@@ -15,6 +15,7 @@ from holdfast.api.objects import conditions, readiness
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.api.messages import ObjectView
     from holdfast.api.operations.v1.operations_pb2 import (
         Operation,
         OperationPodStatus,
@@ -103,16 +104,13 @@ def creator(operation: Operation) -> Identity:
     return Identity(user.username, tuple(user.groups), user.uid, extra)
 
 
-def selected_pods(view: Any, operation: Operation) -> list[core.Pod]:
-    """Return the pods that match now, by name, without finished and terminating ones.
-
-    `view` is a view of the control node's cache.
-    """
+def selected_pods(view: ObjectView, operation: Operation) -> list[core.Pod]:
+    """Return the pods that match now, by name, without finished and terminating ones."""
     spec, namespace = operation.spec, operation.metadata.namespace
     if spec.podNames:
         entries = [view.get("pods", namespace, name) for name in sorted(set(spec.podNames))]
     else:
-        entries = view.list("pods", namespace)
+        entries = list(view.list("pods", namespace))
     selector = selectors.from_message(spec.selector)
     pods = (entry.message for entry in entries if entry is not None)
     return [
@@ -120,13 +118,13 @@ def selected_pods(view: Any, operation: Operation) -> list[core.Pod]:
     ]
 
 
-def find_pod(view: Any, namespace: str, target: OperationPodStatus) -> core.Pod | None:
+def find_pod(view: ObjectView, namespace: str, target: OperationPodStatus) -> core.Pod | None:
     """Return the pod of an entry in the status, or None if it is gone or was replaced."""
     entry = view.get("pods", namespace, target.name)
     return entry.message if entry is not None and entry.message.metadata.uid == target.uid else None
 
 
-def disrupted_pods(view: Any, namespace: str) -> list[core.Pod]:
+def disrupted_pods(view: ObjectView, namespace: str) -> list[core.Pod]:
     """Return the pods that Operations are disrupting now, each once."""
     pods = {
         target.uid: pod

@@ -9,7 +9,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Cause, Reason
 from holdfast.api.features.operations import operations
@@ -22,11 +22,14 @@ from holdfast.control.registry.plugins import AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store import formats
 
+if TYPE_CHECKING:
+    from holdfast.api.operations.v1.operations_pb2 import Operation
+
 
 class OperationStrategy(Strategy):
     """Ties an Operation to its creator's permissions."""
 
-    def before_create(self, new: Any, context: RequestContext) -> None:
+    def before_create(self, new: Operation, context: RequestContext) -> None:
         super().before_create(new, context)
         status, caller = new.status, context.caller
         status.phase = "Pending"
@@ -40,12 +43,12 @@ class OperationStrategy(Strategy):
         for key, values in caller.extra:
             status.creator.extra.get_or_create(key).items.extend(values)
 
-    def before_update(self, new: Any, old: Any) -> None:
+    def before_update(self, new: Operation, old: Operation) -> None:
         super().before_update(new, old)
         if old.spec.cancel:  # Applying the original manifest again must not resume it.
             new.spec.cancel = True
 
-    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+    def admit(self, new: Operation, old: Operation | None, context: RequestContext) -> None:
         if old is not None:
             return
         if formats.in_view(context.view) < formats.APPLICATIONS:
@@ -74,7 +77,7 @@ class OperationStrategy(Strategy):
             message = f"an Operation needs the permission to exec in its pods: {in_any_pod.reason}"
             raise ApiError(Reason.FORBIDDEN, message, operations.RESOURCE, new.metadata.name)
 
-    def validate_status(self, _new: Any, _old: Any, context: RequestContext) -> list[Cause]:
+    def validate_status(self, _new: object, _old: object, context: RequestContext) -> list[Cause]:
         errors = FieldErrors()
         if ADMINS not in context.caller.groups:  # Its members can impersonate anyone anyway.
             errors.forbidden("status", "only Holdfast writes the status of an Operation")
