@@ -6,7 +6,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from itertools import islice
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Reason, invalid
 from holdfast.api.objects import rollouts
@@ -14,13 +14,14 @@ from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.store import formats
 
 if TYPE_CHECKING:
+    from holdfast.api.messages import RollingWorkload
     from holdfast.control.registry.drafts import RequestContext
 
 KINDS = ("DaemonSet", "Deployment", "StatefulSet")
 WARNINGS_MAX = 10
 
 
-def admit(new: Any, old: Any, context: RequestContext) -> None:
+def admit(new: RollingWorkload, old: RollingWorkload | None, context: RequestContext) -> None:
     """Raise ApiError if a write sets an annotation that is invalid or not available yet."""
     kind = new.DESCRIPTOR.name
     if kind not in KINDS:
@@ -33,7 +34,7 @@ def admit(new: Any, old: Any, context: RequestContext) -> None:
         raise ApiError(Reason.FORBIDDEN, message, kind, new.metadata.name)
 
 
-def warnings(new: Any) -> tuple[str, ...]:
+def warnings(new: RollingWorkload) -> tuple[str, ...]:
     """Return warnings about annotations that are misspelled or have no effect."""
     if new.DESCRIPTOR.name not in KINDS:
         return ()
