@@ -8,12 +8,16 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api.apps.v1.apps_pb2 import DaemonSet, Deployment, ReplicaSet
+from holdfast.api.batch.v1.batch_pb2 import Job
 from holdfast.api.objects import conditions, dependencies
 from holdfast.api.rpc.v1.sessions_pb2 import PodStep
 
 if TYPE_CHECKING:
+    from holdfast.api.core.v1.core_pb2 import Pod
+    from holdfast.api.messages import Workload
     from holdfast.api.traceparent import TraceParent
     from holdfast.control.store.commands import Key
 
@@ -98,7 +102,7 @@ class PodRecord:
     ended_at: float = 0.0
     """When the leader stopped following it."""
 
-    def observe(self, pod: Any, now: float) -> None:
+    def observe(self, pod: Pod, now: float) -> None:
         """Note the progress in a new version of the pod."""
         if self.gates and not self.ungated_at and not pod.spec.schedulingGates:
             self.ungated_at = now
@@ -170,36 +174,38 @@ class TraceRecord:
     closed_at: float = 0.0
     """When the leader stopped following it."""
 
-    def observe(self, workload: Any, now: float) -> bool:
+    def observe(self, workload: Workload, now: float) -> bool:
         """Note a new status of the workload, and return whether all of its pods now exist."""
         if (message := dependencies.waiting_message(workload)).startswith("waiting for "):
             self.waiting = message.removeprefix("waiting for ")[:TEXT_CHARACTERS_MAX]
-        resource, status = self.key.resource, workload.status
-        if resource != JOBS and status.observedGeneration < workload.metadata.generation:
+        generation = workload.metadata.generation
+        if not isinstance(workload, Job) and workload.status.observedGeneration < generation:
             return False
         self.observed_at = self.observed_at or now
-        return _has_all_pods(resource, workload.spec, status)
+        return _has_all_pods(workload)
 
 
-def _has_all_pods(resource: str, spec: Any, status: Any) -> bool:
-    if resource == JOBS:
+def _has_all_pods(workload: Workload) -> bool:
+    if isinstance(workload, Job):
+        spec, status = workload.spec, workload.status
         started = status.active + status.succeeded
         is_over = any(conditions.is_true(status.conditions, end) for end in ("Complete", "Failed"))
-        return bool(is_over or spec.suspend or started >= (spec.completions or spec.parallelism))
-    if resource == REPLICA_SETS:
-        return bool(status.replicas >= spec.replicas)
-    if resource == DEPLOYMENTS:
-        return bool(spec.paused or status.updatedReplicas == status.replicas == spec.replicas)
-    strategy = spec.updateStrategy
-    if resource == DAEMON_SETS:
-        on_delete = strategy.type == "OnDelete"
-        current = status.currentNumberScheduled if on_delete else status.updatedNumberScheduled
-        return bool(current >= status.desiredNumberScheduled)
-    kept = spec.replicas if strategy.type == "OnDelete" else strategy.rollingUpdate.partition
-    return bool(status.replicas >= spec.replicas and status.updatedReplicas >= spec.replicas - kept)
+        return is_over or spec.suspend or started >= (spec.completions or spec.parallelism)
+    if isinstance(workload, DaemonSet):
+        counts, on_delete = workload.status, workload.spec.updateStrategy.type == "OnDelete"
+        current = counts.currentNumberScheduled if on_delete else counts.updatedNumberScheduled
+        return current >= counts.desiredNumberScheduled
+    existing, desired = workload.status.replicas, workload.spec.replicas
+    if isinstance(workload, ReplicaSet):
+        return existing >= desired
+    if isinstance(workload, Deployment):
+        return workload.spec.paused or workload.status.updatedReplicas == existing == desired
+    strategy = workload.spec.updateStrategy
+    kept = desired if strategy.type == "OnDelete" else strategy.rollingUpdate.partition
+    return existing >= desired and workload.status.updatedReplicas >= desired - kept
 
 
-def _problem_of(pod: Any) -> tuple[str, bool]:
+def _problem_of(pod: Pod) -> tuple[str, bool]:
     """Return why a pod is not ready, and whether that is a failure."""
     status = pod.status
     if not pod.spec.nodeName:

@@ -23,6 +23,8 @@ from holdfast.control.features.tracing.records import (
 )
 
 if TYPE_CHECKING:
+    from holdfast.api.apps.v1.apps_pb2 import ReplicaSet
+    from holdfast.api.core.v1.core_pb2 import Pod
     from holdfast.api.rpc.v1.sessions_pb2 import PodStep
     from holdfast.control.cache import CacheEntry, CacheUpdate
     from holdfast.control.store.commands import Key
@@ -208,7 +210,7 @@ class ChangeTracker:
             self._unfollow(pod, now)
 
     def _replica_set_changed(
-        self, old: CacheEntry | None, new: CacheEntry | None, now: float
+        self, old: CacheEntry[ReplicaSet] | None, new: CacheEntry[ReplicaSet] | None, now: float
     ) -> None:
         if new is None or (change := self._unsettled.get(new.owner)) is None:
             return
@@ -223,7 +225,7 @@ class ChangeTracker:
         elif new.message.status.availableReplicas > old.message.status.availableReplicas:
             change.triggered_at = now
 
-    def _pod_created(self, entry: CacheEntry, now: float) -> None:
+    def _pod_created(self, entry: CacheEntry[Pod], now: float) -> None:
         change = self._unsettled.get(entry.owner)
         is_full = len(self._followed) >= FOLLOWED_PODS_MAX
         owner, requested_at = "", 0.0
@@ -247,7 +249,7 @@ class ChangeTracker:
         self._followed[entry.key] = pod
         self._pod_updated(pod, entry, now)
 
-    def _pod_updated(self, pod: PodRecord, entry: CacheEntry | None, now: float) -> None:
+    def _pod_updated(self, pod: PodRecord, entry: CacheEntry[Pod] | None, now: float) -> None:
         if entry is None or entry.message.metadata.HasField("deletionTimestamp"):
             if not pod.ready_at and not pod.is_failing:
                 pod.problem, pod.is_failing = "the pod was deleted", True
