@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from holdfast.api import selectors
+from holdfast.api.core.v1.core_pb2 import Container, PodTemplateSpec
 from holdfast.api.errors import ApiError, Reason, not_found
 from holdfast.api.features.usage import rings
 from holdfast.api.features.usage.rings import Aggregation, TimeGrid
@@ -299,7 +300,7 @@ def _pod_key(pod: PodPlacement) -> _Key:
     return pod.namespace, pod.name
 
 
-def _containers(template: Any) -> list[Any]:
+def _containers(template: PodTemplateSpec) -> list[Container]:
     sidecars = [item for item in template.spec.initContainers if item.restartPolicy == "Always"]
     return [*template.spec.containers, *sidecars]
 
