@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import orjson
 
 if TYPE_CHECKING:
+    from holdfast.api.meta.v1.custom_pb2 import CustomObject
     from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 
 GROUP = "snapshot.storage.k8s.io"
@@ -108,7 +109,7 @@ def parse_local_handle(handle: str) -> LocalSnapshot | None:
     return LocalSnapshot(match[1], match[2]) if match else None
 
 
-def read_snapshot(message: Any) -> VolumeSnapshotInfo:
+def read_snapshot(message: CustomObject) -> VolumeSnapshotInfo:
     """Return the fields of a VolumeSnapshot."""
     tree = orjson.loads(message.json or b"{}")
     spec, status = tree.get("spec") or {}, tree.get("status") or {}
@@ -126,7 +127,7 @@ def read_snapshot(message: Any) -> VolumeSnapshotInfo:
     )
 
 
-def read_content(message: Any) -> SnapshotContentInfo:
+def read_content(message: CustomObject) -> SnapshotContentInfo:
     """Return the fields of a VolumeSnapshotContent."""
     tree = orjson.loads(message.json or b"{}")
     spec, status = tree.get("spec") or {}, tree.get("status") or {}

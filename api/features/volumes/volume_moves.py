@@ -28,8 +28,7 @@ async def start(client: Client, namespace: str, spec: VolumeMoveSpec) -> VolumeM
     move = VolumeMove(spec=spec)
     move.spec.ttlSecondsAfterFinished = TTL_S
     move.metadata.generateName = f"{spec.claimName[:50].rstrip('.-')}-"
-    created: VolumeMove = await client.create(moves.RESOURCE, move, namespace)
-    return created
+    return await client.create(moves.RESOURCE, move, namespace)
 
 
 async def follow(

@@ -41,7 +41,7 @@ async def list_volumes(client: Client, target: ClusterTarget) -> None:
             volume.spec.claimRef.namespace or "<none>",
             volume.spec.claimRef.name or "<none>",
             node_of(volume),
-            volume.spec.capacity.get(matching.STORAGE).string,
+            size.string if (size := volume.spec.capacity.get(matching.STORAGE)) else "",
             size_limits.explanation(volume),
         )
         for volume in filter(claims.is_builtin, (await client.list(claims.VOLUMES)).objects)

@@ -7,7 +7,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Cause, Reason
 from holdfast.api.features.volumes import moves
@@ -21,13 +21,16 @@ from holdfast.control.registry.plugins import AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store import formats
 
+if TYPE_CHECKING:
+    from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
+
 _PERMISSIONS = (("create", "pods", "eviction"), ("update", claims.CLAIMS, ""))
 
 
 class VolumeMoveStrategy(Strategy):
     """Ties a VolumeMove to its creator's permissions, and adds its finalizer."""
 
-    def before_create(self, new: Any, context: RequestContext) -> None:
+    def before_create(self, new: VolumeMove, context: RequestContext) -> None:
         super().before_create(new, context)
         new.status.phase = moves.MovePhase.PENDING
         conditions.set_condition(
@@ -36,12 +39,12 @@ class VolumeMoveStrategy(Strategy):
         if moves.FINALIZER not in new.metadata.finalizers:
             new.metadata.finalizers.append(moves.FINALIZER)
 
-    def before_update(self, new: Any, old: Any) -> None:
+    def before_update(self, new: VolumeMove, old: VolumeMove) -> None:
         super().before_update(new, old)
         if old.spec.cancel:  # Applying the original manifest again must not resume it.
             new.spec.cancel = True
 
-    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
+    def admit(self, new: VolumeMove, old: VolumeMove | None, context: RequestContext) -> None:
         if old is not None:
             return
         if formats.in_view(context.view) < formats.DATA_PROTECTION:
@@ -62,7 +65,7 @@ class VolumeMoveStrategy(Strategy):
                     Reason.FORBIDDEN, message + decision.reason, moves.RESOURCE, new.metadata.name
                 )
 
-    def validate_status(self, _new: Any, _old: Any, context: RequestContext) -> list[Cause]:
+    def validate_status(self, _new: object, _old: object, context: RequestContext) -> list[Cause]:
         errors = FieldErrors()
         if ADMINS not in context.caller.groups:
             errors.forbidden("status", "only Holdfast writes the status of a VolumeMove")

@@ -116,7 +116,9 @@ class VolumeMoveController:
         entry, keys = update.entry, self._moves_in_namespace(view, update)
         return keys if keys and any(claims.used_by(entry.message)) else ()
 
-    def _volume_changed(self, _: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+    def _volume_changed(
+        self, _: ClusterView, update: CacheUpdate[core.PersistentVolume]
+    ) -> Iterable[ReconcileKey]:
         entry = update.entry
         if claims.holding_move(entry.message):
             yield _volume_key(entry.key.name)
@@ -171,7 +173,7 @@ def _release_orphan(view: ClusterView, name: str) -> Decision:
     return updates.update_object(volume, _release)
 
 
-def _expire(entry: CacheEntry, now: float) -> Decision:
+def _expire(entry: CacheEntry[VolumeMove], now: float) -> Decision:
     """Let a move go that has nothing left to do, and delete it once its TTL has passed."""
     move = entry.message
     if moves.FINALIZER in move.metadata.finalizers:

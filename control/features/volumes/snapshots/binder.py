@@ -39,6 +39,7 @@ from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.api.meta.v1.custom_pb2 import CustomObject
     from holdfast.control.cache import CacheEntry, CacheUpdate
 
 CLAIMS = claims.CLAIMS
@@ -347,7 +348,7 @@ def _release_content(entry: CacheEntry, content: snapshots.SnapshotContentInfo) 
 
 
 def _remove_finalizers(entry: CacheEntry) -> Decision:
-    def remove(copy: Any) -> None:
+    def remove(copy: CustomObject) -> None:
         own = (snapshots.SOURCE_FINALIZER, snapshots.BOUND_FINALIZER)
         copy.metadata.finalizers[:] = [f for f in copy.metadata.finalizers if f not in own]
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api import kinds
 from holdfast.api.csi.v1 import csi_pb2 as wire
@@ -34,6 +34,7 @@ from holdfast.control.controllers.reconcile import (
 from holdfast.control.controllers.registration import ControllerRegistration
 
 if TYPE_CHECKING:
+    from holdfast.api.core.v1.core_pb2 import PersistentVolume, PersistentVolumeClaim
     from holdfast.control.cache import CacheEntry, CacheUpdate
     from holdfast.control.sessions.drivers import CsiDriverError
 
@@ -77,7 +78,9 @@ class VolumePopulator:
             return updates.event_decision(claim, FAILED, str(error), warning=True)
 
 
-def _claim_of(view: ClusterView, volume: CacheEntry) -> CacheEntry | None:
+def _claim_of(
+    view: ClusterView, volume: CacheEntry[PersistentVolume]
+) -> CacheEntry[PersistentVolumeClaim] | None:
     reference = volume.message.spec.claimRef
     claim = view.get(CLAIMS, reference.namespace, reference.name)
     return claim if claim and claim.message.metadata.uid == reference.uid else None
@@ -108,7 +111,7 @@ def _populate(view: ClusterView, entry: CacheEntry, claim: CacheEntry) -> Decisi
 
 def _on_copied(
     volume: CacheEntry,
-    claim: CacheEntry,
+    claim: CacheEntry[PersistentVolumeClaim],
     view: ClusterView,
     reply: wire.CreateVolumeResponse,
     now: float,
@@ -121,7 +124,7 @@ def _on_copied(
     if not reply.HasField("volume"):
         return Decision(requeue_at=now + 1)
 
-    def complete(copy: Any) -> None:
+    def complete(copy: PersistentVolume) -> None:
         copy.metadata.annotations[directories.ANNOTATION] = directories.DirectoryState.CREATED
 
     event = updates.volume_event(claim, "Populated", f"the volume has the data of {origin}")

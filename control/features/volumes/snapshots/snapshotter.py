@@ -37,6 +37,7 @@ from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.features.volumes.snapshots import writes
 
 if TYPE_CHECKING:
+    from holdfast.api.meta.v1.custom_pb2 import CustomObject
     from holdfast.control.cache import CacheEntry, CacheUpdate
     from holdfast.control.sessions.drivers import CsiDriverError
 
@@ -128,7 +129,7 @@ def _create(
     if content.handle or BEING_CREATED in content.metadata.annotations:
         return _call(content, service, request, _on_created)
 
-    def mark(copy: Any) -> None:
+    def mark(copy: CustomObject) -> None:
         copy.metadata.annotations[BEING_CREATED] = "yes"
         if service.node:
             copy.metadata.annotations[NODE_ANNOTATION] = service.node

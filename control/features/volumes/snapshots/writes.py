@@ -19,6 +19,7 @@ from holdfast.control.controllers import updates
 from holdfast.control.controllers.reconcile import Decision
 
 if TYPE_CHECKING:
+    from holdfast.api.meta.v1.custom_pb2 import CustomObject
     from holdfast.control.cache import CacheEntry
 
 MESSAGE_CHARACTERS_MAX = 2000
@@ -32,7 +33,7 @@ def set_fields(entry: CacheEntry, part: str, fields: Mapping[str, Any]) -> Decis
     merged = {**(tree.get(part) or {}), **fields}
     tree[part] = {name: value for name, value in merged.items() if value is not None}
 
-    def replace_json(copy: Any) -> None:
+    def replace_json(copy: CustomObject) -> None:
         copy.json = json_text(tree)
 
     return updates.update_object(entry, replace_json, "status" if part == "status" else "")
@@ -41,7 +42,7 @@ def set_fields(entry: CacheEntry, part: str, fields: Mapping[str, Any]) -> Decis
 def set_annotation(entry: CacheEntry, name: str, *, present: bool) -> Decision:
     """Return the write that adds or removes an annotation whose value is "yes"."""
 
-    def change(copy: Any) -> None:
+    def change(copy: CustomObject) -> None:
         if present:
             copy.metadata.annotations[name] = "yes"
         else:
