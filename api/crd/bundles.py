@@ -13,7 +13,9 @@ import orjson
 from holdfast.api import codec, kinds
 from holdfast.api.crd.definitions import CRD_RESOURCE
 
-DIRECTORIES = ("gateway_api", "mcs_api", "volume_snapshots")
+_PATHS = {path.name: path for path in Path(__file__).parents[1].glob("features/*/crds/*")}
+DIRECTORIES = tuple(sorted(_PATHS))
+"""The names of the directories that the features have in their `crds/`."""
 
 
 def read(directory: str | Path) -> list[Any]:
@@ -22,7 +24,7 @@ def read(directory: str | Path) -> list[Any]:
     `directory` is one of `DIRECTORIES`, or an absolute path.
     """
     trees = []
-    for file in sorted((Path(__file__).parent / directory).iterdir()):
+    for file in sorted(Path(_PATHS.get(str(directory), directory)).iterdir()):
         if file.suffix == ".json":
             trees.append(orjson.loads(file.read_bytes()))
         elif file.suffix == ".yaml":

@@ -91,6 +91,7 @@ class Registry:
         self.observers: list[CommitObserver] = []
         self._engine = engine
         self._cache = cache
+        self._warners = plugins.registered().request_warners
         self._clock = clock
         self._ids = ids
         self._spec_cache = PodSpecCache()
@@ -131,7 +132,7 @@ class Registry:
         context = self._new_context(request_id, manager, identity)
         keys = [key_of(intent) for intent in intents]
         request = WriteBatch(intents, keys, context, term, request_id, dry_run, atomic)
-        warners = [create(request) for create in plugins.registered().request_warners]
+        warners = [create(request) for create in self._warners]
         results = await (self._commit_atomic(request) if atomic else self._commit_waves(request))
         for warner in warners:
             warner.add_warnings(results)

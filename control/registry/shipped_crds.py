@@ -33,7 +33,7 @@ class CrdBundle(NamedTuple):
 
     group: str
     directory: str | Path
-    """Where the definitions' files are: a directory in `holdfast.api.crd`, or an absolute path."""
+    """Where the definitions' files are: one of `bundles.DIRECTORIES`, or an absolute path."""
     format_min: int
     """The data format from which all control nodes can serve the API."""
 

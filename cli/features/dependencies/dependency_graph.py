@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api.bulk import calls
 from holdfast.api.errors import ApiError
+from holdfast.api.features.dependencies.dependency_states import SLICES
 from holdfast.api.kinds.indexes import SERVICE_LABEL
 from holdfast.api.objects import dependencies
 from holdfast.api.objects.dependencies import PODS, SERVICES, WORKLOADS, DependencyNode
-from holdfast.api.objects.dependency_states import SLICES
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

@@ -9,7 +9,9 @@ import json
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from holdfast.api.objects import dependencies, dependency_states
+from holdfast.api.features.dependencies import dependency_states
+from holdfast.api.features.dependencies.dependency_states import DependencyLookup, DependencyState
+from holdfast.api.objects import dependencies
 from holdfast.api.objects.dependencies import (
     SERVICES,
     TARGETS,
@@ -17,7 +19,6 @@ from holdfast.api.objects.dependencies import (
     DependencyCondition,
     DependencyNode,
 )
-from holdfast.api.objects.dependency_states import DependencyLookup, DependencyState
 
 
 class GraphEdge(NamedTuple):

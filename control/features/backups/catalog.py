@@ -14,7 +14,7 @@ from holdfast.control.features.backups import manifest
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup
-    from holdfast.api.features.backups.restic import ResticSnapshot
+    from holdfast.api.features.backups.restic.repository import ResticSnapshot
     from holdfast.control.controllers.reconcile import ClusterView
 
 _NAME_CHARACTERS_MAX = 240

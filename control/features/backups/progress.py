@@ -12,7 +12,7 @@ from holdfast.api.backups.v1.backups_pb2 import Backup
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.backups import BackupPhase
-from holdfast.api.features.backups.restic import ResticCause, ResticError
+from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
 from holdfast.api.objects import conditions
 
 if TYPE_CHECKING:

@@ -17,7 +17,7 @@ from holdfast.api import identity
 from holdfast.api.backups.v1.backups_pb2 import Backup
 from holdfast.api.errors import ApiError, Reason, not_found
 from holdfast.api.features.backups import backups
-from holdfast.api.features.backups.restic import ResticError
+from holdfast.api.features.backups.restic.failures import ResticError
 from holdfast.api.objects.storage.claims import CLAIMS
 from holdfast.api.rpc.v1 import backups_pb2 as wire
 from holdfast.control.access import authorize, decide

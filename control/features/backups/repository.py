@@ -20,13 +20,9 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.concurrency import in_background
 from holdfast.api.errors import ApiError
-from holdfast.api.features.backups.restic import (
-    Restic,
-    ResticCause,
-    ResticError,
-    ResticSnapshot,
-    layout,
-)
+from holdfast.api.features.backups.restic import layout
+from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
+from holdfast.api.features.backups.restic.repository import Restic, ResticSnapshot
 from holdfast.control.features.backups import archive, manifest
 from holdfast.control.features.backups.archive import ArchiveDecoder, ArchivedObject
 

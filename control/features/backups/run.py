@@ -27,7 +27,7 @@ from holdfast.api.concurrency import cancel_and_wait, in_background
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backup_damage, backups
 from holdfast.api.features.backups.backups import BackupPhase, BackupSkipReason
-from holdfast.api.features.backups.restic import ResticError
+from holdfast.api.features.backups.restic.failures import ResticError
 from holdfast.api.features.operations import operations
 from holdfast.api.objects import conditions
 from holdfast.api.objects.storage import claims

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import times
 from holdfast.api.features.backups import backups
-from holdfast.api.features.backups.restic import Restic, ResticCause, ResticError
+from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
+from holdfast.api.features.backups.restic.repository import Restic
 from holdfast.api.objects import conditions
 
 if TYPE_CHECKING:

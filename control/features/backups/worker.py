@@ -16,7 +16,7 @@ import structlog
 from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import backup_retention, backups
-from holdfast.api.features.backups.restic import ResticCause, ResticError
+from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
 from holdfast.api.objects import conditions
 from holdfast.control.features.backups import catalog
 from holdfast.control.features.backups.lifecycle import IN_USE_RECHECK_S, deletion, event
@@ -25,7 +25,7 @@ from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRepository
-    from holdfast.api.features.backups.restic import ResticSnapshot
+    from holdfast.api.features.backups.restic.repository import ResticSnapshot
     from holdfast.control.features.backups.repository import OpenedRepository
     from holdfast.control.features.backups.term import BackupTerm
 

@@ -14,7 +14,8 @@ from itertools import islice
 from typing import Any
 
 from holdfast.api.errors import invalid
-from holdfast.api.objects import dependencies, dependency_states, owners
+from holdfast.api.features.dependencies import dependency_states
+from holdfast.api.objects import dependencies, owners
 from holdfast.api.objects.dependencies import DEPENDS_ON, STATUS, DependencyNode, DependencyStatus
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.access.authorization import decide

@@ -17,9 +17,10 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import identity, kinds, multimaps
 from holdfast.api.event_correlator import RecordedEvent
+from holdfast.api.features.dependencies import dependency_states
 from holdfast.api.kinds.indexes import SERVICE_LABEL
 from holdfast.api.messages import copy_of
-from holdfast.api.objects import dependencies, dependency_states, events
+from holdfast.api.objects import dependencies, events
 from holdfast.api.objects.dependencies import (
     CONTROLLER,
     JOBS,

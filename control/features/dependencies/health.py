@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api.objects import dependencies, dependency_states
+from holdfast.api.features.dependencies import dependency_states
+from holdfast.api.objects import dependencies
 from holdfast.api.objects.dependencies import PODS, SERVICES, Dependency, DependencyNode
 from holdfast.api.rollout import status as rollout_status
 from holdfast.control.features.dependencies.lookup import CachedNamespace

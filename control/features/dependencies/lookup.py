@@ -9,9 +9,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Protocol
 
+from holdfast.api.features.dependencies.dependency_states import SLICES
 from holdfast.api.objects import dependencies
 from holdfast.api.objects.dependencies import INDEX, WORKLOADS, DependencyNode
-from holdfast.api.objects.dependency_states import SLICES
 from holdfast.control.cache.indexes import OWNER, SERVICE
 
 if TYPE_CHECKING:

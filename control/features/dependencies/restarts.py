@@ -10,7 +10,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import dependencies, dependency_states, readiness
+from holdfast.api.features.dependencies import dependency_states
+from holdfast.api.objects import dependencies, readiness
 from holdfast.api.objects.dependencies import JOBS, PODS, SERVICES, Dependency, DependencyCondition
 from holdfast.api.objects.references import selector_of, selects
 from holdfast.control.features.dependencies.lookup import CachedNamespace

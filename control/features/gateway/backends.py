@@ -15,9 +15,9 @@ from holdfast.api import kinds, multimaps
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.routing.keys import backend_key
+from holdfast.api.features.networkpolicy.connectivity import GatewayAccess
 from holdfast.api.kinds.indexes import SERVICE
 from holdfast.api.objects import events, network_policy, owners
-from holdfast.api.objects.connectivity import GatewayAccess
 from holdfast.api.rpc.v1.gateways_pb2 import BackendReference, ServiceBackend
 from holdfast.control.controllers import history
 from holdfast.control.controllers.endpointslice.controller import (

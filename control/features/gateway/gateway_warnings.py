@@ -16,7 +16,8 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.crd.objects import content_of
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
-from holdfast.api.objects import connectivity, network_policy, references
+from holdfast.api.features.networkpolicy import connectivity
+from holdfast.api.objects import network_policy, references
 from holdfast.control.access.authorization import decide
 from holdfast.control.features.gateway.gateway_access import (
     ClusterGateways,

@@ -12,9 +12,14 @@ from itertools import chain, islice
 from typing import TYPE_CHECKING
 
 from holdfast.api import selectors
+from holdfast.api.features.networkpolicy import connectivity
+from holdfast.api.features.networkpolicy.connectivity import (
+    PeerMatcher,
+    PolicyConnection,
+    PolicyEvaluator,
+)
 from holdfast.api.network_defaults import CLUSTER_DNS_IP
-from holdfast.api.objects import connectivity, intorstring, network_policy, readiness
-from holdfast.api.objects.connectivity import PeerMatcher, PolicyConnection, PolicyEvaluator
+from holdfast.api.objects import intorstring, network_policy, readiness
 from holdfast.api.objects.network_policy import EGRESS, INGRESS
 from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis.context import (

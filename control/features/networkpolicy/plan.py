@@ -17,13 +17,14 @@ from functools import cache, partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import selectors
-from holdfast.api.objects import connectivity, network_policy, readiness
-from holdfast.api.objects.connectivity import (
+from holdfast.api.features.networkpolicy import connectivity
+from holdfast.api.features.networkpolicy.connectivity import (
     ConnectionEnd,
     GatewayPeers,
     PolicyConnection,
     PolicyEvaluator,
 )
+from holdfast.api.objects import network_policy, readiness
 from holdfast.control.features.networkpolicy import health as network_policies
 from holdfast.control.planning import snippets
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names

@@ -1,6 +1,6 @@
 """The ServiceLevelObjective controller, which measures objectives and scales their workloads.
 
-`controller` receives the finished requests and writes the results. `inventory` finds the workloads
+`controllers` receives finished requests and writes the results. `inventory` finds the workloads
 that an objective selects, and `spending` what their pods cost. `ledger` counts requests over the
 objective's window, and `status` and `exposition` present the counts. `traffic` holds one workload's
 last minutes, from which `policy` recommends a replica count, and `scaling` keeps that within the
@@ -8,7 +8,3 @@ objective's bounds.
 
 Pure package: no I/O, clock or randomness.
 """
-
-from holdfast.control.features.objectives.controllers import ObjectiveController
-
-__all__ = ["ObjectiveController"]

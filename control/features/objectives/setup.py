@@ -9,7 +9,8 @@ from prometheus_client.metrics_core import Metric
 from holdfast.control.cluster.manager import (
     ControlManager,
 )
-from holdfast.control.features.objectives import ObjectiveController, exposition
+from holdfast.control.features.objectives import exposition
+from holdfast.control.features.objectives.controllers import ObjectiveController
 
 
 def register(manager: ControlManager) -> None:

@@ -14,8 +14,8 @@ from functools import partial
 from pathlib import Path
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.backups.restic import ResticError, SavedSnapshot
-from holdfast.api.features.backups.restic.repository import DATA
+from holdfast.api.features.backups.restic.failures import ResticError
+from holdfast.api.features.backups.restic.repository import DATA, SavedSnapshot
 from holdfast.api.rpc.v1.volume_tasks_pb2 import (
     VolumeBackup,
     VolumeBackupResult,

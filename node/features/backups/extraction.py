@@ -22,8 +22,8 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 
-from holdfast.api.features.backups.restic import Restic, ResticCause, ResticError
-from holdfast.api.features.backups.restic.repository import DATA
+from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
+from holdfast.api.features.backups.restic.repository import DATA, Restic
 from holdfast.api.rpc.v1.volume_files_pb2 import SupplementedFile
 from holdfast.node.features.backups import holes, supplement
 from holdfast.node.volumedata import directories, inodes

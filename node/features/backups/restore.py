@@ -17,7 +17,7 @@ from functools import partial
 from pathlib import Path
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.backups.restic import ResticCause, ResticError
+from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeRestore, VolumeTask, VolumeTaskUpdate
 from holdfast.node.features.backups import extraction, repositories
 from holdfast.node.volumedata import directories, inodes

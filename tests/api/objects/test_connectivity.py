@@ -15,9 +15,9 @@ from typing import Any
 import pytest
 
 from holdfast.api import codec
+from holdfast.api.features.networkpolicy.connectivity import DecisionBasis, PolicyEvaluator
 from holdfast.api.networking.v1 import networking_pb2 as networking
 from holdfast.api.objects import network_policy
-from holdfast.api.objects.connectivity import DecisionBasis, PolicyEvaluator
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.rules import network_policies
 from tests.api.objects import policy_worlds

@@ -24,7 +24,11 @@ spec: {ports: [{port: 80}]}
 def test_plan_and_why_explain_exports_and_imports(tmp_path: Path) -> None:
     with cluster(tmp_path) as instance:
         for plural in ("serviceexports", "serviceimports"):
-            definition = resources.files("holdfast.api.crd") / "mcs_api" / f"{plural}.json"
+            definition = (
+                resources.files("holdfast.api.features.federation")
+                / "crds/mcs_api"
+                / f"{plural}.json"
+            )
             instance.run("apply", "-f", "-", stdin=definition.read_text())
             name = f"crd/{plural}.multicluster.x-k8s.io"
             instance.run("wait", "--for=condition=Established", "--timeout=60s", name)

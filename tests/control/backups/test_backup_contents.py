@@ -11,7 +11,7 @@ import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.backups import restores
-from holdfast.api.features.backups.restic import ResticSnapshot
+from holdfast.api.features.backups.restic.repository import ResticSnapshot
 from holdfast.api.objects.storage import claims, directories
 from holdfast.control.features.backups import archive, catalog, claim_plan, manifest, visibility
 from holdfast.control.features.backups.queue import BackupQueue

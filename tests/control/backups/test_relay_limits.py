@@ -14,7 +14,8 @@ import pytest
 
 from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import backups
-from holdfast.api.features.backups.restic import ResticError, framing
+from holdfast.api.features.backups.restic import framing
+from holdfast.api.features.backups.restic.failures import ResticError
 from holdfast.api.features.volumes import moves
 from holdfast.api.rpc.v1.repository_relay_pb2 import (
     RelayOrder,

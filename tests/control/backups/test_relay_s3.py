@@ -16,7 +16,8 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from holdfast.api.features.backups.restic import ResticCause, failures, layout
+from holdfast.api.features.backups.restic import failures, layout
+from holdfast.api.features.backups.restic.failures import ResticCause
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess
 from holdfast.control.features.backups.relay.s3 import S3Backend
 

@@ -93,7 +93,9 @@ async def add_slice(
 
 async def install_crd(world: World, plural: str) -> None:
     """Create a CRD of Gateway API. The CRD controller must be running."""
-    text = (resources.files("holdfast.api.crd") / "gateway_api" / f"{plural}.json").read_text()
+    text = (
+        resources.files("holdfast.api.features.gateway") / "crds/gateway_api" / f"{plural}.json"
+    ).read_text()
     await world.create(CRD_RESOURCE, json.loads(text))
     await world.settle(agents=False)
 

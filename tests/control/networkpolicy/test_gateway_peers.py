@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import connectivity, network_policy
+from holdfast.api.features.networkpolicy import connectivity
+from holdfast.api.objects import network_policy
 from holdfast.control.features.networkpolicy.inputs import GATEWAYS_ID
 from holdfast.control.store.commands import Key
 from tests.control.networkpolicy.model import (

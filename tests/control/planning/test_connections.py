@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects.connectivity import PolicyEvaluator
+from holdfast.api.features.networkpolicy.connectivity import PolicyEvaluator
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.network_policy import EGRESS, INGRESS, RESOURCE
 from holdfast.api.objects.rules import network_policies

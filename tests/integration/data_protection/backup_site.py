@@ -13,7 +13,8 @@ from typing import Any
 
 from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import backups
-from holdfast.api.features.backups.restic import Restic, layout
+from holdfast.api.features.backups.restic import layout
+from holdfast.api.features.backups.restic.repository import Restic
 from holdfast.api.features.volumes import moves
 from holdfast.api.objects.storage.directories import DirectoryState
 from holdfast.api.rpc.v1 import volume_tasks_pb2 as tasks

@@ -7,7 +7,9 @@ import os
 import psutil
 import pytest
 
-from holdfast.api.features.backups.restic import Restic, ResticCause, ResticError, layout
+from holdfast.api.features.backups.restic import layout
+from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
+from holdfast.api.features.backups.restic.repository import Restic
 from tests.integration.data_protection.storage_servers import Storage, s3_server, sftp_server
 from tests.integration.store.etcd_servers import free_ports
 

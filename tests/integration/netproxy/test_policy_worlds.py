@@ -15,7 +15,7 @@ from itertools import count
 import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects.connectivity import PolicyEvaluator
+from holdfast.api.features.networkpolicy.connectivity import PolicyEvaluator
 from holdfast.api.objects.network_policy import RESOURCE
 from tests.api.objects import policy_worlds
 from tests.api.objects.policy_worlds import AddressPlan, PolicyWorld

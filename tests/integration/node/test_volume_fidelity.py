@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.features.backups.restic import Restic
+from holdfast.api.features.backups.restic.repository import Restic
 from holdfast.api.rpc.v1 import volume_tasks_pb2 as tasks
 from holdfast.node.features.backups import restore, supplement
 from holdfast.node.features.volumes.mirror import DirectoryMirror

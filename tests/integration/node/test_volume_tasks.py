@@ -15,7 +15,8 @@ import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.backups.restic import Restic, layout
+from holdfast.api.features.backups.restic import layout
+from holdfast.api.features.backups.restic.repository import Restic
 from holdfast.api.rpc.v1 import volume_tasks_pb2 as tasks
 from holdfast.node.cgroups import CgroupManager
 from holdfast.node.features.backups import restore

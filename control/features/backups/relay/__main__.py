@@ -9,7 +9,8 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
 
-from holdfast.api.features.backups.restic import ResticError, framing
+from holdfast.api.features.backups.restic import framing
+from holdfast.api.features.backups.restic.failures import ResticError
 from holdfast.api.rpc.v1.repository_relay_pb2 import RelayOrder, RelayOutput, RepositoryRequest
 from holdfast.control.features.backups.relay import server
 

@@ -12,7 +12,7 @@ import contextlib
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from holdfast.api.features.backups.restic import ResticCause
+from holdfast.api.features.backups.restic.failures import ResticCause
 from holdfast.control.features.backups.relay import encoding
 from holdfast.control.features.backups.relay.encoding import BlobHandle, PackEntry
 from holdfast.control.features.backups.relay.files import RepositoryFiles

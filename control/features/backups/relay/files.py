@@ -7,7 +7,8 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api.features.backups.restic import ResticCause, ResticError, failures
+from holdfast.api.features.backups.restic import failures
+from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
 from holdfast.control.features.backups.relay import encoding
 from holdfast.control.features.backups.relay.encoding import ResticKey
 

@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable, Iterator
 from datetime import datetime
 
-from holdfast.api.features.backups.restic import ResticCause, ResticError
+from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
 from holdfast.control.features.backups.relay.files import RepositoryFiles
 
 RENEW_S = 60.0

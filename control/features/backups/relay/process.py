@@ -9,14 +9,8 @@ from collections.abc import AsyncIterable, Awaitable, Callable
 from pathlib import Path
 from typing import NoReturn
 
-from holdfast.api.features.backups.restic import (
-    ResticCause,
-    ResticError,
-    failures,
-    framing,
-    layout,
-    process,
-)
+from holdfast.api.features.backups.restic import failures, framing, layout, process
+from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
 from holdfast.api.rpc.v1.repository_relay_pb2 import RelayOrder, RelayOutput
 
 OnOutput = Callable[[RelayOutput], Awaitable[None]]

@@ -9,7 +9,8 @@ from pathlib import Path
 
 from google.protobuf.message import DecodeError
 
-from holdfast.api.features.backups.restic import ResticCause, failures, framing, layout
+from holdfast.api.features.backups.restic import failures, framing, layout
+from holdfast.api.features.backups.restic.failures import ResticCause
 from holdfast.api.rpc.v1.repository_relay_pb2 import (
     RelayOrder,
     RelayOutput,

@@ -11,7 +11,9 @@ from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.backups.restic import Restic, ResticCause, ResticError, layout
+from holdfast.api.features.backups.restic import layout
+from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
+from holdfast.api.features.backups.restic.repository import Restic
 from holdfast.api.messages import copy_of
 from holdfast.api.rpc.v1.repository_relay_pb2 import RelayOrder, RelayOutput
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess, VolumeTask, VolumeTaskUpdate

@@ -11,7 +11,7 @@ import hashlib
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from holdfast.api.features.backups.restic import ResticCause, ResticError
+from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
 from holdfast.control.features.backups.relay import encoding
 from holdfast.control.features.backups.relay.blobs import BlobReader
 from holdfast.control.features.backups.relay.encoding import BlobHandle, PackEntry, ResticKey

@@ -19,7 +19,7 @@ from holdfast.api.backoff import backoff_s
 from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups, standbys
-from holdfast.api.features.backups.restic import ResticError
+from holdfast.api.features.backups.restic.failures import ResticError
 from holdfast.api.features.backups.standbys import StandbyPhase, StandbyReason
 from holdfast.api.objects import conditions
 from holdfast.api.standbys.v1.standbys_pb2 import Standby, StandbyBackup, StandbyStatus

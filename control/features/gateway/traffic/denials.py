@@ -10,7 +10,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import connectivity, network_policy
+from holdfast.api.features.networkpolicy import connectivity
+from holdfast.api.objects import network_policy
 from holdfast.control.features.gateway.gateway_access import (
     ClusterGateways,
     NamespaceAccess,

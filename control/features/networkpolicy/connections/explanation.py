@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import names
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import connectivity, network_policy
-from holdfast.api.objects.connectivity import (
+from holdfast.api.features.networkpolicy import connectivity
+from holdfast.api.features.networkpolicy.connectivity import (
     ConnectionDecision,
     DecisionBasis,
     DirectionDecision,
@@ -22,6 +22,7 @@ from holdfast.api.objects.connectivity import (
     PolicyConnection,
     PolicyEvaluator,
 )
+from holdfast.api.objects import network_policy
 from holdfast.api.objects.network_policy import EGRESS, INGRESS
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.control.features.networkpolicy import health as network_policies

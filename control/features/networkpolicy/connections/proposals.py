@@ -19,7 +19,7 @@ from holdfast.api.objects import intorstring, network_policy
 from holdfast.api.objects.network_policy import EGRESS
 
 if TYPE_CHECKING:
-    from holdfast.api.objects.connectivity import ConnectionEnd, PolicyConnection
+    from holdfast.api.features.networkpolicy.connectivity import ConnectionEnd, PolicyConnection
 
 _NAMESPACE_NAME = "kubernetes.io/metadata.name"
 _UNSTABLE_LABELS = frozenset(

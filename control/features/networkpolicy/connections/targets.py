@@ -18,8 +18,9 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api import kinds, names
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason, not_found
-from holdfast.api.objects import connectivity, intorstring, network_policy, readiness
-from holdfast.api.objects.connectivity import ConnectionEnd
+from holdfast.api.features.networkpolicy import connectivity
+from holdfast.api.features.networkpolicy.connectivity import ConnectionEnd
+from holdfast.api.objects import intorstring, network_policy, readiness
 from holdfast.control.cache.indexes import SERVICE
 from holdfast.control.features.networkpolicy import health as network_policies
 from holdfast.control.planning import workloads

@@ -14,8 +14,9 @@ from holdfast.api.objects import cost
 from holdfast.api.objects.conditions import condition
 from holdfast.control.controllers.deployment import DeploymentController
 from holdfast.control.controllers.replicaset import ReplicaSetController
-from holdfast.control.features.objectives import ObjectiveController, plan
 from holdfast.control.features.objectives import health as objectives
+from holdfast.control.features.objectives import plan
+from holdfast.control.features.objectives.controllers import ObjectiveController
 from holdfast.control.features.objectives.ledger import BURN_WINDOWS_S, RequestLedger
 from holdfast.control.planning.diagnosis import owners
 from holdfast.control.planning.diagnosis.context import DiagnosisContext

@@ -11,7 +11,7 @@ from holdfast.control.controllers.daemonset import DaemonSetController
 from holdfast.control.controllers.deployment import DeploymentController
 from holdfast.control.controllers.replicaset import ReplicaSetController
 from holdfast.control.controllers.statefulset import StatefulSetController
-from holdfast.control.features.objectives import ObjectiveController
+from holdfast.control.features.objectives.controllers import ObjectiveController
 from holdfast.control.sessions.request_metrics import FinishedRequests, SeriesLabels
 from tests.control.controllers.slo.test_objective_controller import (
     DEPLOYMENTS,

@@ -13,9 +13,14 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1.core_pb2 import Pod, Service
+from holdfast.api.features.networkpolicy import connectivity
+from holdfast.api.features.networkpolicy.connectivity import (
+    ConnectionEnd,
+    PolicyConnection,
+    PolicyEvaluator,
+)
 from holdfast.api.ip_families import parse_address
-from holdfast.api.objects import connectivity, network_policy, owners
-from holdfast.api.objects.connectivity import ConnectionEnd, PolicyConnection, PolicyEvaluator
+from holdfast.api.objects import network_policy, owners
 from holdfast.control.controllers.endpointslice.controller import RESOURCE as SLICES
 from holdfast.control.controllers.endpointslice.controller import SERVICE_NAME
 from holdfast.control.controllers.hpa.targets import selects

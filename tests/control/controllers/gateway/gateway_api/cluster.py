@@ -41,7 +41,11 @@ def definition(resource: str) -> Tree:
             del tree["description"]
         return tree
 
-    path = resources.files("holdfast.api.crd") / "gateway_api" / f"{resource.split('.')[0]}.json"
+    path = (
+        resources.files("holdfast.api.features.gateway")
+        / "crds/gateway_api"
+        / f"{resource.split('.')[0]}.json"
+    )
     tree: Tree = json.loads(path.read_text(), object_hook=lighten)
     tree["spec"]["versions"] = [item for item in tree["spec"]["versions"] if item["storage"]]
     return tree

@@ -1,0 +1,1 @@
+"""Decides from the objects alone what NetworkPolicies allow."""
