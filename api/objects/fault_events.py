@@ -50,3 +50,14 @@ def reported_denial(event: core.Event) -> ReportedDenial:
         return ReportedDenial()
     policies = tuple(name.rpartition("/")[2] for name in match[3].split(", "))
     return ReportedDenial(int(match[1] or 0), match[2] == "egress", policies)
+
+
+def is_between_pods(event: core.Event) -> bool:
+    """Return whether both ends of the connection that an Event reports as denied are pods."""
+    return bool(denied_client(event)) and " to pod " in event.message
+
+
+def full_claim(event: core.Event) -> str:
+    """Return the name of the claim whose volume an Event reports as full, or ""."""
+    match = re.search(r'\(claim "([^"]+)"\)', event.message)
+    return match[1] if match else ""

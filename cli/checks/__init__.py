@@ -5,5 +5,6 @@ pure functions from one type of fact to results with suggested fixes. `table` li
 `report` formats their results.
 
 To add a check, write an evaluator and add it to the table. If it needs a new fact, also add a class
-to `facts` and a collector for it.
+to `facts` and a collector for it. The problems of objects need no check: `objects` reads them from
+the control node's health rules.
 """

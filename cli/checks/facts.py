@@ -294,14 +294,8 @@ class ClusterFact:
     """Why the nodes could not be listed; "" if `nodes` holds all of them."""
     rejected: bool = False
     """Whether `connection_error` is set because a control node rejected the credentials."""
-
-
-@dataclass(frozen=True, slots=True)
-class VolumeMovesFact:
-    """The VolumeMoves that are unfinished, or still cleaning up."""
-
-    moves: tuple[tuple[str, str, str], ...]
-    """The namespace and name of each, and what it waits for or ""."""
+    health_unknown: str = ""
+    """Why the problems of the nodes are not known, or "" if they are."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -317,29 +311,10 @@ class TokenFact:
 
 
 @dataclass(frozen=True, slots=True)
-class SharedServicesFact:
-    """The cluster's ServiceExports and ServiceImports."""
-
-    problems: Mapping[str, list[str]]
-    """The problems of each object, which is named as in the arguments of `holdfast why`."""
-
-
-@dataclass(frozen=True, slots=True)
 class TokensFact:
     """The join tokens that are valid."""
 
     tokens: tuple[TokenFact, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class BackupFact:
-    """The age of the last backup."""
-
-    age_s: float | None
-    """None if the cluster has no record of a backup."""
-    cluster_age_s: float
-    problems: tuple[tuple[str, str], ...] = ()
-    """Each failing repository or schedule, as TYPE/NAME, and what is wrong with it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -359,23 +334,3 @@ class PodsFact:
     """All pods of the cluster."""
 
     pods: tuple[PodFact, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class FederationFact:
-    """The members of the cluster's federation."""
-
-    problems: Mapping[str, str]
-    """For each member, why this cluster cannot work with it, or "" if it can."""
-    candidates: tuple[str, ...]
-    """The members that may coordinate, including the coordinator."""
-
-
-@dataclass(frozen=True, slots=True)
-class PlacementsFact:
-    """The problems of the cluster's Placements and placed objects."""
-
-    stalled: Mapping[tuple[str, str], str]
-    """Why Placements are stalled, by namespace and name."""
-    orphans: tuple[str, ...]
-    """The placed objects for which the coordinator has no template."""

@@ -6,27 +6,21 @@ pods (`pods`) and safe kernel settings (`kernel`). The benchmark's recommendatio
 flags have no counterpart: there is no anonymous access, and node agents serve no API.
 
 Each entry gives a check's name, its description, the type of the data (the "fact") that it needs,
-and the function that evaluates that data.
-
-Pure module: no I/O, clock or randomness.
+and the function that evaluates that data. A feature adds its own in its module `checks`.
 """
 
 from __future__ import annotations
 
+from functools import cache, partial
 from typing import Any
 
-from holdfast.cli.checks import facts
+from holdfast.api.feature_table import register_features
+from holdfast.cli.checks import facts, objects
+from holdfast.cli.checks.collectors.runner import Collector
 from holdfast.cli.checks.evaluators import cluster, installation, machine, security, versions
-from holdfast.cli.checks.evaluators.federation import check_federation
-from holdfast.cli.checks.evaluators.multicluster import check_services
-from holdfast.cli.checks.evaluators.peer_nodes import PeerNodesFact, check_peer_nodes
-from holdfast.cli.checks.evaluators.placements import check_placements
-from holdfast.cli.checks.evaluators.restores import RestoresFact, check_restores
-from holdfast.cli.checks.evaluators.standbys import StandbysFact, check_standbys
-from holdfast.cli.checks.evaluators.volume_moves import check_volume_moves
 from holdfast.cli.checks.results import HealthCheck
 
-CHECKS: tuple[HealthCheck[Any], ...] = (
+_CORE: tuple[HealthCheck[Any], ...] = (
     HealthCheck("python", "Python version and packages", facts.PythonFact, machine.check_python),
     HealthCheck("memory", "total and available memory", facts.MemoryFact, machine.check_memory),
     HealthCheck(
@@ -91,7 +85,6 @@ CHECKS: tuple[HealthCheck[Any], ...] = (
         cluster.control_nodes,
     ),
     HealthCheck("nodes", "node conditions", facts.ClusterFact, cluster.nodes),
-    HealthCheck("peer nodes", "routes to federated clusters", PeerNodesFact, check_peer_nodes),
     HealthCheck(
         "ports", "reachability of the control nodes' ports", facts.ClusterFact, cluster.check_ports
     ),
@@ -104,17 +97,33 @@ CHECKS: tuple[HealthCheck[Any], ...] = (
     HealthCheck(
         "clocks", "clock skew between machines", facts.ClusterFact, cluster.check_clock_offsets
     ),
-    HealthCheck(
-        "exports", "multi-cluster Services and conflicts", facts.SharedServicesFact, check_services
-    ),
     HealthCheck("tokens", "long-lived join tokens", facts.TokensFact, security.check_tokens),
-    HealthCheck("backup", "age of the last backup", facts.BackupFact, cluster.check_backup),
     HealthCheck("pods", "pods with root access to their node", facts.PodsFact, security.check_pods),
-    HealthCheck("federation", "silent member clusters", facts.FederationFact, check_federation),
-    HealthCheck(
-        "volume moves", "moves that cannot advance", facts.VolumeMovesFact, check_volume_moves
-    ),
-    HealthCheck("restores", "claims that are filled from backups", RestoresFact, check_restores),
-    HealthCheck("placements", "stalled Placements", facts.PlacementsFact, check_placements),
-    HealthCheck("standby", "the backups that standbys hold", StandbysFact, check_standbys),
 )
+
+
+class CheckRegistry:
+    """The checks of the core and of the features."""
+
+    def __init__(self) -> None:
+        self.checks = list(_CORE)
+        self.collectors: dict[type, Collector] = {}
+        """The collectors of the added checks, by the type of their fact."""
+        self.covered = {"nodes"}
+        """The resources and reason codes whose problems the check `objects` leaves to another."""
+
+    def add(self, check: HealthCheck[Any], collector: Collector, after: str = "") -> None:
+        """Add a check of the cluster behind the one named `after`, or else at the end."""
+        names = [known.name for known in self.checks]
+        self.checks.insert(names.index(after) + 1 if after in names else len(names), check)
+        self.collectors[check.fact] = collector
+
+
+@cache
+def check_registry() -> CheckRegistry:
+    """Return all checks."""
+    registry = register_features("cli", "checks", CheckRegistry())
+    evaluate = partial(objects.check_objects, registry.covered)
+    check = HealthCheck("objects", "lasting problems of objects", objects.ObjectsFact, evaluate)
+    registry.add(check, objects.collect_objects)
+    return registry

@@ -56,11 +56,12 @@ def command(
     from holdfast.cli.checks import report
     from holdfast.cli.checks.collectors.sources import collect_all
     from holdfast.cli.checks.results import CheckStatus, NamedCheckResult, evaluate_checks
-    from holdfast.cli.checks.table import CHECKS
+    from holdfast.cli.checks.table import check_registry
     from holdfast.cli.output import printer
 
     if not before and (port or pod_cidr or service_cidr):
         raise click.UsageError("--port, --pod-cidr and --service-cidr need --before")
+    checks = check_registry().checks
     scope = _scope(target, data_dir.absolute(), before)
     if scope.preflight:
         planned = settings_module.merge_flags(None, scope.settings.data_dir, None, None, port)
@@ -69,11 +70,11 @@ def command(
 
     async def run_checks() -> list[NamedCheckResult]:
         async with StatusLine("checking"):
-            return list(evaluate_checks(CHECKS, await collect_all(scope)))
+            return list(evaluate_checks(checks, await collect_all(scope)))
 
     results = asyncio.run(run_checks())
     if output:
-        printer.print_json_value(report.to_json(CHECKS, results), printer.OutputFormat(output))
+        printer.print_json_value(report.to_json(checks, results), printer.OutputFormat(output))
     else:
         width = shutil.get_terminal_size().columns if sys.stdout.isatty() else 0
         click.echo("\n".join(report.format_text(results, width)))

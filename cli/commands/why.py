@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 import click
@@ -13,6 +14,8 @@ from holdfast.cli.output.diagnosis import format_diagnosis as format_diagnosis
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
     from holdfast.api.client import Client
 
 
@@ -33,6 +36,12 @@ if TYPE_CHECKING:
     is_flag=True,
     help="Without arguments, list the problems of all namespaces.",
 )
+@click.option(
+    "-o",
+    "--output",
+    type=click.Choice(["json", "yaml"]),
+    help="Output format, with each problem's reason code. Defaults to text.",
+)
 @session.flags
 def command(
     target: ClusterTarget,
@@ -40,6 +49,7 @@ def command(
     method: str = "",
     headers: tuple[str, ...] = (),
     all_namespaces: bool = False,
+    output: str | None = None,
 ) -> None:
     """Explain why an object is not working, and suggest fixes, as in `why pod/web-1`.
 
@@ -60,39 +70,41 @@ def command(
     if all_namespaces and words:
         raise click.UsageError("--all-namespaces lists all problems, so it takes no arguments")
     if len(words) == 1 and "://" in words[0]:
-        _explain_url(target, words[0], method, headers)
+        _explain_url(target, words[0], method, headers, output)
         return
     if method or headers:
         raise click.UsageError("--method and --header need a URL, as in `why https://shop.example`")
     if not words:
-        _list_problems(target, all_namespaces=all_namespaces)
+        _list_problems(target, output, all_namespaces=all_namespaces)
         return
     # `why connection NAME` asks about an object of a custom kind that is named Connection.
     if words[:1] == ("connection",) and (len(words) != 2 or ":" in words[1] or "/" in words[1]):
-        _explain_connection(target, words[1:])
+        _explain_connection(target, words[1:], output)
         return
     kind, name = resource_args.parse_one(words)
 
     async def work(client: Client) -> None:
         reply = await diagnosis.request_diagnosis(client, kind, target.namespace, name)
-        logs = await diagnosis.fetch_log_excerpts(client, reply)
-        click.echo("\n".join(format_diagnosis(f"{kind.singular}/{name}", reply, logs)))
+        logs = {} if output else await diagnosis.fetch_log_excerpts(client, reply)
+        _print(reply, format_diagnosis(f"{kind.singular}/{name}", reply, logs), output)
 
     session.run(target, work)
 
 
-def _list_problems(target: ClusterTarget, *, all_namespaces: bool) -> None:
+def _list_problems(target: ClusterTarget, output: str | None, *, all_namespaces: bool) -> None:
     from holdfast.cli.output import problems
 
     async def work(client: Client) -> None:
         namespace = "" if all_namespaces else target.namespace
         reply = await problems.request_problems(client, namespace)
-        click.echo("\n".join(problems.format_problems(reply, namespace)))
+        _print(reply, problems.format_problems(reply, namespace), output)
 
     session.run(target, work)
 
 
-def _explain_url(target: ClusterTarget, url: str, method: str, headers: tuple[str, ...]) -> None:
+def _explain_url(
+    target: ClusterTarget, url: str, method: str, headers: tuple[str, ...], output: str | None
+) -> None:
     from holdfast.api.rpc.v1 import planning_pb2 as wire
 
     try:
@@ -104,16 +116,27 @@ def _explain_url(target: ClusterTarget, url: str, method: str, headers: tuple[st
 
     async def work(client: Client) -> None:
         reply = await diagnosis.request_url(client, request)
-        click.echo("\n".join(diagnosis.format_connection(url, reply)))
+        _print(reply, diagnosis.format_connection(url, reply), output)
 
     session.run(target, work)
 
 
-def _explain_connection(target: ClusterTarget, words: tuple[str, ...]) -> None:
+def _explain_connection(target: ClusterTarget, words: tuple[str, ...], output: str | None) -> None:
     request = connection_args.parse(words, target.namespace)
 
     async def work(client: Client) -> None:
         reply = await diagnosis.request_connection(client, request)
-        click.echo("\n".join(diagnosis.format_connection(" -> ".join(words), reply)))
+        _print(reply, diagnosis.format_connection(" -> ".join(words), reply), output)
 
     session.run(target, work)
+
+
+def _print(reply: Message, lines: Iterable[str], output: str | None) -> None:
+    if not output:
+        click.echo("\n".join(lines))
+        return
+    from google.protobuf.json_format import MessageToDict
+
+    from holdfast.cli.output import printer
+
+    printer.print_json_value(MessageToDict(reply), printer.OutputFormat(output))

@@ -23,7 +23,14 @@ TIMEOUT_S = 60.0
 async def request_problems(client: Client, namespace: str) -> wire.ProblemsReply:
     """Return the problems of a namespace, or of all for "". Raises ApiError."""
     await client.find_leader()
-    request = wire.OverviewRequest(namespace=namespace, limit=SHOWN_MAX)
+    reply = await first_reply(client, wire.OverviewRequest(namespace=namespace, limit=SHOWN_MAX))
+    if namespace and not reply.total:
+        await _require_namespace(client, namespace)
+    return reply
+
+
+async def first_reply(client: Client, request: wire.OverviewRequest) -> wire.ProblemsReply:
+    """Ask the control node to which the client is connected. Raises ApiError."""
     stub = overview_pb2_grpc.OverviewStub(client.channel)
     call = stub.Problems(request, metadata=client.metadata(), timeout=TIMEOUT_S)
     try:
@@ -39,8 +46,6 @@ async def request_problems(client: Client, namespace: str) -> wire.ProblemsReply
     finally:
         call.cancel()
     assert isinstance(reply, wire.ProblemsReply), "a stream ends only with an error"
-    if namespace and not reply.total:
-        await _require_namespace(client, namespace)
     return reply
 
 

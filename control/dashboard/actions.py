@@ -90,10 +90,11 @@ async def _drain(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
     node = await client.get("nodes", name)
     pods = await drain.pods_to_evict(client, name, options)
     for warning in await drain.capacity_warnings(client, [name], pods):
-        await send({"line": f"Warning: {warning}"})
+        await send({"line": f"Warning: {warning}", "warning": warning})
     if fields.flag("dryRun"):
         for pod in pods:
-            await send({"line": f"would evict pod {pod.metadata.namespace}/{pod.metadata.name}"})
+            path = f"{pod.metadata.namespace}/{pod.metadata.name}"
+            await send({"line": f"would evict pod {path}", "pod": path})
         for preview in extensions().drain_previews:
             await preview(client, name, pods, send)
         return

@@ -119,11 +119,11 @@ async def _plan(viewer: DashboardViewer, edits: list[_Edit]) -> dict[str, Any]:
             raise parse_status(outcome.refusal)
     counts = Counter(edit.outcome for edit in edits)
     lines = [*plans.plan_lines(counts, reply, partial(_singular, viewer))]
-    lines += [f"Warning: {warning}" for warning in reply.warnings]
+    warnings = [*reply.warnings]
     if reply.unfinished:
-        lines.append(f"Warning: the plan is incomplete: {reply.unfinished}")
+        warnings.append(f"the plan is incomplete: {reply.unfinished}")
     names = (edit.message.metadata.name or edit.message.metadata.generateName for edit in edits)
-    return {"results": [*map(_Edit.line, edits, names)], "plan": lines}
+    return {"results": [*map(_Edit.line, edits, names)], "plan": lines, "warnings": warnings}
 
 
 def _singular(viewer: DashboardViewer, resource: str) -> str:

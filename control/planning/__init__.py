@@ -2,13 +2,13 @@
 
 The `planner` module is the entry point for the RPC services. The other modules are:
 
-- `why` explains what is wrong with an object. It uses `diagnosis` for objects of every kind, and
+- `why` explains what is wrong with an object. It reads the health rules in `diagnosis`, which use
   `pod_problems`, `workloads` and `event_history` for pods and their owners.
 - For unschedulable pods, `candidates` proposes small fixes made of `steps`, `trials` tests them on
   a copy of the scheduler's table, and `snippets` renders them as commands. `advice` is a cheap
   version for the scheduler's PodScheduled condition.
 - `overview` summarizes the problems, workloads and nodes of the whole cluster.
-- `connections` explains what NetworkPolicies allow, for `why connection` and `plan`.
+- `readiness` waits until objects are ready.
 - `simulation` applies a change to a copy of the whole cluster state.
 - `drains` finds the pods that a drain would leave without a node.
 - `moves` and `rebalancing` find pods to move to emptier nodes.

@@ -1,7 +1,8 @@
 """Explains in sentences why a scheduled pod is not running or not ready.
 
 The checks follow a pod's lifecycle: its node, volumes, images, containers and probes. Recent Events
-from the node agent supply what the status does not say.
+from the node agent supply what the status does not say. They carry some facts only in the kubelet's
+words, which this module turns into reason codes.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -10,11 +11,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.event_correlator import REPEAT_S_MAX
 from holdfast.api.objects import intorstring, readiness, taints, terminations
 from holdfast.control.planning import event_history
+from holdfast.control.planning.diagnosis.result import HealthProblem, reason_code
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -47,7 +49,7 @@ def describe(
     warnings: Warnings,
     events: Sequence[core.Event] = (),
     now: float = 0.0,
-) -> list[str]:
+) -> list[HealthProblem]:
     """Return the pod's problems, or [] if it is ready and no container restarted recently.
 
     `node` is None if the node is gone. `warnings` are those about the pod as a whole. `events` are
@@ -57,13 +59,15 @@ def describe(
     if readiness.pod_finished(pod):
         return [*_fatal_probes(pod, events, now), *_exit_problems(pod)]
     if pod.metadata.HasField("deletionTimestamp"):
-        return [_describe_deletion(pod, node)]
+        return [HealthProblem("Stopping", _describe_deletion(pod, node))]
     if node is None:
-        return [f'its node "{pod.spec.nodeName}" is gone']
+        return [HealthProblem("NodeGone", f'its node "{pod.spec.nodeName}" is gone')]
     if taints.is_dead(node) or not readiness.node_ready(node):
         ready = readiness.condition(node.status.conditions, "Ready")
         message = f": {ready.message}" if ready is not None and ready.message else ""
-        return [f"its node {node.metadata.name} is not ready{message}"]
+        return [
+            HealthProblem("NodeNotReady", f"its node {node.metadata.name} is not ready{message}")
+        ]
     problems = [
         *_fatal_probes(pod, events, now),
         *_all_container_problems(pod, warnings, events, now),
@@ -71,23 +75,30 @@ def describe(
     if readiness.pod_ready(pod):
         return problems
     if error := mount_error(pod):
-        return [f"{BEFORE_CONTAINERS['FailedMount']}: {error}"]
+        return [HealthProblem("FailedMount", f"{BEFORE_CONTAINERS['FailedMount']}: {error}")]
     problems += _readiness_gate_problems(pod)
     if problems := problems or [*_before_containers(warnings)]:
         return problems
-    return [f"{node.metadata.name} is starting it"]
+    return [HealthProblem("Starting", f"{node.metadata.name} is starting it")]
 
 
-def _exit_problems(pod: core.Pod) -> list[str]:
+def _exit_problems(pod: core.Pod) -> list[HealthProblem]:
     status = pod.status
     if status.phase == "Succeeded":
-        return ["it has completed: every container ended with exit code 0"]
+        return [
+            HealthProblem("Completed", "it has completed: every container ended with exit code 0")
+        ]
     if status.reason:
-        return [f"it ended as {status.reason}{status.message and f': {status.message}'}"]
+        return [
+            HealthProblem(
+                reason_code(status.reason, "PodFailed"),
+                f"it ended as {status.reason}{status.message and f': {status.message}'}",
+            )
+        ]
     statuses = (*status.initContainerStatuses, *status.containerStatuses)
     failed = [container for container in statuses if container.state.terminated.exitCode]
     return [_describe_exit(container.name, container.state.terminated) for container in failed] or [
-        "it failed"
+        HealthProblem("PodFailed", "it failed")
     ]
 
 
@@ -107,7 +118,7 @@ def _is_running(pod: core.Pod) -> bool:
 
 def _all_container_problems(
     pod: core.Pod, warnings: Warnings, events: Sequence[core.Event], now: float
-) -> Iterator[str]:
+) -> Iterator[HealthProblem]:
     inits = {
         container_status.name: container_status
         for container_status in pod.status.initContainerStatuses
@@ -137,7 +148,7 @@ def _container_problems(
     role: str,
     events: Sequence[core.Event],
     now: float,
-) -> Iterator[str]:
+) -> Iterator[HealthProblem]:
     """Yield the problems of one container."""
     name, state = f"{role} {status.name}", status.state
     if state.HasField("waiting"):
@@ -156,9 +167,11 @@ def _container_problems(
         return
     if is_restarting(status, now):
         exit_text = _describe_exit(name, status.lastState.terminated)
-        yield f"{exit_text}; it is running again, and was restarted {_times(status.restartCount)}"
+        times = format_times(status.restartCount)
+        text = f"{exit_text}; it is running again, and was restarted {times}"
+        yield HealthProblem(exit_text.reason, text)
     if role == "init container":
-        yield f"{name} is running; the others start when it is done"
+        yield HealthProblem("Initializing", f"{name} is running; the others start when it is done")
     elif not status.ready:
         probe_type = "readiness" if status.started else "startup"
         failure = _probe_failure(probe_type, status.name, events)
@@ -167,13 +180,19 @@ def _container_problems(
             if failure is not None
             else warnings.get("Unhealthy", "")
         )
+        fatal = find_fatal_probe(status, container, events, now)
         if not probe_message.lower().startswith(f"{probe_type} probe"):
-            yield f"{name} runs, and has not passed its {probe_type} probe yet"
-        elif not fatal_probe(status, container, events, now).startswith(f"the {probe_type}"):
+            yield HealthProblem(
+                "ProbeNotPassed", f"{name} runs, and has not passed its {probe_type} probe yet"
+            )
+        elif fatal is None or fatal.reason != f"{probe_type.title()}ProbeFailed":
             action = _describe_action(getattr(container, f"{probe_type}Probe"))
             yield (
-                f"{name} runs, but its {probe_type} "
-                f"probe{action}{probe_message[len(f'{probe_type} probe') :]}"
+                HealthProblem(
+                    "ProbeNotPassed",
+                    f"{name} runs, but its {probe_type} "
+                    f"probe{action}{probe_message[len(f'{probe_type} probe') :]}",
+                )
             )
 
 
@@ -207,24 +226,26 @@ def _probe_failure(
     return None
 
 
-def _fatal_probes(pod: core.Pod, events: Sequence[core.Event], now: float) -> Iterator[str]:
+def _fatal_probes(
+    pod: core.Pod, events: Sequence[core.Event], now: float
+) -> Iterator[HealthProblem]:
     specs = {
         container_spec.name: container_spec
         for container_spec in (*pod.spec.initContainers, *pod.spec.containers)
     }
     for status in (*pod.status.initContainerStatuses, *pod.status.containerStatuses):
         container = specs.get(status.name)
-        if container is not None and (text := fatal_probe(status, container, events, now)):
+        if container is not None and (text := find_fatal_probe(status, container, events, now)):
             yield text
 
 
-def fatal_probe(
+def find_fatal_probe(
     status: core.ContainerStatus,
     container: core.Container,
     events: Sequence[core.Event],
     now: float,
-) -> str:
-    """Describe a probe failure that stops the container, or return "" if there is none.
+) -> HealthProblem | None:
+    """Describe a probe failure that stops the container, or return None if there is none.
 
     That is a liveness or startup probe that failed during the container's last run, or a liveness
     probe that is failing now.
@@ -250,11 +271,12 @@ def fatal_probe(
             outcome = event_history.message_of(event)[len(f"{probe_type} probe") :].rstrip(": \n")
             limit = f"{probe.failureThreshold} failures in a row"
             limit = "one failure" if probe.failureThreshold == 1 else limit
-            return (
+            return HealthProblem(
+                f"{probe_type.title()}ProbeFailed",
                 f"the {probe_type} probe{_describe_action(probe)} of container "
-                f"{status.name}{outcome}; the container is stopped after {limit}"
+                f"{status.name}{outcome}; the container is stopped after {limit}",
             )
-    return ""
+    return None
 
 
 def _describe_action(probe: core.Probe) -> str:
@@ -283,7 +305,7 @@ def pull_error(waiting: core.ContainerStateWaiting) -> str:
 
 def _waiting_problems(
     name: str, status: core.ContainerStatus, container: core.Container, warnings: Warnings
-) -> Iterator[str]:
+) -> Iterator[HealthProblem]:
     waiting = status.state.waiting
     is_starting = waiting.reason in (
         "ContainerCreating",
@@ -293,23 +315,32 @@ def _waiting_problems(
     )
     if waiting.reason in IMAGES:
         reason = pull_error(waiting) or _PULL_PREFIX.sub("", warnings.get("Failed", ""), count=1)
-        yield f'the image "{container.image}" of {name} cannot be pulled{reason and f": {reason}"}'
+        yield HealthProblem(
+            "ImagePullFailed",
+            f'the image "{container.image}" of {name} cannot be pulled{reason and f": {reason}"}',
+        )
     elif waiting.reason == "CrashLoopBackOff" or (is_starting and is_restarting(status, 0)):
         exit_text = _describe_exit(name, status.lastState.terminated)
-        restart_text = f"it was restarted {_times(status.restartCount)} and will be again"
-        yield f"{exit_text}; {restart_text if status.restartCount else 'it will be restarted'}"
+        restart_text = f"it was restarted {format_times(status.restartCount)} and will be again"
+        yield HealthProblem(
+            exit_text.reason,
+            f"{exit_text}; {restart_text if status.restartCount else 'it will be restarted'}",
+        )
     elif is_starting and waiting.message:
-        yield f"{name} has not started: {waiting.message}"
+        yield HealthProblem("Starting", f"{name} has not started: {waiting.message}")
     elif not is_starting:
         message = f": {waiting.message}" if waiting.message else ""
-        yield f"{name} cannot be created ({waiting.reason}){message}"
+        yield HealthProblem(
+            reason_code(waiting.reason, "CreateContainerError"),
+            f"{name} cannot be created ({waiting.reason}){message}",
+        )
 
 
-def _before_containers(warnings: Warnings) -> Iterator[str]:
+def _before_containers(warnings: Warnings) -> Iterator[HealthProblem]:
     """Yield the newest warning about volumes or the sandbox. Older ones no longer apply."""
     for reason, message in warnings.items():
         if reason in BEFORE_CONTAINERS:
-            yield f"{BEFORE_CONTAINERS[reason]}: {message}"
+            yield HealthProblem(reason, f"{BEFORE_CONTAINERS[reason]}: {message}")
             return
 
 
@@ -320,27 +351,48 @@ def mount_error(pod: core.Pod) -> str:
     return next((each for each in messages if each.startswith("MountVolume.")), "")
 
 
-def _describe_exit(name: str, termination: core.ContainerStateTerminated) -> str:
+class MountFailure(NamedTuple):
+    """What a mount error says. A pod's status has it only as text, in the kubelet's words."""
+
+    volumes: Sequence[str]
+    is_source_missing: bool
+    """Whether a ConfigMap, a Secret or one of their keys does not exist."""
+
+
+def mount_failure(pod: core.Pod) -> MountFailure:
+    """Classify the mount error of a pod. Without one, the result names no volume."""
+    error = mount_error(pod)
+    is_missing = '" not found' in error or "non-existent" in error
+    return MountFailure(re.findall(r'volume "([^"]+)" :', error), is_missing)
+
+
+def _describe_exit(name: str, termination: core.ContainerStateTerminated) -> HealthProblem:
     """Return a sentence that says how a container terminated."""
-    text = f"{name} ended with exit code {termination.exitCode}"
+    reason, text = "ContainerExited", f"{name} ended with exit code {termination.exitCode}"
     if termination.reason == "OOMKilled":
+        reason = termination.reason
         text = f"{name} was killed because it used more memory than its limit allows"
     elif termination.reason == "StartError":
-        return f"{name} could not be started: {termination.message.strip()}"
+        text = f"{name} could not be started: {termination.message.strip()}"
+        return HealthProblem(termination.reason, text)
     elif termination.reason == readiness.NODE_STOPPED:
-        return f"{name} was stopped with its node"
+        return HealthProblem(termination.reason, f"{name} was stopped with its node")
     elif termination.exitCode > KILLED:
         text += f" (signal {termination.exitCode - KILLED})"
     message = termination.message.strip()
-    return f'{text}; its last message: "{message}"' if message else text
+    return HealthProblem(reason, f'{text}; its last message: "{message}"' if message else text)
 
 
-def _times(count: int) -> str:
+def format_times(count: int) -> str:
+    """Return how often something happened, as in "once" or "2 times"."""
     return "once" if count == 1 else f"{count} times"
 
 
-def _readiness_gate_problems(pod: core.Pod) -> Iterator[str]:
+def _readiness_gate_problems(pod: core.Pod) -> Iterator[HealthProblem]:
     for gate in pod.spec.readinessGates:
         condition = readiness.condition(pod.status.conditions, gate.conditionType)
         if condition is None or condition.status != "True":
-            yield f"it waits for a controller to set its condition {gate.conditionType}"
+            yield HealthProblem(
+                "ReadinessGateNotMet",
+                f"it waits for a controller to set its condition {gate.conditionType}",
+            )

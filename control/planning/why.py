@@ -13,7 +13,7 @@ and proposals. `Slices` yields to the event loop between short time slices of th
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
@@ -24,30 +24,23 @@ from holdfast.api.objects import dependencies, readiness, requests, taints
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.control.cache.indexes import NODE_AT
 from holdfast.control.controllers.tainteviction import DEFAULTS, DefaultTolerations
-from holdfast.control.features.dependencies import health as dependency_diagnosis
-from holdfast.control.features.gateway.health.failing_requests import SHOWN_MAX, FailingRequests
-from holdfast.control.features.gateway.traffic.series import SeriesTable
-from holdfast.control.planning import candidates, causal_chain, snippets, workloads
-from holdfast.control.planning.diagnosis import generic
+from holdfast.control.planning import candidates, pod_problems, snippets, workloads
 from holdfast.control.planning.diagnosis import pods as pod_diagnosis
 from holdfast.control.planning.diagnosis import table as table_of_kinds
-from holdfast.control.planning.diagnosis.context import (
-    Diagnosis,
-    DiagnosisContext,
-    Permits,
-    permit_all,
-)
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, Permits, permit_all
+from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem
+from holdfast.control.planning.rule_loader import preload_rules
 from holdfast.control.planning.steps import AddNode, DeletePods, FixStep
 from holdfast.control.planning.trials import PlacementTrials, copy_table
 from holdfast.control.scheduler import filters, intents, volumebinding
 from holdfast.control.scheduler.affinity_terms import traits_of
 from holdfast.control.scheduler.placement import PendingPod, create_view
+from holdfast.control.store.commands import Key
 from holdfast.control.timeslice import Slices, collect
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.control.cache import Cache, CacheEntry
-    from holdfast.control.features.gateway.health.failures import RequestFailure
     from holdfast.control.planning.candidates import CandidateFix
     from holdfast.control.scheduler.columns import Slots
     from holdfast.control.scheduler.placement import RejectedNodes
@@ -72,13 +65,10 @@ Readable = Callable[[str], bool]
 """Returns whether the caller may read the pods of a namespace."""
 
 
-_VARYING = re.compile(r"\d+\.\d+\.\d+\.\d+(:\d+)?|restarted (once|\d+ times)")
-"""Matches addresses and counts, which differ between pods that have the same problem."""
-_NODE_STATES = {
-    f"had untolerated taint {{{taints.UNREACHABLE}: }}": "were unreachable",
-    f"had untolerated taint {{{taints.NOT_READY}: }}": "were not ready",
-}
-"""Plainer wording for the scheduler's failure reasons that stand for a node's state."""
+_ADDRESS = re.compile(r"\d+\.\d+\.\d+\.\d+(:\d+)?")
+_OBSTACLE_CODES = {filters.UNSCHEDULABLE: "Cordoned", filters.AFFINITY: "NodeSelectorMismatch"}
+_NODE_STATES = {taints.UNREACHABLE: "were unreachable", taints.NOT_READY: "were not ready"}
+"""Plainer wording for the taints that stand for a node's state."""
 
 
 @dataclass(slots=True)
@@ -127,6 +117,7 @@ class WhyQuery:
         The caller must be allowed to read the object. `live` is the features' live data.
         Raises ApiError (NotFound).
         """
+        await preload_rules()
         reply = wire.WhyReply()
         entry = self._cache.get(resource, namespace, name)
         if entry is None:
@@ -137,12 +128,14 @@ class WhyQuery:
             )
             if not explanation:
                 raise not_found(resource, name)
-            reply.troubles.add(sentences=[explanation])
+            key = Key(resource, namespace, name)
+            problem = HealthProblem("NotCreated", explanation, subject=key)
+            _fill(reply.troubles.add(), Diagnosis([problem]))
             return reply
         is_plain_pod = resource == "pods" and not dependencies.is_gated(entry.message)
         self._context.live = live
-        failing = FailingRequests(self._context, self._context.find(SeriesTable))
-        pods = [entry] if is_plain_pod else await self._examine(entry, failing, reply)
+
+        pods = [entry] if is_plain_pod else await self._examine(entry, reply)
         groups = await self._groups(pods)
         this_command = f"holdfast why node/{name}" if resource == "nodes" else None
         for group in groups[:GROUPS_MAX]:
@@ -151,39 +144,33 @@ class WhyQuery:
             ]
             await self._report(group, namespace, reply.troubles.add())
         reply.others = sum(len(group.pods) for group in groups[GROUPS_MAX:])
-        await causal_chain.add_chain(self._context, entry, reply)
+        for add_causes in self._context.rules.cause_finders:
+            await add_causes(self._context, entry, reply)
         return reply
 
-    async def _examine(
-        self, subject: CacheEntry, failing: FailingRequests, reply: wire.WhyReply
-    ) -> list[CacheEntry]:
+    async def _examine(self, subject: CacheEntry, reply: wire.WhyReply) -> list[CacheEntry]:
         """Add the problems of an object and of those that it depends on, and return their pods."""
         pods: dict[object, CacheEntry] = {}
         queue = [subject]
-        explained: set[RequestFailure] = set()
+        explained: set[Hashable] = set()
         for entry in queue:
             examination = table_of_kinds.examination_of(self._context, entry)
             own_pods = await collect(examination.pods(self._context, entry), self._slices)
             pods |= {pod.key: pod for pod in own_pods}
-            if entry.key.resource == "pods":  # it waits for dependencies, or is one
-                pods[entry.key], diagnosis = entry, Diagnosis()
-            else:
-                diagnosis = examination.diagnose(self._context, entry, own_pods)
-            dependency_diagnosis.add_waits(self._context, entry, diagnosis)
+            diagnosis = self._context.rules.examine(self._context, entry, own_pods)
+            if entry.key.resource == "pods":  # It waits for dependencies, or is one.
+                pods[entry.key], diagnosis = entry, Diagnosis(related=diagnosis.related)
             # A route's Service may also serve other routes, whose failures are not this one's.
             if entry is subject or entry.key.resource in workloads.OWNERS:
-                for failure in failing.of(entry.key)[:SHOWN_MAX]:
-                    if failure not in explained:
-                        explained.add(failure)
-                        failing.explain(failure, diagnosis)
-            if deletion := generic.describe_deletion(self._context, entry):
-                rest = [each for each in diagnosis.problems if each != workloads.BEING_DELETED]
-                diagnosis.problems = [deletion, *rest]
+                for incident, part in diagnosis.shared.items():
+                    if incident not in explained:
+                        explained.add(incident)
+                        diagnosis.include(part)
             if entry is subject:
                 reply.summary = diagnosis.summary
             else:
                 object_name = self._context.object_name(entry)
-                diagnosis.problems = [f"{object_name}: {each}" for each in diagnosis.problems]
+                diagnosis.problems = [each.about(object_name) for each in diagnosis.problems]
             if diagnosis.problems:
                 _fill(reply.troubles.add(), diagnosis)
             new = dict.fromkeys(each for each in diagnosis.related if each not in queue)
@@ -192,7 +179,8 @@ class WhyQuery:
         has_pods = subject.key.resource in (*workloads.OWNERS, "services")
         if has_pods and not self._context.may("list", "pods", namespace):
             text = f"its pods were not examined, because you may not list the pods in {namespace}"
-            reply.troubles.add(sentences=[text])
+            problem = HealthProblem("PodsNotExamined", text, subject=subject.key)
+            _fill(reply.troubles.add(), Diagnosis([problem]))
         return [*pods.values()]
 
     async def _groups(self, pods: Iterable[CacheEntry]) -> list[_ProblemGroup]:
@@ -201,19 +189,14 @@ class WhyQuery:
         for entry in pods:
             await self._slices.pause()
             pod: core.Pod = entry.message
-            if entry.indexed[NODE_AT] or readiness.pod_finished(pod):
-                diagnosis = pod_diagnosis.on_node(self._context, entry)
-            elif dependencies.is_gated(pod):
-                diagnosis = Diagnosis(["it starts when its dependencies are met"])
-            elif reason := intents.skip_reason(pod):
-                diagnosis = Diagnosis([reason])
+            if entry.indexed[NODE_AT] or readiness.pod_finished(pod) or intents.skip_reason(pod):
+                diagnosis = self._context.rules.examine(self._context, entry)
+                if diagnosis.problems:
+                    key = _signature(pod, diagnosis)
+                    groups.setdefault(key, _ProblemGroup(diagnosis)).pods.append(entry)
             else:
                 shape = self._view.shapes.of(pod, entry.owner)
                 groups.setdefault(shape, _ProblemGroup(Diagnosis(), shape)).pods.append(entry)
-                continue
-            if diagnosis.problems:
-                key = _VARYING.sub("", "\n".join(diagnosis.problems))
-                groups.setdefault(key, _ProblemGroup(diagnosis)).pods.append(entry)
         return sorted(groups.values(), key=lambda group: -len(group.pods))
 
     async def _report(self, group: _ProblemGroup, namespace: str, trouble: wire.Trouble) -> None:
@@ -223,7 +206,11 @@ class WhyQuery:
         trouble.count = len(group.pods)
         if group.shape is not None:
             await self._copy_table_once()
-            pod_diagnosis.add_claims(self._context, group.pods[0].message, group.diagnosis)
+            group.diagnosis = self._context.rules.examine(self._context, group.pods[0])
+            for problem in [*group.diagnosis.problems]:
+                if problem.reason == pod_diagnosis.UNSCHEDULED:  # The trials describe it better.
+                    group.diagnosis.problems.remove(problem)
+                    trouble.problems.append(problem.to_message())
             await self._explain_placement(group, group.shape, trouble)
         _fill(trouble, group.diagnosis)
 
@@ -265,9 +252,8 @@ class WhyQuery:
         ranking = self._view.rankings.of(pending_pod.shape, self._rng)
         rejections = ranking.rejections(pending_pod.shape.traits)
         for reason, slots in sorted(rejections.items(), key=lambda pair: -len(pair[1])):
-            added = trouble.obstacles.add(
-                nodes=len(slots), reason=_describe_obstacle(table, shape, reason, slots)
-            )
+            added = trouble.obstacles.add(nodes=len(slots))
+            _describe_obstacle(table, shape, reason, slots, added)
             if self._context.may("list", "nodes"):
                 sample = (table.nodes[slot] for slot in slots[:NAMED_MAX])
                 added.names.extend(
@@ -348,6 +334,7 @@ class WhyQuery:
 
 def _fill(trouble: wire.Trouble, diagnosis: Diagnosis) -> None:
     trouble.sentences.extend(diagnosis.problems)
+    trouble.problems.extend(problem.to_message() for problem in diagnosis.problems)
     for text, command in diagnosis.hints:
         trouble.hints.add(text=text, lines=command.splitlines())
     for log in diagnosis.logs[:LOGS_MAX]:
@@ -355,6 +342,14 @@ def _fill(trouble: wire.Trouble, diagnosis: Diagnosis) -> None:
     if job := diagnosis.failed_job:
         trouble.job_log.namespace, trouble.job_log.name = job.key[1:]
         trouble.job_log.since_time = job.message.metadata.creationTimestamp.seconds
+
+
+def _signature(pod: core.Pod, diagnosis: Diagnosis) -> str:
+    """Return a pod's problems without the addresses and counts in which equal pods differ."""
+    text = _ADDRESS.sub("", "\n".join(diagnosis.problems))
+    for status in (*pod.status.initContainerStatuses, *pod.status.containerStatuses):
+        text = text.replace(f" {pod_problems.format_times(status.restartCount)}", "")
+    return text
 
 
 def _restrict_to_volume_nodes(
@@ -380,14 +375,24 @@ def _explain_delay(pod: core.Pod) -> str:
     return f"there is room for it by itself; the scheduler last reported: {condition.message}"
 
 
-def _describe_obstacle(table: NodeTable, shape: PodShape, reason: str, slots: Slots) -> str:
-    """Reword a failure reason for the user, adding amounts for an insufficient resource."""
+def _describe_obstacle(
+    table: NodeTable, shape: PodShape, reason: str, slots: Slots, obstacle: wire.Obstacle
+) -> None:
+    """Give a failure reason its code, and reword it for the user."""
+    obstacle.code = _OBSTACLE_CODES.get(reason, "OtherConstraint")
+    obstacle.reason = reason.removeprefix("node(s) ")
+    node = table.nodes[slots[0]] if len(slots) else None
+    for taint in node.spec.taints if node is not None else ():
+        if reason == filters.untolerated_reason(taint):
+            obstacle.code, obstacle.taint = "UntoleratedTaint", taint.key
+            obstacle.reason = _NODE_STATES.get(taint.key, obstacle.reason)
     for resource, amount in shape.requests.items():
         if reason != filters.insufficient_reason(resource) or resource == requests.PODS:
             continue
         row = table.rows.get(resource)
         if row is None:
-            return f"{resource}: there is none"
+            obstacle.reason = f"{resource}: there is none"
+            return
         missing = amount - table.free[row, slots]
         qualifier = "" if missing.min() == missing.max() else "at least "
         least = int(missing.min())
@@ -395,6 +400,5 @@ def _describe_obstacle(table: NodeTable, shape: PodShape, reason: str, slots: Sl
             unit = 1 << 30 if least >= 10 << 30 else 1 << 20
             least = -(-least // unit) * unit
         shortfall = requests.format_amount(resource, least)
-        return f"{resource}: {qualifier}{shortfall} more than is free"
-    reason = reason.removeprefix("node(s) ")
-    return _NODE_STATES.get(reason, reason)
+        obstacle.code = "InsufficientResource"
+        obstacle.reason = f"{resource}: {qualifier}{shortfall} more than is free"

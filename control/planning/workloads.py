@@ -15,7 +15,9 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api import kinds
 from holdfast.api.objects import completion, readiness
 from holdfast.api.objects.storage.claims import CLAIMS
+from holdfast.control.planning.diagnosis.result import HealthProblem
 from holdfast.control.planning.event_history import latest_warnings
+from holdfast.control.store.commands import Key
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
@@ -30,7 +32,19 @@ OWNERS = (DEPLOYMENTS, SETS, STATEFUL_SETS, DAEMON_SETS, JOBS, CRON_JOBS, "repli
 OWNERS_BY_KIND = {kinds.by_resource(resource).kind: resource for resource in OWNERS}
 BEING_DELETED = "it is being deleted"
 
-WorkloadCheck = Callable[["ClusterView", Any], Iterator[str]]
+WorkloadCheck = Callable[["ClusterView", Any], Iterator[HealthProblem]]
+ROLLING = (DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS)
+TERMINATING = "Terminating"
+QUOTA_EXCEEDED = "QuotaExceeded"
+PODS_REJECTED = "PodsRejected"
+REJECTIONS = (QUOTA_EXCEEDED, PODS_REJECTED)
+"""The reasons for which a workload's pods cannot be created."""
+_QUOTAS = "resourcequotas"
+_GUARDS = {
+    _QUOTAS: r"(?:exceeded|failed) quota: ([\w.-]+)",
+    "validatingadmissionpolicies.admissionregistration.k8s.io": r"AdmissionPolicy '([^']+)'",
+    "validatingadmissionpolicybindings.admissionregistration.k8s.io": r"with binding '([^']+)'",
+}
 
 
 def pods_of(view: ClusterView, entry: CacheEntry) -> Iterator[CacheEntry]:
@@ -48,15 +62,29 @@ def template_of(entry: CacheEntry) -> Any:
     return (spec.jobTemplate.spec if entry.key.resource == CRON_JOBS else spec).template
 
 
-def describe(view: ClusterView, entry: CacheEntry, failed_create: str = "") -> list[str]:
+def describe(view: ClusterView, entry: CacheEntry, failed_create: str = "") -> list[HealthProblem]:
     """Return the problems of the workload itself. `rejection_reason` explains `failed_create`."""
     message = entry.message
     if message.metadata.HasField("deletionTimestamp"):
-        return [BEING_DELETED]
+        return [HealthProblem(TERMINATING, BEING_DELETED)]
     check: WorkloadCheck = _BY_RESOURCE.get(entry.key.resource, _scaled_to_zero)
     if rejected := rejection_reason(view, entry, failed_create):
-        return [f"its pods cannot be created: {rejected}"]
+        guards = guards_in(rejected, entry.key.namespace)
+        reason = QUOTA_EXCEEDED if any(key.resource == _QUOTAS for key in guards) else PODS_REJECTED
+        return [HealthProblem(reason, f"its pods cannot be created: {rejected}", origins=guards)]
     return [*check(view, message)]
+
+
+def guards_in(error: str, namespace: str) -> tuple[Key, ...]:
+    """Return the quotas and policies that rejected a write.
+
+    Conditions and Events keep only the text of the error, which is in Kubernetes' words.
+    """
+    return tuple(
+        Key(resource, namespace if resource == _QUOTAS else "", name)
+        for resource, pattern in _GUARDS.items()
+        for name in re.findall(pattern, error)
+    )
 
 
 def rejection_reason(view: ClusterView, entry: CacheEntry, failed_create: str = "") -> str:
@@ -101,20 +129,22 @@ def _needs_more_pods(view: ClusterView, entry: CacheEntry) -> bool:
     return bool(status.active < min(spec.parallelism, remaining))
 
 
-def _scaled_to_zero(_view: ClusterView, message: Any) -> Iterator[str]:
+def _scaled_to_zero(_view: ClusterView, message: Any) -> Iterator[HealthProblem]:
     """Report a workload that is scaled to zero replicas."""
     if hasattr(message.spec, "replicas") and message.spec.replicas == 0:
-        yield "it is scaled to 0 replicas"
+        yield HealthProblem("ScaledToZero", "it is scaled to 0 replicas")
 
 
-def _deployment(view: ClusterView, message: Any) -> Iterator[str]:
+def _deployment(view: ClusterView, message: Any) -> Iterator[HealthProblem]:
     if not completion.has_completed(message):
         yield from _scaled_to_zero(view, message)
     if message.spec.paused:
-        yield "its rollout is paused: `holdfast rollout resume` continues it"
+        yield HealthProblem(
+            "Paused", "its rollout is paused: `holdfast rollout resume` continues it"
+        )
 
 
-def _stateful_set(view: ClusterView, message: Any) -> Iterator[str]:
+def _stateful_set(view: ClusterView, message: Any) -> Iterator[HealthProblem]:
     yield from _scaled_to_zero(view, message)
     spec = message.spec
     if spec.podManagementPolicy == "Parallel" or message.status.replicas >= spec.replicas:
@@ -126,11 +156,14 @@ def _stateful_set(view: ClusterView, message: Any) -> Iterator[str]:
         if pod is None:
             return
         if not readiness.pod_ready(pod.message):
-            yield f"its pods are created in order: those after {name} wait until that one is ready"
+            yield HealthProblem(
+                "WaitingInOrder",
+                f"its pods are created in order: those after {name} wait until that one is ready",
+            )
             return
 
 
-def _job(_view: ClusterView, message: Any) -> Iterator[str]:
+def _job(_view: ClusterView, message: Any) -> Iterator[HealthProblem]:
     for type_, text in (
         ("Failed", "it failed"),
         ("Complete", "it is complete"),
@@ -139,27 +172,33 @@ def _job(_view: ClusterView, message: Any) -> Iterator[str]:
         condition = readiness.condition(message.status.conditions, type_)
         if condition is not None and condition.status == "True":
             detail = f": {condition.message}" if condition.message and type_ == "Failed" else ""
-            yield text + detail
+            yield HealthProblem(type_, text + detail)
             return
     wanted = message.spec.completions
     if wanted > message.status.succeeded + message.status.active > message.status.succeeded:
         yield (
-            f"{message.status.succeeded} of its {wanted} pods are done; no more than "
-            f"{message.spec.parallelism} run at a time (spec.parallelism)"
+            HealthProblem(
+                "ParallelismReached",
+                f"{message.status.succeeded} of its {wanted} pods are done; no more than "
+                f"{message.spec.parallelism} run at a time (spec.parallelism)",
+            )
         )
 
 
-def _cron_job(_view: ClusterView, message: Any) -> Iterator[str]:
+def _cron_job(_view: ClusterView, message: Any) -> Iterator[HealthProblem]:
     if message.spec.suspend:
-        yield "it is suspended (spec.suspend)"
+        yield HealthProblem("Suspended", "it is suspended (spec.suspend)")
 
 
-def _daemon_set(_view: ClusterView, message: Any) -> Iterator[str]:
+def _daemon_set(_view: ClusterView, message: Any) -> Iterator[HealthProblem]:
     status = message.status
     if status.observedGeneration == message.metadata.generation and not (
         status.desiredNumberScheduled
     ):
-        yield "no node is eligible for it: see its node selector, its affinity and its tolerations"
+        yield HealthProblem(
+            "NoEligibleNode",
+            "no node is eligible for it: see its node selector, its affinity and its tolerations",
+        )
 
 
 _BY_RESOURCE: dict[str, WorkloadCheck] = {
@@ -185,3 +224,21 @@ def explain_missing_member(view: ClusterView, namespace: str, name: str) -> str:
         return ""
     reasons = "; ".join(describe(view, entry)) or "it comes next"
     return f"it has not been created yet; its StatefulSet {owner}: {reasons}"
+
+
+def pod_counts(entry: CacheEntry) -> tuple[int, int, int]:
+    """Return the numbers of a workload's desired, ready and updated pods."""
+    resource, spec, status = entry.key.resource, entry.message.spec, entry.message.status
+    if resource == CRON_JOBS:
+        return 0, 0, 0
+    if resource == JOBS:
+        return status.active, status.ready, status.active
+    if resource == DAEMON_SETS:
+        return status.desiredNumberScheduled, status.numberReady, status.updatedNumberScheduled
+    return spec.replicas, status.readyReplicas, getattr(status, "updatedReplicas", status.replicas)
+
+
+def message_of(view: ClusterView, namespace: str, resource: str, name: str) -> Any:
+    """Return an object of any kind, or None."""
+    entry = view.get(resource, namespace, name)
+    return None if entry is None else entry.message

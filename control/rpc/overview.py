@@ -26,6 +26,7 @@ from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.overview import applications, nodes, problems, tree
 from holdfast.control.planning.overview.scope import OverviewScope
 from holdfast.control.planning.overview.tracker import SuspectTracker
+from holdfast.control.planning.rule_loader import preload_rules
 from holdfast.control.rpc.interceptors import Authenticate, streaming_handler
 from holdfast.control.verbs.flowcontrol.costs import SEATS_MAX
 
@@ -56,7 +57,7 @@ Summarize = Callable[[OverviewScope, "Identity"], Awaitable["Message"]]
 
 
 class OverviewService:
-    """Implements holdfast.api.rpc.v1.Overview, on the leader only."""
+    """Implements holdfast.api.rpc.v1.Overview."""
 
     def __init__(
         self,
@@ -95,6 +96,8 @@ class OverviewService:
         """Stream what is wrong, and why."""
         recording.record_read("watch", "", request.namespace)
         _validate(request)
+        if request.resource:
+            return self._examine(request, identity, reauthenticate)
         lister = problems.ProblemLister(request)
 
         async def summarize(scope: OverviewScope, identity: Identity) -> Message:
@@ -104,6 +107,20 @@ class OverviewService:
         return self._stream(
             request.namespace, identity, reauthenticate, summarize, lambda: lister.is_complete
         )
+
+    def _examine(
+        self, request: wire.OverviewRequest, identity: Identity, reauthenticate: Reauthenticate
+    ) -> AsyncIterator[bytes]:
+        """Stream the problems of one resource. `holdfast check` needs that without a leader too."""
+        resource, namespace = request.resource, request.namespace
+
+        async def summarize(scope: OverviewScope, identity: Identity) -> Message:
+            if resource not in (listed := scope.caller.rules.ranks):
+                raise ApiError(Reason.BAD_REQUEST, f"resource must be one of {', '.join(listed)}")
+            authorize(identity, "list", resource, namespace=namespace, view=self._cache)
+            return await problems.examine_resource(scope, resource)
+
+        return self._stream(namespace, identity, reauthenticate, summarize, needs_leader=False)
 
     def applications(
         self, request: wire.OverviewRequest, identity: Identity, reauthenticate: Reauthenticate
@@ -161,10 +178,14 @@ class OverviewService:
         reauthenticate: Reauthenticate,
         summarize: Summarize,
         is_complete: Callable[[], bool] = lambda: True,
+        *,
+        needs_leader: bool = True,
     ) -> AsyncIterator[bytes]:
         """Yield each new summary. While `is_complete()` is false, the next one is due at once."""
+        await preload_rules()
         clock, sent = asyncio.get_running_loop().time, None
-        await self._require()
+        if needs_leader:
+            await self._require()
         with (
             self._flow_control.acquire_long_running(identity),
             self._tracker.watch(namespace) as changed,
@@ -183,7 +204,8 @@ class OverviewService:
                 await asyncio.sleep(min(max(PAUSE_S_MIN, IDLE_FACTOR * cost_s), PAUSE_S_MAX))
                 if is_complete():
                     await wait_for_event(changed, REFRESH_S)
-                await self._require()
+                if needs_leader:
+                    await self._require()
                 identity = await reauthenticate()
 
     def _scope(self, identity: Identity, namespace: str) -> OverviewScope:
@@ -193,9 +215,8 @@ class OverviewService:
             ).allowed
 
         caller = DiagnosisContext(self._cache, self._clock(), permits)
-        return OverviewScope(
-            self._cache, self._tracker, caller, namespace, *self._planner.live_data()
-        )
+        caller.live = self._planner.live_data()
+        return OverviewScope(self._cache, self._tracker, caller, namespace)
 
     async def _authorize_any(
         self, scope: OverviewScope, identity: Identity, resources: tuple[str, ...]

@@ -70,7 +70,12 @@ def taint_reason(shape: PodShape, node: core.Node) -> str:
     if node.spec.unschedulable and not taints.is_tolerated(CORDON, tolerations):
         return UNSCHEDULABLE
     taint = taints.find_untolerated(node.spec.taints, tolerations) if node.spec.taints else None
-    return f"node(s) had untolerated taint {{{taint.key}: {taint.value}}}" if taint else ""
+    return untolerated_reason(taint) if taint else ""
+
+
+def untolerated_reason(taint: core.Taint) -> str:
+    """Return the failure reason for a taint that a pod does not tolerate."""
+    return f"node(s) had untolerated taint {{{taint.key}: {taint.value}}}"
 
 
 def label_keys(terms: Iterable[core.NodeSelectorTerm]) -> list[str] | None:

@@ -47,6 +47,8 @@ READY, HEALTHY, VERIFIED = "Ready", "Healthy", "Verified"
 """The condition types of a repository, a schedule and a backup."""
 RECONCILING, COMPLETE, FAILED, STALLED = "Reconciling", "Complete", "Failed", "Stalled"
 """The condition types for a backup's progress, which are those of an Operation."""
+RETRYING = "Retrying"
+"""The reason of the condition Reconciling while a backup repeats a step that failed."""
 
 
 class BackupPhase(StrEnum):

@@ -1,4 +1,4 @@
-"""Collect facts about the cluster: control nodes, nodes, join tokens, backups and pods.
+"""Collect facts about the cluster: control nodes, nodes, join tokens and pods.
 
 `holdfast check` evaluates these facts. A member is a control node, and each is contacted directly.
 Objects are read from any control node's cache (`stale=True`), so they are available without a
@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -18,15 +19,16 @@ from holdfast.api.client import Client
 from holdfast.api.client.endpoint import Endpoint, token_listener
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import conditions, load_balancer_pool
+from holdfast.api.objects import conditions
 from holdfast.api.tls import credentials
 from holdfast.cli import access, quorum
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors.scope import CheckScope
-from holdfast.cli.features.backups import last_backup
+from holdfast.cli.checks.objects import NOTICE, read_problems
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1 import cluster_pb2
+    from holdfast.api.rpc.v1.planning_pb2 import ProblemDetail
 
 STATUS_TIMEOUT_S, CONNECT_TIMEOUT_S = 3.0, 2.0
 AGENT = "holdfast-node"
@@ -55,12 +57,20 @@ async def collect_cluster(scope: CheckScope) -> facts.ClusterFact | None:
             nodes, nodes_error = (await client.list("nodes", stale=True)).objects, ""
         except ApiError as error:
             nodes, nodes_error = [], error.message
+        problems: dict[str, list[ProblemDetail]] = {}
+        health_error = ""
+        try:
+            for problem in await read_problems(client, "nodes") if nodes else ():
+                problems.setdefault(problem.object.name, []).append(problem)
+        except ApiError as error:
+            health_error = error.message
+    node_facts = tuple(_node(node, problems.get(node.metadata.name, ())) for node in nodes)
     # `member.peer` is the address at which a member receives Raft messages.
     replicated = any(member.peer for member in status.members)
     probes = (_member(scope, endpoint, member) for member in status.members)
     members = tuple(sorted(await asyncio.gather(*probes), key=lambda member_fact: member_fact.name))
     return facts.ClusterFact(
-        members, tuple(map(_node, nodes)), "", replicated, local_version, nodes_error
+        members, node_facts, "", replicated, local_version, nodes_error, health_unknown=health_error
     )
 
 
@@ -124,32 +134,22 @@ async def _is_open(address: str) -> bool:
     return False
 
 
-def _node(node: core.Node) -> facts.NodeFact:
-    by_type = {condition.type: condition for condition in node.status.conditions}
-    ready = conditions.is_true(node.status.conditions, "Ready")
-    ready_condition = by_type.get(
-        "Ready", core.NodeCondition(message="it has not reported its status")
-    )
-    unready_message = (
-        ready_condition.message
-        or ready_condition.reason
-        or f"its Ready condition is {ready_condition.status}"
-    )
+def _node(node: core.Node, problems: Sequence[ProblemDetail]) -> facts.NodeFact:
+    by_reason = {problem.reason: problem for problem in problems}
+    unready = by_reason.get("Unreachable") or by_reason.get("NotReady")
+    # Unlike the dashboard, this check also fails for the conditions that other programs add.
+    reported = {"NodeCondition", *(condition.type for condition in node.status.conditions)}
+    faults = (item for item in problems if item.state != NOTICE or item.reason in reported)
     runtime = node.status.nodeInfo.containerRuntimeVersion
-    problems = (
-        condition
-        for condition_type, condition in by_type.items()
-        if condition_type != "Ready" and condition.status == "True"
-    )
     return facts.NodeFact(
         node.metadata.name,
-        "" if ready else unready_message,
-        tuple(f"{condition.type}: {condition.message}" for condition in problems),
-        node.spec.unschedulable,
+        unready.detail if unready else "",
+        tuple(fault.detail for fault in faults if fault is not unready),
+        "Cordoned" in by_reason,
         node.status.nodeInfo.kubeletVersion,
         runtime.removeprefix(CONTAINERD) if runtime.startswith(CONTAINERD) else "",
-        _ahead_s(node) if ready else None,
-        unreachable=ready_condition.status == "Unknown",
+        _ahead_s(node) if conditions.is_true(node.status.conditions, "Ready") else None,
+        unreachable="Unreachable" in by_reason,
     )
 
 
@@ -178,20 +178,6 @@ async def collect_tokens(scope: CheckScope) -> facts.TokensFact | None:
             for token in join_tokens
         )
     )
-
-
-async def collect_backup(scope: CheckScope) -> facts.BackupFact | None:
-    """Collect the age of the last backup, of either kind, and the problems of scheduled backups."""
-    if scope.endpoint is None:
-        return None
-    async with Client.connect(scope.endpoint, others=scope.impersonation) as client:
-        # This is the kube-system namespace, which has the backup's time in an annotation.
-        namespace = await client.get("namespaces", load_balancer_pool.NAMESPACE, stale=True)
-        backup_time, problems = await last_backup.survey(client, namespace)
-    now = time.time()
-    created_at = namespace.metadata.creationTimestamp.seconds
-    age_s = None if backup_time is None else now - backup_time
-    return facts.BackupFact(age_s, now - created_at, problems)
 
 
 async def collect_pods(scope: CheckScope) -> facts.PodsFact | None:

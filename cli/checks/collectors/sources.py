@@ -8,19 +8,11 @@ from __future__ import annotations
 from typing import Any
 
 from holdfast.cli.checks import facts
-from holdfast.cli.checks.collectors import cluster, files, local, machine, preflight, volume_moves
-from holdfast.cli.checks.collectors.federation import collect_federation
-from holdfast.cli.checks.collectors.multicluster import collect_services
-from holdfast.cli.checks.collectors.peer_nodes import collect_peer_nodes
-from holdfast.cli.checks.collectors.placements import collect_placements
-from holdfast.cli.checks.collectors.restores import collect_restores
+from holdfast.cli.checks.collectors import cluster, files, local, machine, preflight
 from holdfast.cli.checks.collectors.runner import Collector, run_collectors
 from holdfast.cli.checks.collectors.scope import CheckScope
-from holdfast.cli.checks.collectors.standbys import collect_standbys
-from holdfast.cli.checks.evaluators.peer_nodes import PeerNodesFact
-from holdfast.cli.checks.evaluators.restores import RestoresFact
-from holdfast.cli.checks.evaluators.standbys import StandbysFact
 from holdfast.cli.checks.results import UnknownFact
+from holdfast.cli.checks.table import check_registry
 
 MACHINE: dict[type, Collector] = {
     facts.PythonFact: machine.collect_python,
@@ -38,20 +30,12 @@ MACHINE: dict[type, Collector] = {
     facts.KernelRulesFact: local.collect_kernel_rules,
 }
 """Collectors for a machine that is, or will be, part of a cluster."""
-CLUSTER: dict[type, Collector] = {
+_CLUSTER: dict[type, Collector] = {
     facts.FilesFact: files.collect_files,
     facts.CertificatesFact: files.collect_certificates,
     facts.ClusterFact: cluster.collect_cluster,
-    facts.SharedServicesFact: collect_services,
-    PeerNodesFact: collect_peer_nodes,
     facts.TokensFact: cluster.collect_tokens,
-    facts.BackupFact: cluster.collect_backup,
     facts.PodsFact: cluster.collect_pods,
-    facts.FederationFact: collect_federation,
-    facts.VolumeMovesFact: volume_moves.collect_volume_moves,
-    RestoresFact: collect_restores,
-    facts.PlacementsFact: collect_placements,
-    StandbysFact: collect_standbys,
 }
 """Collectors that always run, even on a machine that is only a client of the cluster.
 
@@ -59,10 +43,16 @@ On such a machine, the first two check the kubeconfig's permissions and certific
 """
 
 
+def cluster_collectors() -> dict[type, Collector]:
+    """Return the collectors that always run, including those of the features."""
+    return _CLUSTER | check_registry().collectors
+
+
 async def collect_all(scope: CheckScope) -> dict[type, Any]:
     """Collect all facts that apply to the scope."""
+    always = cluster_collectors()
     if scope.access_error:
         # This user cannot inspect the local programs, so every fact about the machine is unknown.
         unknown = dict.fromkeys(MACHINE, UnknownFact(scope.access_error))
-        return unknown | await run_collectors(CLUSTER, scope)
-    return await run_collectors(MACHINE | CLUSTER if scope.roles else CLUSTER, scope)
+        return unknown | await run_collectors(always, scope)
+    return await run_collectors(MACHINE | always if scope.roles else always, scope)

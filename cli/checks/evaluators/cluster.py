@@ -1,4 +1,4 @@
-"""Checks of the whole cluster: control nodes, nodes, ports, clocks and backups.
+"""Checks of the whole cluster: control nodes, nodes, ports and clocks.
 
 Each function evaluates one fact that `holdfast check` has collected.
 
@@ -9,13 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from holdfast.api.kinds.cells import duration
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.results import (
     CheckResult,
     CheckStatus,
     failure,
-    ok,
     problems_or,
     skipped,
     warning,
@@ -29,8 +27,6 @@ SKEW_WARNING_S, NODE_SKEW_WARNING_S = 1.0, 3
 A control node's offset is measured to the millisecond, but a worker node's only to the second.
 """
 SKEW_FAILURE_S = 60.0
-DAY_S = 86400.0
-BACKUP_OLD_S = 7 * DAY_S
 
 
 def control_nodes(fact: facts.ClusterFact) -> list[CheckResult]:
@@ -89,6 +85,8 @@ def nodes(fact: facts.ClusterFact) -> list[CheckResult]:
         return [skipped(fact.nodes_unknown)]
     if not any(machine.is_leader for machine in fact.members):
         return [skipped("there is no leader, so the state of the nodes is not known")]
+    if fact.health_unknown:
+        return [skipped(fact.health_unknown)]
     if len(fact.nodes) > 1 and all(machine.unreachable for machine in fact.nodes):
         message = f"the leader has heard from none of the {len(fact.nodes)} nodes"
         fix = "check the network between the control nodes and the nodes, and the agents' logs"
@@ -169,20 +167,3 @@ def _skew_result(name: str, offset_s: float, reference: str) -> CheckResult:
     return CheckResult(
         status, message, f"on {name}: `chronyc makestep`, or `timedatectl set-ntp true`"
     )
-
-
-def check_backup(fact: facts.BackupFact) -> list[CheckResult]:
-    """Check that a recent backup exists, and that the scheduled ones work."""
-    if fact.problems:
-        failing = (
-            warning(f"{name}: {text}", f"`holdfast why {name}`") for name, text in fact.problems
-        )
-        return problems_or("", failing)
-    fix = "`holdfast backup schedule`, or `holdfast backup save FILE` daily to another machine"
-    if fact.age_s is None:
-        if fact.cluster_age_s < DAY_S:
-            return [ok("no backup yet, but the cluster is new")]
-        age = duration(fact.cluster_age_s)
-        return [warning(f"there is no backup, and the cluster is {age} old", fix)]
-    newest = f"the newest is {duration(fact.age_s)} old"
-    return [warning(newest, fix)] if fact.age_s > BACKUP_OLD_S else [ok(newest)]

@@ -8,11 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import json
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api import times
-from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.backups import backups
+from holdfast.api.errors import ApiError
 from holdfast.api.objects.load_balancer_pool import NAMESPACE
 
 if TYPE_CHECKING:
@@ -42,30 +41,3 @@ def recorded_time(namespace: core.Namespace) -> float | None:
         return float(times.parse_time(namespace.metadata.annotations.get(ANNOTATION, ""))[0])
     except ValueError:
         return None
-
-
-async def survey(
-    client: Client, namespace: core.Namespace
-) -> tuple[float | None, tuple[tuple[str, str], ...]]:
-    """Return the time of this cluster's newest backup of either kind, and `BackupFact.problems`."""
-    listed: dict[str, list[Any]] = {}
-    for resource in (backups.REPOSITORIES, backups.SCHEDULES, backups.BACKUPS):
-        try:
-            listed[resource] = (await client.list(resource, stale=True)).objects
-        except ApiError as error:
-            # The control node is too old, or the user may only see the time of `backup save`.
-            if error.reason not in (Reason.NOT_FOUND, Reason.NOT_BUILT, Reason.FORBIDDEN):
-                raise
-            listed[resource] = []
-    good = {item.metadata.name: item for item in listed[backups.BACKUPS] if backups.is_good(item)}
-    problems = []
-    for item in (*listed[backups.REPOSITORIES], *listed[backups.SCHEDULES]):
-        name = f"{item.DESCRIPTOR.name.lower()}/{item.metadata.name}"
-        newest = good.get(getattr(item.status, "lastSuccessfulBackup", ""))
-        if failure := backups.failed_condition(item):
-            problems.append((name, failure.message))
-        elif newest is not None and backups.warnings(newest):
-            problems.append((name, f"in its newest backup, {backups.summary(newest)}"))
-    own = (item for item in good.values() if item.status.cluster == namespace.metadata.uid)
-    taken = (recorded_time(namespace), *map(backups.taken_at, own))
-    return max(filter(None, taken), default=None), tuple(problems)

@@ -1,4 +1,4 @@
-"""Explains backups, their schedules and their repositories, for `holdfast why` and `plan`.
+"""The health rules of backups, schedules, repositories, standbys and claims being restored.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -8,18 +8,20 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api.features.backups import backups
+from holdfast.api.features.backups import backups, restores, standbys
 from holdfast.api.features.backups.backups import BackupPhase
+from holdfast.api.features.backups.standbys import StandbyReason
 from holdfast.api.objects import conditions
-from holdfast.control.planning.diagnosis.context import (
-    Diagnosis,
-    DiagnosisContext,
-    format_count,
-    format_names,
-)
+from holdfast.api.objects.storage import claims
+from holdfast.control.planning.diagnosis import storage
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
+from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
+from holdfast.control.planning.diagnosis.rules import HealthRules
+from holdfast.control.store.commands import Key
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup, BackupSchedule, BackupSpec
+    from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.control.cache import CacheEntry
 
 
@@ -35,6 +37,15 @@ _REPOSITORY_HINTS = {
 }
 
 
+def register(rules: HealthRules) -> None:
+    """Add the feature's health rules."""
+    rules.add(backups.REPOSITORIES, diagnose_repository, condition=backups.READY)
+    rules.add(backups.SCHEDULES, diagnose_schedule, configuration=diagnose_configuration)
+    rules.add(backups.BACKUPS, diagnose_backup, configuration=diagnose_configuration, rank=None)
+    rules.add(standbys.RESOURCE, diagnose_standby)
+    rules.populators.append((_add_restore, restores.CONDITION))
+
+
 def diagnose_repository(
     _context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
 ) -> Diagnosis:
@@ -43,7 +54,13 @@ def diagnose_repository(
     diagnosis = Diagnosis(summary="it is ready" if ready else "it has not been opened yet")
     if ready is not None and ready.message:
         secret = f"{spec.secretRef.namespace}/{spec.secretRef.name}"
-        diagnosis.add(ready.message, _REPOSITORY_HINTS.get(ready.reason, "").format(secret=secret))
+        diagnosis.note(
+            ready.reason,
+            ready.message,
+            _REPOSITORY_HINTS.get(ready.reason, "").format(secret=secret),
+        )
+        if backups.failed_condition(entry.message):
+            diagnosis.update(state=ProblemState.LASTING, since=ready.lastTransitionTime.seconds)
     return diagnosis
 
 
@@ -58,14 +75,23 @@ def diagnose_schedule(
     if status.lastSuccessfulBackup:
         age = context.ago(status.lastSuccessfulTime.seconds)
         diagnosis.summary = f"its newest good backup is {status.lastSuccessfulBackup}, from {age}"
-    healthy = conditions.condition(status.conditions, backups.HEALTHY)
+
     if schedule.spec.suspend:
         diagnosis.summary = f"it is suspended, and {diagnosis.summary}"
-    elif healthy is not None and healthy.reason == "FailedCreate":
-        diagnosis.add(healthy.message, "its backups run as the user who last changed its spec")
-    elif healthy is not None and healthy.status == "False":
+    elif failure := backups.failed_condition(schedule):
+        hint = "once the cause is fixed, take a backup at once"
         command = f"holdfast backup create --from-schedule {name}"
-        diagnosis.add(healthy.message, "once the cause is fixed, take a backup at once", command)
+        if failure.reason == "FailedCreate":
+            hint, command = "its backups run as the user who last changed its spec", ""
+        diagnosis.report(
+            failure.reason,
+            failure.message,
+            hint,
+            command,
+            since=failure.lastTransitionTime.seconds,
+            origins=(Key(backups.REPOSITORIES, "", schedule.spec.template.repository),),
+            blocks=False,
+        )
     if newest := context.get(backups.BACKUPS, "", status.lastSuccessfulBackup):
         _add_warnings(diagnosis, newest.message, f"in backup {newest.key.name}, ")
     if repository := context.get(backups.REPOSITORIES, "", schedule.spec.template.repository):
@@ -85,16 +111,21 @@ def diagnose_backup(
         summary=f"it holds {contents}, from {context.ago(backups.taken_at(backup))}"
     )
     if backups.is_deleted(backup):
-        diagnosis.add(f"it is being deleted: {status.message or 'its data is being removed'}")
+        diagnosis.note(
+            "BackupDeleted", f"it is being deleted: {status.message or 'its data is being removed'}"
+        )
     elif status.phase == BackupPhase.FAILED:
-        diagnosis.add(f"it failed: {status.message}")
+        diagnosis.report("BackupFailed", f"it failed: {status.message}", state=ProblemState.FAILED)
     elif not backups.is_finished(backup):
         diagnosis.summary = f"it is {status.phase.lower()}: {status.message or 'not started'}"
-        if status.phase == BackupPhase.PENDING or status.message.startswith("retrying"):
-            diagnosis.add(diagnosis.summary)
+        activity = conditions.condition(status.conditions, backups.RECONCILING)
+        if status.phase == BackupPhase.PENDING or (
+            activity and activity.reason == backups.RETRYING
+        ):
+            diagnosis.report("BackupWaiting", diagnosis.summary, state=ProblemState.IN_PROGRESS)
     elif damage := backups.damage(backup):
         hint = "repair the repository with restic first, or a new backup may reuse the damaged data"
-        diagnosis.add(f"it is damaged: {damage}", hint)
+        diagnosis.report("BackupDamaged", f"it is damaged: {damage}", hint, blocks=False)
     _add_warnings(diagnosis, backup, "")
     repository = context.get(backups.REPOSITORIES, "", backup.spec.repository)
     if repository is not None and diagnosis.problems:
@@ -104,7 +135,7 @@ def diagnose_backup(
 
 def _add_warnings(diagnosis: Diagnosis, backup: Backup, prefix: str) -> None:
     for text in backups.warnings(backup)[:WARNINGS_MAX]:
-        diagnosis.add(prefix + text)
+        diagnosis.note("BackupWarning", prefix + text)
     if any(volume.warning for volume in backup.status.volumes):
         diagnosis.suggest("set or raise maxPauseSeconds, or add a hook that stops the writes")
     if backups.unprotected(backup):
@@ -123,9 +154,66 @@ def diagnose_configuration(
     repository = context.get(backups.REPOSITORIES, "", spec.repository)
     if context.is_missing(backups.REPOSITORIES, "", spec.repository):
         command = f"holdfast backup repository add {spec.repository} URL --password-file FILE"
-        diagnosis.add(f'its repository "{spec.repository}" does not exist', "add it", command)
+        diagnosis.note(
+            "RepositoryMissing",
+            f'its repository "{spec.repository}" does not exist',
+            "add it",
+            command,
+        )
     elif repository is not None and repository.message.spec.readOnly:
-        diagnosis.add(f'its repository "{spec.repository}" is read-only')
+        diagnosis.note("RepositoryReadOnly", f'its repository "{spec.repository}" is read-only')
     if missing := [name for name in spec.namespaces if context.is_missing("namespaces", "", name)]:
-        diagnosis.add(f"it names namespaces that do not exist: {format_names(missing)}")
+        diagnosis.note(
+            "NamespaceNotFound", f"it names namespaces that do not exist: {format_names(missing)}"
+        )
     return diagnosis
+
+
+def diagnose_standby(
+    context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
+) -> Diagnosis:
+    """Report the backup that a standby holds, why it has no newer one, and its warnings."""
+    standby = entry.message
+    diagnosis = Diagnosis(summary=standbys.summary(standby, context.now))
+    if condition := standbys.problem(standby):
+        hint = f"`holdfast why backuprepository/{standby.spec.repository}`"
+        is_repository = condition.reason == StandbyReason.REPOSITORY
+        diagnosis.report(
+            condition.reason,
+            condition.message,
+            hint if is_repository else "",
+            since=condition.lastTransitionTime.seconds,
+        )
+    for warning in standby.status.warnings:
+        diagnosis.note("StandbyWarning", warning)
+    return diagnosis
+
+
+def add_progress(claim: core.PersistentVolumeClaim, diagnosis: Diagnosis) -> None:
+    """Add how far the data of an incomplete claim is."""
+    condition = conditions.condition(claim.status.conditions, restores.CONDITION)
+    backup = claims.backup_of(claim)
+    if restores.state(claim) == restores.RestoreReason.FAILED:
+        diagnosis.report(
+            "RestoreFailed",
+            f"its data cannot be restored from the backup {backup}: {condition.message}",
+            "remove the cause, or delete the claim and restore another backup",
+            state=ProblemState.FAILED,
+            since=claim.metadata.creationTimestamp.seconds,
+            label="Restore failed",
+        )
+    else:
+        detail = f": {condition.message}" if condition else ""
+        diagnosis.report(
+            "Restoring",
+            f"its data from the backup {backup} is not complete yet{detail}",
+            label="Not restored yet",
+        )
+
+
+def _add_restore(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    if restores.is_incomplete(entry.message):
+        add_progress(entry.message, diagnosis)
+        since = entry.message.metadata.creationTimestamp.seconds
+        state = context.lasting_after(since, storage.PROVISIONING_S)
+        diagnosis.update("Restoring", state=state, since=since)

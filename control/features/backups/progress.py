@@ -51,10 +51,10 @@ class BackupProgress:
         reconciling = conditions.condition(self.backup.status.conditions, backups.RECONCILING)
         return reconciling is not None and reconciling.reason == FAILING
 
-    def describe(self, activity: str) -> None:
+    def describe(self, activity: str, reason: str = "") -> None:
         """Set the message to what the backup is doing, unless it holds a failure."""
         if not self.has_failed:
-            self._set_message(activity, self.backup.status.phase)
+            self._set_message(activity, reason or self.backup.status.phase)
 
     def fail(self, message: str) -> None:
         """Record a failure. The first one is the backup's message, and later ones are warnings."""
@@ -103,7 +103,7 @@ class BackupProgress:
                 failing_since = now
             if not may_succeed or now >= failing_since + self.backup.spec.retrySeconds:
                 raise BackupFailedError(message)
-            self.describe(f"retrying: {message}")
+            self.describe(f"retrying: {message}", backups.RETRYING)
             await self.store()
             await asyncio.sleep(max(RETRY_S, (now - failing_since) / 10))
 

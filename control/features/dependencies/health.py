@@ -5,6 +5,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api.features.dependencies import dependency_states
@@ -12,15 +13,25 @@ from holdfast.api.objects import dependencies
 from holdfast.api.objects.dependencies import PODS, SERVICES, Dependency, DependencyNode
 from holdfast.api.rollout import status as rollout_status
 from holdfast.control.features.dependencies.lookup import CachedNamespace
+from holdfast.control.planning import workloads
+from holdfast.control.planning.diagnosis import revisions
+from holdfast.control.planning.diagnosis.result import ProblemState
+from holdfast.control.planning.diagnosis.rules import HealthRules
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
-    from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext
+    from holdfast.control.planning.diagnosis.context import DiagnosisContext
+    from holdfast.control.planning.diagnosis.result import Diagnosis
 
 CHAIN_MAX = 8
 """The most dependencies that one sentence follows."""
 PODS_MAX = 50
 """The most pods of a dependency that are searched for a cause."""
+
+
+def register(rules: HealthRules) -> None:
+    """Add the feature's health rules."""
+    rules.extend({SERVICES, *dependencies.WORKLOADS.values()}, _add_dependencies)
 
 
 def add_waits(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
@@ -41,12 +52,14 @@ def add_waits(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis
     unmet = _unmet(message, lookup)
     if cycle := unmet and dependency_states.find_cycle(dependencies.node_of(message), lookup):
         hint = f"remove one of them from the annotation {dependencies.DEPENDS_ON}"
-        diagnosis.add(f"its dependencies form a cycle: {cycle}", hint)
+        diagnosis.note("DependencyCycle", f"its dependencies form a cycle: {cycle}", hint)
         return
     if not unmet:
-        diagnosis.add("its dependencies are met, and it is about to start")
+        diagnosis.note("DependenciesMet", "its dependencies are met, and it is about to start")
     for item in unmet:
-        diagnosis.add(f"it waits for {_chain(context, namespace, item, CHAIN_MAX)}")
+        diagnosis.note(
+            "WaitingForDependency", f"it waits for {_chain(context, namespace, item, CHAIN_MAX)}"
+        )
         if context.is_missing(item.resource, namespace, item.name):
             diagnosis.suggest(f"create {item.node}, or correct {dependencies.DEPENDS_ON}")
     _relate(context, namespace, [item.node for item in unmet], diagnosis)
@@ -88,3 +101,31 @@ def _chain(context: DiagnosisContext, namespace: str, item: Dependency, steps: i
         if problem := rollout_status.pod_problem(pod):
             return f"{item}, whose pod {pod.metadata.name} fails: {problem}"
     return f"{item}, which {state.text}"
+
+
+def _add_dependencies(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """Let its dependencies, and not the pods that they hold back, decide a workload's state."""
+    resource, message = entry.key.resource, entry.message
+    is_held = resource not in (SERVICES, PODS) and dependencies.is_waiting(message)
+    if is_held or not context.is_brief:
+        add_waits(context, entry, diagnosis)
+    if resource == PODS and dependencies.is_gated(message):
+        cause = "it starts when its dependencies are met"
+        diagnosis.update("SchedulingSkipped", reason="DependencyGate", cause=cause)
+        diagnosis.problems.sort(key=lambda problem: problem.reason == "DependencyGate")
+    if not is_held or not diagnosis.progress or diagnosis.is_stale:
+        return
+    diagnosis.progress = dependencies.waiting_message(message) or diagnosis.progress
+    diagnosis.inherited = [problem for problem in diagnosis.inherited if not problem.blocks]
+    diagnosis.update("Paused", *workloads.REJECTIONS, blocks=False)
+    get = partial(workloads.message_of, context, entry.key.namespace)
+    if failure := dependencies.failure(message, get):
+        diagnosis.update(
+            "WaitingForDependency",
+            "DependencyCycle",
+            "DependenciesMet",
+            reason="DependencyFailed",
+            state=ProblemState.FAILED,
+            since=revisions.last_transition(entry),
+            detail=failure,
+        )

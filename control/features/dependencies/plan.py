@@ -21,7 +21,7 @@ from holdfast.api.objects.dependencies import (
 from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey
 from holdfast.control.features.dependencies.controllers import DependencyController
 from holdfast.control.features.dependencies.health import add_waits
-from holdfast.control.planning.diagnosis.context import Diagnosis
+from holdfast.control.planning.diagnosis.result import Diagnosis
 from holdfast.control.planning.simulation.hooks import PlanHooks
 
 if TYPE_CHECKING:

@@ -1,4 +1,4 @@
-"""Explains a FederationMember for `holdfast why` and the dashboard.
+"""The health rules of a federation's members and of their nodes.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -8,12 +8,30 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api.features.federation import federation
+from holdfast.api.features.federation import federation, peer_nodes
+from holdfast.api.features.federation.peer_nodes import PeerRouting
 from holdfast.api.kinds.cells import duration
-from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext
+from holdfast.control.features.federation.multicluster import health as multicluster_health
+from holdfast.control.features.federation.placement import health as placement_health
+from holdfast.control.planning.diagnosis.context import DiagnosisContext
+from holdfast.control.planning.diagnosis.result import Diagnosis
+from holdfast.control.planning.diagnosis.rules import HealthRules, ProblemRank
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
+_SUMMARIES: dict[str, str] = {
+    PeerRouting.AUTO: "its pods are routed directly on a shared network, and otherwise tunnelled",
+    PeerRouting.TUNNEL: "its pods are reached through the vxlan tunnel",
+    PeerRouting.EXTERNAL: "its pods are routed by the network, not by Holdfast",
+}
+
+
+def register(rules: HealthRules) -> None:
+    """Add the feature's health rules."""
+    rules.add(federation.RESOURCE, diagnose, rank=ProblemRank.NODE)
+    rules.add(peer_nodes.RESOURCE, diagnose_peer_node, rank=ProblemRank.NODE, condition=None)
+    placement_health.register(rules)
+    multicluster_health.register(rules)
 
 
 def diagnose(
@@ -28,17 +46,24 @@ def diagnose(
             return Diagnosis(summary="it is this cluster, which is leaving the federation")
         state = "is this cluster" if is_local else "has not been reported as silent"
         return Diagnosis(summary=f"it is {role}, and {state}")
-    diagnosis = Diagnosis()
+    diagnosis, since = Diagnosis(), trouble.lastTransitionTime.seconds
     if trouble.status != "False":
-        diagnosis.add(trouble.message)
+        diagnosis.report(
+            "OutOfStep", trouble.message, since=since, label="Out of step", blocks=False
+        )
         if not is_local:
             diagnosis.suggest(f"check that {name} reaches the coordinator, whose list it copies")
         return diagnosis
-    silence = duration(context.now - trouble.lastTransitionTime.seconds)
+    silence = duration(context.now - since)
     endpoints = ", ".join(member.spec.endpoints)
-    diagnosis.add(
+    diagnosis.report(
+        "Silent",
         f"it has been silent for {silence}: {trouble.message}",
         f"check that its control nodes run, and that this cluster's can connect to {endpoints}",
+        since=since,
+        detail=trouble.message,
+        headline=trouble.message,
+        blocks=False,
     )
     if member.status.coordinator:
         hint = "if it is gone for good, take over in a member that may coordinate"
@@ -46,4 +71,24 @@ def diagnose(
     else:
         hint = "if it is gone for good, remove it in the coordinator"
         diagnosis.suggest(hint, f"holdfast federation remove {name}")
+    return diagnosis
+
+
+def diagnose_peer_node(
+    _context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
+) -> Diagnosis:
+    """Examine a PeerNode."""
+    spec = entry.message.spec
+    diagnosis = Diagnosis(summary=_SUMMARIES.get(spec.routing, ""))
+    if spec.routing == PeerRouting.NONE:
+        hint = f"correct the node {spec.nodeName} in the cluster {spec.member}"
+        diagnosis.report(
+            "NotRouted",
+            f"its pods are not routed, because {spec.message}",
+            hint,
+            since=entry.message.metadata.creationTimestamp.seconds,
+            label="Not routed",
+            detail=spec.message,
+            blocks=False,
+        )
     return diagnosis

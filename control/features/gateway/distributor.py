@@ -123,6 +123,11 @@ class RoutingTerm:
         self._synced.set()
         self._notify_waiters()
 
+    @property
+    def is_listening(self) -> bool:
+        """Whether any gateway accepts connections."""
+        return any(state.listening_ports for state in self.gateways.values())
+
     async def wait_applied(self) -> None:
         """Return once all connected gateways serve the table as it is now, or a later one.
 

@@ -19,16 +19,19 @@ from holdfast.api.features.networkpolicy.connectivity import (
     PolicyEvaluator,
 )
 from holdfast.api.network_defaults import CLUSTER_DNS_IP
-from holdfast.api.objects import intorstring, network_policy, readiness
+from holdfast.api.objects import fault_events, intorstring, network_policy, readiness
 from holdfast.api.objects.network_policy import EGRESS, INGRESS
+from holdfast.control.planning import event_history
 from holdfast.control.planning.diagnosis import generic
-from holdfast.control.planning.diagnosis.context import (
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
+from holdfast.control.planning.diagnosis.result import (
     Diagnosis,
-    DiagnosisContext,
     DiagnosisHint,
-    format_count,
-    format_names,
+    HealthProblem,
+    ProblemState,
 )
+from holdfast.control.planning.diagnosis.rules import HealthRules
+from holdfast.control.store.commands import Key
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -41,6 +44,18 @@ Beyond that, the remaining peers are assumed to select something.
 """
 GATEWAYS_MAX = 8
 """The most gateway nodes whose connections to a pod are decided."""
+
+
+def register(rules: HealthRules) -> None:
+    """Add the feature's health rules."""
+    rules.add(
+        network_policy.RESOURCE,
+        diagnose,
+        pods=selected_pods,
+        configuration=diagnose_configuration,
+        rank=None,
+    )
+    rules.events[fault_events.DENIED] = _read_denial
 
 
 def namespace_labels(context: DiagnosisContext, namespace: str) -> Mapping[str, str]:
@@ -105,6 +120,8 @@ def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheE
 
     `pods` are those that `selected_pods` yields.
     """
+    if context.is_brief:
+        return Diagnosis()
     diagnosis = diagnose_configuration(context, entry, pods)
     isolated = [pod.key.name for pod in pods if not pod.message.spec.hostNetwork]
     directions = " and ".join(entry.message.spec.policyTypes).lower()
@@ -114,7 +131,7 @@ def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheE
         count = format_count(len(isolated), "pod")
         diagnosis.summary = f"it restricts the {directions} of {count}: {format_names(isolated)}"
         if diagnosis.problems:
-            diagnosis.add(diagnosis.summary)
+            diagnosis.note("PodsIsolated", diagnosis.summary)
     generic.add_warnings(context, entry, diagnosis)
     return diagnosis
 
@@ -125,32 +142,41 @@ def diagnose_configuration(
     """Return the problems of a policy that do not depend on whether its pods run."""
     diagnosis, namespace = Diagnosis(), entry.key.namespace
     if not pods and context.may("list", "pods", namespace):
-        diagnosis.add(f"its podSelector matches no pod in {namespace}, so it has no effect")
+        diagnosis.note(
+            "NoPodsSelected", f"its podSelector matches no pod in {namespace}, so it has no effect"
+        )
     if on_host := [pod.key.name for pod in pods if pod.message.spec.hostNetwork]:
-        diagnosis.add(f"it does not apply to pods on the host network: {format_names(on_host)}")
+        diagnosis.note(
+            "HostNetworkPods",
+            f"it does not apply to pods on the host network: {format_names(on_host)}",
+        )
     if paths := [*_empty_peers(context, entry)]:
-        diagnosis.add(
+        diagnosis.note(
+            "PeerMatchesNothing",
             f"no pod matches {format_names(paths)}",
             "check the labels; a podSelector without a namespaceSelector matches only pods in "
             f"{namespace}",
         )
     sample = [pod for pod in pods[:COMPARED_MAX] if not pod.message.spec.hostNetwork]
     if sample and (unknown := _unknown_port_names(entry, sample)):
-        diagnosis.add(
-            f"no pod that it selects has the port {format_names(unknown)} of its ingress rules"
+        diagnosis.note(
+            "PortNotFound",
+            f"no pod that it selects has the port {format_names(unknown)} of its ingress rules",
         )
     if (
         sample
         and _admits_gateways(context, entry)
         and (services := masquerading_services(context, sample[0].message))
     ):
-        diagnosis.add(
+        diagnosis.note(
+            "OutsideClientsAdmitted",
             f"its rule for the gateway also admits outside clients of {format_names(services)}, "
             "which can arrive with a gateway node's address",
             "make that a ClusterIP Service, or set its externalTrafficPolicy to Local",
         )
     if sample and _denies_dns(context, entry, sample[0]):
-        diagnosis.add(
+        diagnosis.note(
+            "DNSNotAllowed",
             "no policy lets its pods reach the cluster DNS, so they cannot resolve names",
             *dns_hint(sample[0]),
         )
@@ -251,3 +277,51 @@ def lacks_dns(context: DiagnosisContext, pod: CacheEntry) -> bool:
     source = connectivity.pod_end(pod.message, namespace_labels(context, namespace))
     query = PolicyConnection(source, cluster_dns(context, address), "UDP", network_policy.DNS_PORT)
     return not PolicyEvaluator(other.message for other in policies).decide(query).allowed
+
+
+def _read_denial(context: DiagnosisContext, entry: CacheEntry) -> HealthProblem | None:
+    """Return the denied connection that an Event reports, unless it may be allowed by now.
+
+    Denying connections is what policies are for. So a denial is lasting only if it keeps a pod from
+    resolving names, or if it is between two pods and the client keeps trying.
+    """
+    event, namespace = entry.message, entry.key.namespace
+    denial, subject = (
+        fault_events.reported_denial(event),
+        Key("pods", namespace, event.involvedObject.name),
+    )
+    origins = tuple(Key(network_policy.RESOURCE, namespace, name) for name in denial.policies)
+    is_lookup = denial.is_egress and denial.port == network_policy.DNS_PORT
+    if is_lookup and (pod := context.cluster.get(*subject)) and lacks_dns(context, pod):
+        names = ", ".join(denial.policies)
+        cause = f"it cannot resolve names: no egress rule of NetworkPolicy {names} allows DNS"
+        return HealthProblem(
+            "DNSDenied",
+            cause,
+            ProblemState.LASTING,
+            step=dns_hint(pod),
+            subject=subject,
+            origins=origins,
+        )
+    # After a change of the policies, only a new Event shows that the connection is still denied.
+    policies = context.cluster.list(network_policy.RESOURCE, namespace)
+    has_changed = any(policy.revision >= entry.revision for policy in policies)
+    if not policies or has_changed or not {policy.key for policy in policies}.issuperset(origins):
+        return None
+    if client := fault_events.denied_client(event):
+        subject = Key("pods", *client.split("/", 1))
+    is_lasting, message = (
+        event.count > 1 and fault_events.is_between_pods(event),
+        event_history.message_of(event),
+    )
+    return HealthProblem(
+        fault_events.DENIED,
+        f"a NetworkPolicy {message[:1].lower()}{message[1:]}",
+        ProblemState.LASTING if is_lasting else ProblemState.NOTICE,
+        step=DiagnosisHint(
+            "if the connection is needed, `holdfast why connection FROM TO:PORT` prints a "
+            "policy that allows it"
+        ),
+        subject=subject,
+        origins=origins,
+    )

@@ -1,11 +1,11 @@
-"""Explains ServiceLevelObjectives, for `holdfast why` and `holdfast plan`.
+"""The health rule of ServiceLevelObjectives, and what they add to that of their workloads.
 
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import kinds
@@ -13,12 +13,14 @@ from holdfast.api.features.objectives import slo
 from holdfast.api.objects import cost
 from holdfast.api.objects.conditions import condition
 from holdfast.control.features.objectives.policy import ScalingReason
-from holdfast.control.planning.diagnosis.context import (
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
+from holdfast.control.planning.diagnosis.result import (
     Diagnosis,
-    DiagnosisContext,
-    format_count,
-    format_names,
+    HealthProblem,
+    ProblemState,
+    reason_code,
 )
+from holdfast.control.planning.diagnosis.rules import HealthRules, ProblemRank
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
@@ -51,6 +53,15 @@ _PROBLEMS = (
 """Each condition's type, the status with which it is a problem, and the start of the sentence."""
 
 
+def register(rules: HealthRules) -> None:
+    """Add the feature's health rules."""
+    rules.add(
+        slo.RESOURCE, diagnose, configuration=diagnose_configuration, rank=ProblemRank.OBJECTIVE
+    )
+    rules.extend(slo.WORKLOADS, add_to_workload)
+    rules.scalers.append(_scalers_of)
+
+
 def diagnose(
     context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
 ) -> Diagnosis:
@@ -59,15 +70,28 @@ def diagnose(
     for condition_type, state, text in _PROBLEMS:
         current = condition(objective.status.conditions, condition_type)
         if current is not None and current.status == state and current.reason not in _INTENDED:
-            diagnosis.add(text + current.message, _HINTS.get(current.reason, ""))
+            diagnosis.note(
+                reason_code(current.reason, condition_type),
+                text + current.message,
+                _HINTS.get(current.reason, ""),
+            )
     if failure := context.recent_warnings(entry).get("FailedRescale"):
-        diagnosis.add(failure)
+        diagnosis.note("FailedRescale", failure)
     resources = {kinds.by_resource(resource).kind: resource for resource in slo.WORKLOADS}
     for listed in objective.status.workloads:
         if workload := context.get(
             resources.get(listed.kind, ""), entry.key.namespace, listed.name
         ):
             diagnosis.related.append(workload)
+    met = condition(objective.status.conditions, slo.MET)
+    if met is not None and met.status == "False":
+        diagnosis.update(
+            state=ProblemState.LASTING,
+            since=met.lastTransitionTime.seconds,
+            label="Not met",
+            origins=tuple(workload.key for workload in diagnosis.related),
+            blocks=False,
+        )
     diagnosis.summary = attainment(objective)
     if workloads := objective.status.workloads:
         diagnosis.summary += "; " + format_names(
@@ -82,7 +106,7 @@ def diagnose_configuration(
     """Return the problems of an objective that do not depend on requests."""
     return Diagnosis(
         [
-            current.message
+            HealthProblem(current.reason, current.message)
             for current in entry.message.status.conditions
             if current.type in (slo.ACTIVE, slo.WITHIN_COST)
             and current.status != "True"
@@ -93,7 +117,7 @@ def diagnose_configuration(
 
 def add_to_workload(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
     """Mention a workload's objectives in its diagnosis."""
-    if entry.key.resource not in slo.WORKLOADS:
+    if context.is_brief or entry.key.resource not in slo.WORKLOADS:
         return
     labels = entry.message.spec.template.metadata.labels
     for selecting in slo.selecting(context, entry.key.namespace, labels):
@@ -109,7 +133,9 @@ def add_to_workload(context: DiagnosisContext, entry: CacheEntry, diagnosis: Dia
         met = condition(objective.status.conditions, slo.MET)
         if met is not None and met.status == "False":
             command = f"holdfast why {name} -n {entry.key.namespace}"
-            diagnosis.add(f"it misses {text}", "ask about the objective", command)
+            diagnosis.note(
+                "ObjectiveMissed", f"it misses {text}", "ask about the objective", command
+            )
 
 
 def attainment(objective: Any) -> str:
@@ -121,3 +147,13 @@ def attainment(objective: Any) -> str:
 
 def _name(listed: Any) -> str:
     return f"{listed.kind.lower()}/{listed.name}"
+
+
+def _scalers_of(
+    context: DiagnosisContext, workload: CacheEntry
+) -> Iterator[tuple[CacheEntry, str, bool]]:
+    if workload.key.resource in slo.WORKLOADS:
+        labels = workload.message.spec.template.metadata.labels
+        for entry in slo.selecting(context, workload.key.namespace, labels):
+            met = condition(entry.message.status.conditions, slo.MET)
+            yield entry, attainment(entry.message), met is not None and met.status != "Unknown"

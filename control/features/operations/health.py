@@ -1,4 +1,4 @@
-"""Explains an Operation for `holdfast why`, and which pods it would affect for `holdfast plan`.
+"""The health rule of Operations.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -11,7 +11,9 @@ from typing import TYPE_CHECKING
 from holdfast.api.features.operations import operations
 from holdfast.api.features.operations.operations import PodResult
 from holdfast.api.objects import conditions
-from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext, format_names
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
+from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
+from holdfast.control.planning.diagnosis.rules import HealthRules
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
@@ -19,6 +21,11 @@ if TYPE_CHECKING:
 
 GROUPS_MAX = 5
 """The most distinct results that are reported."""
+
+
+def register(rules: HealthRules) -> None:
+    """Add the feature's health rules."""
+    rules.add(operations.RESOURCE, diagnose, rank=None, condition=operations.COMPLETE)
 
 
 def diagnose(
@@ -30,17 +37,21 @@ def diagnose(
     progress = conditions.condition(status.conditions, operations.RECONCILING)
     if progress is not None and progress.reason == operations.WAITS_FOR_BUDGET:
         hint = "it continues once more of the budget's pods are Ready, or the budget is relaxed"
-        diagnosis.add(f"it is {progress.message}", hint)
+        diagnosis.report(
+            progress.reason, f"it is {progress.message}", hint, state=ProblemState.IN_PROGRESS
+        )
     has_failed = conditions.is_true(status.conditions, operations.FAILED)
     if has_failed:
-        diagnosis.add(f"it did not succeed: {diagnosis.summary}")
+        diagnosis.report(
+            "OperationFailed", f"it did not succeed: {diagnosis.summary}", state=ProblemState.FAILED
+        )
     pods_by_result: dict[str, list[str]] = {}
     for target in status.pods:
         is_skipped = target.result == PodResult.SKIPPED
         if target.result in operations.FAILURES or (has_failed and is_skipped):
             pods_by_result.setdefault(operations.result_text(target), []).append(target.name)
     for result, names in list(pods_by_result.items())[:GROUPS_MAX]:
-        diagnosis.add(f"its result in {format_names(names)} is {result}")
+        diagnosis.note("PodResult", f"its result in {format_names(names)} is {result}")
     if status.failed:
         command = f"holdfast describe operation {key.name} -n {key.namespace}"
         diagnosis.suggest("read the output of each pod", command)

@@ -1,6 +1,6 @@
-"""Diagnoses one object of any kind: the part of `holdfast why` that only reads state.
+"""The health of objects: one rule for each kind.
 
-The `table` module maps each kind to its diagnosis function. A function takes a `DiagnosisContext`,
-which shows only what the caller may read, and returns a `Diagnosis`. Nothing here places pods,
-reads a clock or writes. `planning.why` combines the diagnoses with scheduling trials.
+A rule takes a `DiagnosisContext`, which shows only what the caller may read, and returns a
+`Diagnosis`. `rules` is the registry, and `table` fills it. `why`, `readiness`, `overview` and
+`holdfast check` only read the result. Nothing here places pods, reads a clock or writes.
 """

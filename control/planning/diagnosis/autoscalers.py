@@ -1,23 +1,23 @@
-"""Diagnoses why a HorizontalPodAutoscaler does not scale, for `holdfast why`.
+"""The health rule of HorizontalPodAutoscalers.
 
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import kinds
 from holdfast.api.objects import readiness
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis.context import (
-    Diagnosis,
     DiagnosisContext,
     detail_suffix,
     format_count,
     format_names,
 )
+from holdfast.control.planning.diagnosis.result import Diagnosis, first_of, reason_code
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 _TARGETS = {
     (kind.group, kind.kind): kind.resource for kind in map(kinds.by_resource, workloads.OWNERS)
 }
+AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
 
 
 def diagnose_autoscaler(
@@ -41,15 +42,25 @@ def diagnose_autoscaler(
     ):
         condition = readiness.condition(status.conditions, condition_type)
         if condition is not None and condition.status == "False":
-            diagnosis.add(f"{text} ({condition.reason}){detail_suffix(condition.message)}")
+            diagnosis.report(
+                reason_code(condition.reason, "NotScaling"),
+                f"{text} ({condition.reason}){detail_suffix(condition.message)}",
+                since=condition.lastTransitionTime.seconds,
+                detail=condition.message,
+                blocks=False,
+            )
     limited = readiness.condition(status.conditions, "ScalingLimited")
     if limited is not None and (limited.status, limited.reason) == ("True", "TooManyReplicas"):
-        diagnosis.add(
+        diagnosis.note(
+            "TooManyReplicas",
             f"its metrics ask for more replicas than its maxReplicas of {spec.maxReplicas}",
             "raise maxReplicas, or give each pod more resources",
         )
     if not status.conditions:
-        diagnosis.add("it has not made a decision yet: it waits for the first metrics of its pods")
+        diagnosis.note(
+            "NoMetricsYet",
+            "it has not made a decision yet: it waits for the first metrics of its pods",
+        )
     diagnosis.summary = (
         f"it keeps {_target_name(spec)} at {format_count(status.desiredReplicas, 'replica')} "
         f"(at least {spec.minReplicas}, at most {spec.maxReplicas})"
@@ -72,8 +83,11 @@ def diagnose_configuration(
     target_key = (resource, entry.key.namespace, spec.scaleTargetRef.name)
     target = context.get(*target_key)
     if context.is_missing(*target_key):
-        diagnosis.add(
-            f"its target {_target_name(spec)} does not exist", "correct its scaleTargetRef"
+        diagnosis.report(
+            "TargetNotFound",
+            f"its target {_target_name(spec)} does not exist",
+            "correct its scaleTargetRef",
+            blocks=False,
         )
     elif target is not None and hasattr(target.message.spec, "template"):
         diagnosis.related.append(target)
@@ -100,8 +114,23 @@ def _check_requests(metric: Any, pod_spec: Any, target: str, diagnosis: Diagnosi
         and source.name not in (*container.resources.requests, *container.resources.limits)
     ]
     if without_request:
-        diagnosis.add(
+        diagnosis.report(
+            "RequestMissing",
             f"it cannot compute the {source.name} utilization, because these containers of "
             f"{target} have no {source.name} request: {format_names(without_request)}",
             f"set resources.requests.{source.name} in these containers",
+            blocks=False,
         )
+
+
+def scalers_of(
+    context: DiagnosisContext, workload: CacheEntry
+) -> Iterator[tuple[CacheEntry, str, bool]]:
+    """Yield the autoscalers of a workload, as a `ScalerFinder`."""
+    for entry in context.list(AUTOSCALERS, workload.key.namespace):
+        spec, replicas = entry.message.spec, entry.message.status.currentReplicas
+        target = spec.scaleTargetRef
+        if (target.kind, target.name) == (workload.message.DESCRIPTOR.name, workload.key.name):
+            problem = first_of(diagnose_autoscaler(context, entry, ()).lasting())
+            summary = f"{replicas} of {spec.minReplicas} to {spec.maxReplicas} pods"
+            yield entry, problem.detail if problem else summary, True

@@ -1,24 +1,28 @@
-"""The input and output of a diagnosis: the cluster as one caller may see it, and the result.
+"""The input of a health rule: the cluster as one caller may see it, at one time.
 
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+import math
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
+from functools import cache
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from holdfast.api import kinds
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.kinds.cells import duration
+from holdfast.control.cache.indexes import OWNER
 from holdfast.control.controllers.tainteviction import DEFAULTS, DefaultTolerations
-from holdfast.control.planning import event_history
+from holdfast.control.planning import event_history, workloads
+from holdfast.control.planning.diagnosis.result import ProblemState
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.control.cache import CacheEntry
     from holdfast.control.controllers.reconcile import ClusterView
+    from holdfast.control.planning.diagnosis.rules import HealthRules
 
 Permits = Callable[[str, str, str, str], bool]
 """Returns whether the caller may use a verb on a resource, namespace and name ("" for any)."""
@@ -26,56 +30,13 @@ Permits = Callable[[str, str, str, str], bool]
 _Data = TypeVar("_Data")
 NAMED_MAX = 3
 """The most objects that one sentence names. The rest are only counted."""
+GRACE_S = 10.0
+"""How long a problem that may heal must last before it counts as a failure."""
 
 
 def permit_all(_verb: str, _resource: str, _namespace: str, _name: str) -> bool:
     """Allow every request, as for an administrator."""
     return True
-
-
-class DiagnosisHint(NamedTuple):
-    """A suggestion for the user. Unlike a proposed scheduling fix, it has not been verified."""
-
-    text: str
-    command: str = ""
-    """A command to run, or the lines of a manifest."""
-
-
-class LogSource(NamedTuple):
-    """A container log that probably shows the cause. The client fetches it with its own access."""
-
-    namespace: str
-    pod: str
-    container: str
-    previous: bool
-    """Whether to read the log of the previous container instance, as with `logs --previous`."""
-
-
-@dataclass(slots=True)
-class Diagnosis:
-    """The result of examining one object."""
-
-    problems: list[str] = field(default_factory=list)
-    """Sentences in which "it" is the object. The list is empty if the object itself is healthy."""
-    hints: list[DiagnosisHint] = field(default_factory=list)
-    logs: list[LogSource] = field(default_factory=list)
-    related: list[CacheEntry] = field(default_factory=list)
-    """Objects that this one depends on and that the caller may read; they are examined too."""
-    summary: str = ""
-    """The object's state in one clause, shown when nothing is wrong."""
-    failed_job: CacheEntry | None = None
-    """A Job whose pods are gone, so that only the logs that nodes keep can show the cause."""
-
-    def add(self, problem: str, hint: str = "", command: str = "") -> None:
-        """Record a problem, and what to do about it."""
-        self.problems.append(problem)
-        if hint:
-            self.suggest(hint, command)
-
-    def suggest(self, hint: str, command: str = "") -> None:
-        """Record what the user can do, unless the same hint is already recorded."""
-        if DiagnosisHint(hint, command) not in self.hints:
-            self.hints.append(DiagnosisHint(hint, command))
 
 
 class DiagnosisContext:
@@ -98,8 +59,40 @@ class DiagnosisContext:
         """How long the control node leaves pods on a failed node."""
         self.live: Sequence[object] = ()
         """What features know beyond the stored objects, such as request counts. See `find`."""
+        self.waited_s = event_history.RECENT_S
+        """How long the caller has waited. What happened earlier may be what it has fixed."""
+        self.proxies_revision = math.inf
+        """The revision up to which all Service proxies have applied the EndpointSlices."""
+        self.gateways_revision = math.inf
+        """The revision up to which all gateways serve the routes, or 0 if no gateway runs."""
+        self.is_brief = False
+        """Whether the reader needs only states, so that rules may skip costly notices and hints."""
+        self.suspects: dict[tuple[str, str], list[CacheEntry]] | None = None
+        """In a survey of the cluster, the pods that may have a problem. Rules look at no others.
+
+        The keys are a namespace and the UID of an owner, or "" for any.
+        """
+        self._memo: dict[Hashable, Any] = {}
         self._permits = permits
         self._permission_cache: dict[tuple[str, str, str, str], bool] = {}
+
+    @property
+    def is_survey(self) -> bool:
+        """Whether all objects are examined, so that rules skip what only a wait needs."""
+        return self.suspects is not None
+
+    @property
+    def rules(self) -> HealthRules:
+        """The rules of all kinds, which are loaded at their first use."""
+        return load_rules()
+
+    def once(self, compute: Callable[..., _Data], *arguments: Hashable) -> _Data:
+        """Return `compute(self, *arguments)`, computed once, so that a reply's cost is linear."""
+        key = (compute, *arguments)
+        if key not in self._memo:
+            self._memo[key] = compute(self, *arguments)
+        result: _Data = self._memo[key]
+        return result
 
     def find(self, data_type: type[_Data]) -> _Data | None:
         """Return the live data of this class, or None if this control node has none."""
@@ -166,6 +159,49 @@ class DiagnosisContext:
         """Format a past time relative to now, as in "5m ago"."""
         return f"{duration(max(0.0, self.now - timestamp))} ago"
 
+    def has_lasted(self, since: float, duration_s: float = GRACE_S) -> bool:
+        """Return whether this much of the wait has passed since a time, in Unix seconds."""
+        return min(self.waited_s, self.now - since) >= duration_s
+
+    def is_leaving(self, pod: core.Pod) -> bool:
+        """Return whether a pod is being deleted, and is not overdue."""
+        return pod.metadata.deletionTimestamp.seconds + GRACE_S > self.now
+
+    def lasting_after(self, since: float, duration_s: float = GRACE_S) -> ProblemState:
+        """Return the state of a problem that is normal for a while."""
+        has_lasted = self.has_lasted(since, duration_s)
+        return ProblemState.LASTING if has_lasted else ProblemState.IN_PROGRESS
+
+    def failed_after(self, since: float = 0.0, duration_s: float = GRACE_S) -> ProblemState:
+        """Return the state of a problem that heals in a moment or not at all."""
+        has_lasted = self.has_lasted(since, duration_s)
+        return ProblemState.FAILED if has_lasted else ProblemState.IN_PROGRESS
+
+    def suspects_in(self, namespace: str) -> Sequence[CacheEntry]:
+        """Return a namespace's pods, readable or not. Healthy ones may be missing."""
+        if self.suspects is None:
+            return self.cluster.list("pods", namespace)
+        return self.suspects.get((namespace, ""), ())
+
+    def suspects_of(self, owner: CacheEntry) -> Sequence[CacheEntry]:
+        """Return the pods that an object controls, readable or not. Healthy ones may be missing."""
+        if self.suspects is None:
+            return self.cluster.by_index("pods", OWNER, owner.message.metadata.uid)
+        return self.suspects.get((owner.key.namespace, owner.message.metadata.uid), ())
+
+    def has_terminating_pods(self, namespace: str) -> bool:
+        """Return whether pods are about to free their room and their quota."""
+        return self.once(_has_terminating_pods, namespace)
+
+    def selected_workloads(
+        self, namespace: str, selector: Mapping[str, str]
+    ) -> Iterator[CacheEntry]:
+        """Yield the top-level workloads whose pods match a selector, which must not be empty."""
+        index = self.once(_workloads_by_label, namespace)
+        for entry in min((index.get(label, []) for label in selector.items()), key=len):
+            if selector.items() <= _pod_labels(entry).items():
+                yield entry
+
 
 def format_count(count: int, noun: str) -> str:
     """Return a number with its noun, as in "1 pod" or "2 pods"."""
@@ -182,3 +218,32 @@ def format_names(names: Iterable[str]) -> str:
 def detail_suffix(message: str) -> str:
     """Return ": message" for the end of a sentence, or "" if the message is empty."""
     return f": {message}" if message else ""
+
+
+def _pod_labels(entry: CacheEntry) -> dict[str, str]:
+    return dict(workloads.template_of(entry).metadata.labels)
+
+
+@cache
+def load_rules() -> HealthRules:
+    """Return the rules of all kinds. On an event loop, await `preload_rules` first."""
+    from holdfast.control.planning.diagnosis import table  # The rules import this module.
+
+    return table.health_rules()
+
+
+def _has_terminating_pods(context: DiagnosisContext, namespace: str) -> bool:
+    pods = context.suspects_in(namespace)
+    return any(pod.is_deleting and context.is_leaving(pod.message) for pod in pods)
+
+
+def _workloads_by_label(
+    context: DiagnosisContext, namespace: str
+) -> dict[tuple[str, str], list[CacheEntry]]:
+    index: dict[tuple[str, str], list[CacheEntry]] = {}
+    for resource in workloads.OWNERS:
+        for entry in context.cluster.list(resource, namespace):
+            if resource in workloads.ROLLING or not entry.owner:
+                for label in _pod_labels(entry).items():
+                    index.setdefault(label, []).append(entry)
+    return index

@@ -5,18 +5,21 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from itertools import islice
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 import holdfast.control.cache.served_kinds as served_kinds
 from holdfast.control.planning.diagnosis import generic
-from holdfast.control.planning.diagnosis.context import NAMED_MAX, Diagnosis, DiagnosisContext
+from holdfast.control.planning.diagnosis.context import NAMED_MAX, DiagnosisContext
+from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem, ProblemState
+from holdfast.control.planning.workloads import TERMINATING
+from holdfast.control.store.commands import Key
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from holdfast.control.cache import CacheEntry
-    from holdfast.control.planning.readiness.context import ReadinessContext
 
 NAMESPACES = "namespaces"
 STUCK_S = 60.0
@@ -25,26 +28,34 @@ _WAIT_FOR_PODS = frozenset(("foregroundDeletion", "kubernetes.io/pvc-protection"
 """The finalizers that stay until some pods have ended."""
 
 
-class StuckDeletion(NamedTuple):
-    """A deletion that has taken too long."""
-
-    since: float
-    """When the object was to be deleted, in Unix seconds."""
-    cause: str
-
-
-def stuck_deletion(context: ReadinessContext, entry: CacheEntry) -> StuckDeletion | None:
-    """Evaluate an object that the caller may read. Return None unless its deletion is stuck."""
+def is_stuck(context: DiagnosisContext, entry: CacheEntry) -> bool:
+    """Return whether the deletion of a terminating object has taken too long."""
     meta, is_namespace = entry.message.metadata, entry.key.resource == NAMESPACES
     since = meta.deletionTimestamp.seconds
-    if not (since and (is_namespace or meta.finalizers) and context.has_lasted(since, STUCK_S)):
-        return None
+    if not ((is_namespace or meta.finalizers) and context.has_lasted(since, STUCK_S)):
+        return False
     waits_for_pods = is_namespace or not _WAIT_FOR_PODS.isdisjoint(meta.finalizers)
-    if waits_for_pods and context.has_terminating_pods(meta.namespace or meta.name):
-        return None
-    details = diagnose_namespace(context.caller, entry).problems if is_namespace else []
-    cause = "; ".join([generic.describe_deletion(context.caller, entry), *details[:1]])
-    return StuckDeletion(since, cause)
+    return not (waits_for_pods and context.has_terminating_pods(meta.namespace or meta.name))
+
+
+def add_deletion(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """Add the deletion of a terminating object, which is a lasting problem once it is stuck."""
+    meta, is_namespace = entry.message.metadata, entry.key.resource == NAMESPACES
+    since = meta.deletionTimestamp.seconds
+    state = ProblemState.LASTING if is_stuck(context, entry) else ProblemState.IN_PROGRESS
+    if entry.key.resource == "pods":  # Its rule describes the deletion.
+        if state is not ProblemState.LASTING or diagnosis.lasting():
+            return
+    elif is_namespace:
+        diagnosis.problems[:1] = [
+            replace(problem, state=state, label=TERMINATING) for problem in diagnosis.problems[:1]
+        ]
+    elif meta.namespace:
+        diagnosis.update(is_muted=True)
+    origins = (Key(NAMESPACES, "", meta.namespace),) if meta.namespace else ()
+    cause = generic.describe_deletion(context, entry)
+    rest = [problem for problem in diagnosis.problems if problem.reason != TERMINATING]
+    diagnosis.problems = [HealthProblem(TERMINATING, cause, state, since, origins=origins), *rest]
 
 
 def diagnose_namespace(
@@ -52,7 +63,8 @@ def diagnose_namespace(
 ) -> Diagnosis:
     """Examine a namespace, and name the objects whose finalizers keep it from being deleted."""
     diagnosis, namespace = generic.diagnose(context, entry), entry.key.name
-    if not entry.is_deleting:
+    since = entry.message.metadata.deletionTimestamp.seconds
+    if not since or (context.is_brief and not context.has_lasted(since, STUCK_S)):
         return diagnosis
     held = (
         content
@@ -63,7 +75,7 @@ def diagnose_namespace(
     for position, content in enumerate(islice(held, NAMED_MAX)):
         name, finalizers = context.object_name(content), content.message.metadata.finalizers
         problem = f"{name} waits for these finalizers: {', '.join(finalizers)}"
-        diagnosis.problems.insert(position, problem)
+        diagnosis.problems.insert(position, HealthProblem("FinalizersRemain", problem))
         diagnosis.suggest(
             f"if no controller is left to clean up after {name}, remove its finalizers",
             f"holdfast edit {name} -n {namespace}",

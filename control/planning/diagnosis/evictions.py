@@ -19,7 +19,8 @@ from holdfast.control.planning.diagnosis import storage
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
-    from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext
+    from holdfast.control.planning.diagnosis.context import DiagnosisContext
+    from holdfast.control.planning.diagnosis.result import Diagnosis
 
 
 def add_outlook(
@@ -37,8 +38,9 @@ def add_outlook(
     forced_at = tainteviction.forced_at(pod, node, fate)
     due_at = tainteviction.due_at(pod, node, fate, context.tolerations)
     if forced_at is not None:
-        diagnosis.add(
-            f"it will be removed {_when(context, forced_at)}, without waiting for the node"
+        diagnosis.note(
+            "RemovalScheduled",
+            f"it will be removed {_when(context, forced_at)}, without waiting for the node",
         )
     elif taints.is_dead(node):
         _add_unreachable_outlook(context, pod, node, fate, due_at, diagnosis)
@@ -46,14 +48,16 @@ def add_outlook(
         return
     elif due_at is not None:
         keys = ", ".join(taint.key for taint in no_execute_taints)
-        diagnosis.add(
+        diagnosis.note(
+            "EvictionScheduled",
             f"it will be evicted {_when(context, due_at)}, unless these taints are removed from "
-            f"its node: {keys}"
+            f"its node: {keys}",
         )
     elif not no_execute_taints:
-        diagnosis.add(
+        diagnosis.note(
+            "NodeStateUnknown",
             "it may still be running, and is left alone: the node's agent may only be restarting, "
-            "or the leader has heartbeats from too few nodes to be sure that this one has failed"
+            "or the leader has heartbeats from too few nodes to be sure that this one has failed",
         )
 
 
@@ -71,37 +75,49 @@ def _add_unreachable_outlook(
     A REPLACED pod is deleted once its replacement is available. A PINNED pod waits for the node.
     """
     if unreachable.is_reached_by_peers(node) and readiness.pod_ready(pod):
-        diagnosis.add("other nodes still reach that node's pods, so it keeps getting traffic")
+        diagnosis.note(
+            "ReachedByPeers",
+            "other nodes still reach that node's pods, so it keeps getting traffic",
+        )
     eviction_text = "" if due_at is None else f"it will be evicted {_when(context, due_at)}"
     if fate is UnreachableFate.SELF_FENCED:
         tainted_at = max(
             t.timeAdded.seconds for t in node.spec.taints if t.key == taints.UNREACHABLE
         )
-        diagnosis.add(
+        diagnosis.note(
+            "SelfFenced",
             f"it fences itself ({fencing.ANNOTATION}), and will be replaced "
-            f"{_when(context, tainted_at + fencing.FENCED_AFTER_S)}, when it has certainly stopped"
+            f"{_when(context, tainted_at + fencing.FENCED_AFTER_S)}, when it has certainly stopped",
         )
     elif pod.metadata.HasField("deletionTimestamp"):
-        diagnosis.add("it stays Terminating until the node confirms that it has stopped")
+        diagnosis.note(
+            "WaitingForNode", "it stays Terminating until the node confirms that it has stopped"
+        )
         _suggest_out_of_service(context, node, diagnosis)
     elif fate is UnreachableFate.REPLACED:
-        diagnosis.add(
+        diagnosis.note(
+            "WaitingForReplacement",
             "it is deleted as soon as a replacement is available, unless the node returns first"
-            + (f"; without a replacement, {eviction_text}" if eviction_text else "")
+            + (f"; without a replacement, {eviction_text}" if eviction_text else ""),
         )
     elif fate is UnreachableFate.PINNED and storage.has_local_data(context, pod):
-        diagnosis.add("it waits for the node without a time limit, because its data is only there")
+        diagnosis.note(
+            "WaitingForNode",
+            "it waits for the node without a time limit, because its data is only there",
+        )
     elif fate is UnreachableFate.PINNED:
-        diagnosis.add(
+        diagnosis.note(
+            "WaitingForNode",
             "it is not replaced, because it may still be running and must never run twice; it "
-            "waits for the node without a time limit"
+            "waits for the node without a time limit",
         )
         _suggest_out_of_service(context, node, diagnosis)
     elif eviction_text:
-        diagnosis.add(f"{eviction_text}, unless the node returns first")
+        diagnosis.note("EvictionScheduled", f"{eviction_text}, unless the node returns first")
     else:
-        diagnosis.add(
-            f"it stays there without a time limit, because it tolerates {taints.UNREACHABLE}"
+        diagnosis.note(
+            "WaitingForNode",
+            f"it stays there without a time limit, because it tolerates {taints.UNREACHABLE}",
         )
 
 

@@ -1,4 +1,4 @@
-"""Diagnoses why a node runs no pods or takes no new ones, for `holdfast why`.
+"""The health rule of nodes: why one runs no pods, or takes no new ones.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -15,11 +15,11 @@ from holdfast.control.cache.indexes import NODE
 from holdfast.control.planning.candidates import SYSTEM_TAINT_PREFIXES
 from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis.context import (
-    Diagnosis,
     DiagnosisContext,
     detail_suffix,
     format_count,
 )
+from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState, reason_code
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 
 FULL = 0.95
 """The fraction of an allocatable resource that pods must request for the node to count as full."""
+JOINING_S = 60.0
+"""How long a new node may take to become ready."""
 
 
 def stranded_pods(context: DiagnosisContext, entry: CacheEntry) -> Iterator[CacheEntry]:
@@ -42,14 +44,19 @@ def node(context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntr
     diagnosis, name = check_conditions(context, message), entry.key.name
     if message.spec.unschedulable:
         hint = "uncordon it when its maintenance is over"
-        diagnosis.add("it is cordoned, so it takes no new pods", hint, f"holdfast uncordon {name}")
+        diagnosis.note(
+            "Cordoned", "it is cordoned, so it takes no new pods", hint, f"holdfast uncordon {name}"
+        )
+    if context.is_brief:
+        return diagnosis
     for taint in message.spec.taints:
         set_by_user = taint.key == taints.OUT_OF_SERVICE or not taint.key.startswith(
             SYSTEM_TAINT_PREFIXES
         )
         if set_by_user and taint.effect != taints.PREFER_NO_SCHEDULE:
             removal = shlex.quote(f"{taint.key}:{taint.effect}-")
-            diagnosis.add(
+            diagnosis.note(
+                "Tainted",
                 f"it takes only pods that tolerate its taint {taints.format_taint(taint)}",
                 "if the taint is no longer wanted, remove it",
                 f"holdfast taint nodes {name} {removal}",
@@ -67,25 +74,46 @@ def check_conditions(context: DiagnosisContext, node: core.Node) -> Diagnosis:
     _check_readiness(context, node, diagnosis)
     for condition in node.status.conditions:
         if condition.type != "Ready" and condition.status == "True":
-            diagnosis.add(f"it reports {condition.type}{detail_suffix(condition.message)}")
+            is_known = condition.type.endswith(("Pressure", "Unavailable"))
+            diagnosis.report(
+                reason_code(condition.type, "NodeCondition"),
+                f"it reports {condition.type}{detail_suffix(condition.message)}",
+                state=ProblemState.LASTING if is_known else ProblemState.NOTICE,
+                since=condition.lastTransitionTime.seconds,
+                detail=f"{condition.type}: {condition.message}",
+                blocks=False,
+            )
     return diagnosis
 
 
 def _check_readiness(context: DiagnosisContext, node: core.Node, diagnosis: Diagnosis) -> None:
     ready = readiness.condition(node.status.conditions, "Ready")
+    created_at = node.metadata.creationTimestamp.seconds
     agent_hint = (
         "check that the machine is up, that `holdfast node` runs and reaches a control node"
     )
     if ready is None:
-        diagnosis.add("its agent has never reported its state", agent_hint)
+        diagnosis.report(
+            "NotReady",
+            "its agent has never reported its state",
+            agent_hint,
+            since=created_at,
+            detail="it has not reported its status",
+        )
     elif ready.status != "True":
         age = context.ago(ready.lastTransitionTime.seconds)
         if ready.status == "Unknown":
             text = f"its agent does not answer; it was marked as not ready {age}"
-            diagnosis.add(text + detail_suffix(ready.message), agent_hint)
+            diagnosis.report("Unreachable", text + detail_suffix(ready.message), agent_hint)
         else:
             hint = "run `holdfast check` on that machine"
-            diagnosis.add(f"it became not ready {age}{detail_suffix(ready.message)}", hint)
+            diagnosis.report(
+                "NotReady", f"it became not ready {age}{detail_suffix(ready.message)}", hint
+            )
+        detail = ready.message or ready.reason or f"its Ready condition is {ready.status}"
+        diagnosis.update(since=ready.lastTransitionTime.seconds, detail=detail)
+    if diagnosis.problems and context.now < created_at + JOINING_S:
+        diagnosis.update("NotReady", state=ProblemState.IN_PROGRESS, label="Joining")
 
 
 def _check_usage(context: DiagnosisContext, node: core.Node, diagnosis: Diagnosis) -> None:
@@ -104,7 +132,9 @@ def _check_usage(context: DiagnosisContext, node: core.Node, diagnosis: Diagnosi
             amounts = [
                 requests.format_amount(resource, each) for each in (used[resource], allocatable)
             ]
-            diagnosis.add(f"it is full: its pods request {' of '.join(amounts)} {resource}")
+            diagnosis.note(
+                "NodeFull", f"it is full: its pods request {' of '.join(amounts)} {resource}"
+            )
         if resource in (requests.CPU, "memory"):
             shares.append(f"{used[resource] / allocatable:.0%} of its {resource}")
     diagnosis.summary = f"it is ready and has {format_count(len(pods), 'pod')}"

@@ -1,6 +1,7 @@
-"""Diagnoses workloads: what blocks their pods or rollouts, and when a CronJob runs.
+"""The health rules of workloads: what blocks their pods or rollouts, and when a CronJob runs.
 
-The `pods` module examines their pods individually.
+Any failing pod is a lasting problem of its workload, but only the pods of the present revision
+keep it from being ready. Pods are named only if the caller may list them.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -8,29 +9,33 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import cron
+from holdfast.api.errors import ApiError
 from holdfast.api.kinds.cells import duration
 from holdfast.api.objects import readiness, terminations
 from holdfast.api.objects.rollouts import ROLLED_BACK
 from holdfast.control.cache.indexes import OWNER
-from holdfast.control.features.configuration import health as configuration
-from holdfast.control.features.objectives import health as objectives
-from holdfast.control.features.rollouts import health as rollouts
 from holdfast.control.planning import event_history, workloads
+from holdfast.control.planning.diagnosis import pod_states, revisions
+from holdfast.control.planning.diagnosis import pods as pod_rule
 from holdfast.control.planning.diagnosis.context import (
-    Diagnosis,
+    GRACE_S,
     DiagnosisContext,
     format_count,
     format_names,
 )
+from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState, first_of
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
 
 LATE_S = 2.0
 """A run of a CronJob that has not started after this time counts as missed."""
+PODS_MISSING = "PodsMissing"
+"""The reason for a shortfall of ready pods that nothing else explains."""
 
 
 def owned_pods(context: DiagnosisContext, entry: CacheEntry) -> Iterator[CacheEntry | None]:
@@ -50,52 +55,175 @@ def owned_pods(context: DiagnosisContext, entry: CacheEntry) -> Iterator[CacheEn
             yield None if is_replaced or pod.message.status.phase == "Succeeded" else pod
 
 
-def diagnose_workload(
+def diagnose_replicated(
     context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry]
 ) -> Diagnosis:
-    """Examine a Deployment, ReplicaSet, ReplicationController, StatefulSet, DaemonSet or Job."""
-    diagnosis = Diagnosis(workloads.describe(context, entry))
-    message, namespace = entry.message, entry.key.namespace
-    if "quota" in workloads.rejection_reason(context, entry):
-        command = f"holdfast describe resourcequota -n {namespace}"
-        diagnosis.suggest("compare what the pods request with the namespace's quota", command)
-    progressing = readiness.condition(message.status.conditions, "Progressing")
-    is_late = progressing is not None and progressing.reason == "ProgressDeadlineExceeded"
-    if is_late and not readiness.is_true(message.status.conditions, ROLLED_BACK):
-        diagnosis.add(f"its rollout made no progress for {message.spec.progressDeadlineSeconds} s")
-        if message.status.updatedReplicas < message.status.replicas:
-            command = f"holdfast rollout undo deployment/{entry.key.name} -n {namespace}"
-            diagnosis.suggest("go back to the previous revision", command)
-    if entry.key.resource == workloads.JOBS:
-        status = message.status
-        diagnosis.summary = f"it has {format_count(status.active, 'active pod')}"
-        diagnosis.summary += f", and {status.succeeded} succeeded" if status.succeeded else ""
-        if _has_condition(entry, "Failed") and all(pod.is_deleting for pod in pods):
-            diagnosis.failed_job = entry
-        return diagnosis
-    ready, wanted = _replicas(entry)
+    """Examine a Deployment, ReplicaSet, ReplicationController, StatefulSet or DaemonSet."""
+    diagnosis, workload = Diagnosis(workloads.describe(context, entry)), entry.message
+    wanted, ready, _ = workloads.pod_counts(entry)
     diagnosis.summary = (
         f"{ready} of {format_count(wanted, 'pod')} {'is' if wanted == 1 else 'are'} ready"
     )
-    rollouts.explain(entry, diagnosis)
+    try:
+        diagnosis.progress = revisions.progress_of(entry)
+    except ApiError as error:
+        diagnosis.progress = error.message
+    _inherit_failure(context, entry, diagnosis)
+    if not context.is_survey or diagnosis.progress or diagnosis.problems or diagnosis.inherited:
+        creator, current = revisions.current_revision(context, entry)
+        unstable = [pod for pod in current if not pod_states.is_stable(context, pod.message)]
+        is_idle = bool(diagnosis.progress) and not unstable
+        _check_rejection(context, entry, creator, diagnosis, blocks=is_idle)
+        _check_deadline(entry, diagnosis)
+        _inherit_obstacle(context, unstable, diagnosis)
+        if is_idle:
+            diagnosis.update("Paused", state=context.failed_after(), is_muted=True)
+        elif unstable and not diagnosis.progress:
+            diagnosis.progress = "its pods have only just started"
+    if workload.status.observedGeneration < workload.metadata.generation:
+        diagnosis.await_controller()
     # If a pod is not ready, that pod's own diagnosis explains the shortfall.
-    if ready < wanted and not diagnosis.problems and _are_ready(pods):
-        diagnosis.add(f"only {diagnosis.summary} so far")
-    objectives.add_to_workload(context, entry, diagnosis)
-    configuration.explain(entry, diagnosis, is_ready=_are_ready(pods) and ready >= wanted)
+    is_short = ready < wanted and not diagnosis.problems
+    if is_short and all(readiness.pod_ready(pod.message) for pod in pods):
+        diagnosis.note(PODS_MISSING, f"only {diagnosis.summary} so far")
     return diagnosis
 
 
-def _are_ready(pods: Sequence[CacheEntry]) -> bool:
-    return all(readiness.pod_ready(pod.message) for pod in pods)
+def diagnose_job(
+    context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry]
+) -> Diagnosis:
+    """Examine a Job, which is ready once it is complete. Its backoff limit handles crashes."""
+    diagnosis, status = Diagnosis(workloads.describe(context, entry)), entry.message.status
+    diagnosis.summary = f"it has {format_count(status.active, 'active pod')}"
+    diagnosis.summary += f", and {status.succeeded} succeeded" if status.succeeded else ""
+    if _has_condition(entry, "Failed"):
+        owned = context.by_index("pods", OWNER, entry.message.metadata.uid)
+        diagnosis.update(
+            "Failed",
+            reason="JobFailed",
+            state=ProblemState.FAILED,
+            since=revisions.last_transition(entry),
+            detail=readiness.condition(status.conditions, "Failed").message,
+            pod=next(
+                (pod for pod in reversed(owned) if pod.message.status.phase == "Failed"), None
+            ),
+        )
+        if all(pod.is_deleting for pod in pods):
+            diagnosis.failed_job = entry
+    elif not _has_condition(entry, "Complete"):
+        diagnosis.progress = "; ".join(diagnosis.problems) or "it has not completed yet"
+        active = [pod for pod in context.suspects_of(entry) if readiness.pod_active(pod.message)]
+        unready = [pod for pod in active if not readiness.pod_ready(pod.message)]
+        _check_rejection(context, entry, entry, diagnosis, blocks=not (active or status.active))
+        _inherit_failure(context, entry, diagnosis)
+        _inherit_obstacle(context, unready, diagnosis, may_crash=True)
+    return diagnosis
 
 
-def _replicas(entry: CacheEntry) -> tuple[int, int]:
-    """Return the number of ready pods and the desired number."""
-    spec, status = entry.message.spec, entry.message.status
-    if entry.key.resource == workloads.DAEMON_SETS:
-        return status.numberReady, status.desiredNumberScheduled
-    return status.readyReplicas, spec.replicas
+def fail_rollout(entry: CacheEntry, diagnosis: Diagnosis, reason: str) -> None:
+    """Make a problem the failure of a rollout. A failing pod, if there is one, is its origin."""
+    diagnosis.update(
+        reason,
+        state=ProblemState.FAILED,
+        since=revisions.last_transition(entry),
+        detail=diagnosis.progress,
+        headline=diagnosis.progress,
+        origins=tuple(problem.pod.key for problem in diagnosis.inherited if problem.pod),
+    )
+
+
+def _check_deadline(entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    workload, (_, namespace, name) = entry.message, entry.key
+    spec, status, reason = workload.spec, workload.status, "ProgressDeadlineExceeded"
+    progressing = readiness.condition(status.conditions, "Progressing")
+    if progressing is None or progressing.reason != reason or _has_condition(entry, ROLLED_BACK):
+        return
+    diagnosis.note(reason, f"its rollout made no progress for {spec.progressDeadlineSeconds} s")
+    if status.updatedReplicas < status.replicas:
+        command = f"holdfast rollout undo deployment/{name} -n {namespace}"
+        diagnosis.suggest("go back to the previous revision", command)
+    if revisions.has_failed(entry):
+        fail_rollout(entry, diagnosis, reason)
+
+
+def _check_rejection(
+    context: DiagnosisContext,
+    entry: CacheEntry,
+    creator: CacheEntry,
+    diagnosis: Diagnosis,
+    *,
+    blocks: bool,
+) -> None:
+    """Decide the state of the problem that a quota or a policy rejects a workload's pods."""
+    reasons, namespace = {problem.reason for problem in diagnosis.problems}, entry.key.namespace
+    if reasons.isdisjoint(workloads.REJECTIONS):
+        return
+    if workloads.QUOTA_EXCEEDED in reasons:
+        command = f"holdfast describe resourcequota -n {namespace}"
+        diagnosis.suggest("compare what the pods request with the namespace's quota", command)
+    # A rolling update at the edge of a quota is rejected at every step, and still advances.
+    pods = [pod.message for pod in workloads.pods_of(context.cluster, entry)]
+    since, state = revisions.last_transition(entry), ProblemState.IN_PROGRESS
+    ready_s = getattr(entry.message.spec, "minReadySeconds", 0)
+    if all(
+        readiness.pod_finished(pod) or (readiness.pod_active(pod) and readiness.pod_ready(pod))
+        for pod in pods
+    ):
+        state = context.lasting_after(since + ready_s)
+    blocks = blocks and bool(workloads.rejection_reason(context, creator))
+    if blocks and not context.has_terminating_pods(namespace):
+        created = context.cluster.by_index("pods", OWNER, creator.message.metadata.uid)
+        changes = (item for pod in created for item in pod.message.status.conditions)
+        changed_at = max([since, *(item.lastTransitionTime.seconds for item in changes)])
+        if context.has_lasted(changed_at + ready_s, 1.5 * GRACE_S):
+            state = ProblemState.FAILED
+    diagnosis.update(*workloads.REJECTIONS, state=state, since=since, blocks=blocks)
+
+
+def _inherit_failure(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """Add the problem of one failing pod, of any revision."""
+    namespace, uid = entry.key.namespace, entry.message.metadata.uid
+    if not context.may("list", "pods", namespace) or (
+        context.is_survey and not context.suspects_in(namespace)
+    ):
+        return
+    children = workloads.JOBS if entry.key.resource == workloads.CRON_JOBS else workloads.SETS
+    failing = {
+        pod: since
+        for owner in (entry, *context.cluster.by_index(children, OWNER, uid))
+        for pod in context.suspects_of(owner)
+        if (context.is_survey or pod_states.is_suspect(pod.message, context.now))
+        and (since := context.once(pod_rule.lasting_since, pod)) is not None
+    }
+    pod = pod_rule.representative(context, failing)
+    if pod and (problem := first_of(context.once(context.rules.examine, pod).lasting())):
+        diagnosis.inherited.append(replace(problem, since=min(failing.values()), blocks=False))
+
+
+def _inherit_obstacle(
+    context: DiagnosisContext,
+    unready: Sequence[CacheEntry],
+    diagnosis: Diagnosis,
+    *,
+    may_crash: bool = False,
+) -> None:
+    """Add what keeps the worst of these pods from being ready. A survey does not need that."""
+    if (
+        not unready
+        or context.is_survey
+        or not context.may("list", "pods", unready[0].key.namespace)
+    ):
+        return
+    stuck = next(
+        (pod for pod in unready if pod_states.is_stuck(context, pod, may_crash=may_crash)), None
+    )
+    pod = stuck or min(unready, key=lambda pod: (readiness.pod_ready(pod.message), pod.created))
+    if problem := context.once(context.rules.examine, pod).obstacle():
+        state = ProblemState.FAILED if stuck else ProblemState.IN_PROGRESS
+        # `_inherit_failure` has added the problem that needs attention.
+        diagnosis.inherited.append(
+            problem.about(f"pod {pod.key.name}", state=state, pod=pod, is_muted=True)
+        )
 
 
 def cron_job(
@@ -108,6 +236,12 @@ def cron_job(
         context.by_index(workloads.JOBS, OWNER, entry.message.metadata.uid),
         key=lambda job: job.created,
     )
+    if not spec.suspend:
+        _inherit_last_run(context, entry, jobs, diagnosis)
+    if not diagnosis.inherited:
+        _inherit_failure(context, entry, diagnosis)
+    if context.is_brief:
+        return diagnosis
     finished = [
         job for job in jobs if _has_condition(job, "Complete") or _has_condition(job, "Failed")
     ]
@@ -119,17 +253,35 @@ def cron_job(
     )
     due = schedule.latest(last_run_at, context.now - LATE_S, zone)
     if due and not spec.suspend:
-        diagnosis.add(
-            f"the run that was due {context.ago(due)} {_missed_reason(context, entry, due)}"
+        diagnosis.note(
+            "RunMissed",
+            f"the run that was due {context.ago(due)} {_missed_reason(context, entry, due)}",
         )
     upcoming = schedule.after((due or last_run_at) if schedule.every_s else context.now, zone)
     if upcoming is None:
-        diagnosis.add(f'its schedule "{spec.schedule}" matches no future date')
+        diagnosis.note("NoFutureRun", f'its schedule "{spec.schedule}" matches no future date')
         return diagnosis
     diagnosis.summary = f"its next run is in {duration(max(0.0, upcoming - context.now))}"
     if succeeded_at := status.lastSuccessfulTime.seconds:
         diagnosis.summary += f"; it last succeeded {context.ago(succeeded_at)}"
     return diagnosis
+
+
+def _inherit_last_run(
+    context: DiagnosisContext, entry: CacheEntry, jobs: Sequence[CacheEntry], diagnosis: Diagnosis
+) -> None:
+    """Add the failure of the newest finished Job, or the own problem of a later one."""
+    for job in reversed(jobs):
+        if _has_condition(job, "Complete"):
+            return
+        for problem in context.rules.examine(context, job).problems:
+            if not problem.needs_attention:
+                continue
+            # The successful Job may have been deleted already.
+            is_over = entry.message.status.lastSuccessfulTime.seconds >= problem.since
+            if not (is_over and _has_condition(job, "Failed")):
+                diagnosis.inherited.append(problem.about(f"job/{job.key.name}", blocks=False))
+            return
 
 
 def _has_condition(job: CacheEntry, condition: str) -> bool:

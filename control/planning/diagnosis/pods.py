@@ -1,4 +1,4 @@
-"""Diagnoses one pod for `holdfast why`.
+"""The health rule of pods.
 
 It combines the problem descriptions from `pod_problems` with the problems of the pod's claims, the
 logs that show the cause, and hints for the user.
@@ -9,14 +9,21 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.kinds.columns import pods as pod_columns
 from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims
 from holdfast.control.planning import event_history, pod_problems
-from holdfast.control.planning.diagnosis import evictions, generic, signals, storage
-from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext, LogSource
+from holdfast.control.planning.diagnosis import evictions, generic, pod_states, signals, storage
+from holdfast.control.planning.diagnosis.context import DiagnosisContext
+from holdfast.control.planning.diagnosis.result import Diagnosis, LogSource, ProblemState
+from holdfast.control.scheduler import intents
+from holdfast.control.store.commands import Key
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
@@ -48,6 +55,92 @@ PULL_HINTS = (
     ),
 )
 """Words in an image pull error, and the hint for them. The first match wins."""
+UNSCHEDULED = "Unscheduled"
+"""The reason for a pod that waits for the scheduler to find a node."""
+COMPARED_MAX = 200
+"""The most failing pods of one workload among which the one to report is chosen."""
+
+
+def diagnose(
+    context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry] = ()
+) -> Diagnosis:
+    """Examine a pod. Its first problem is the root cause and has its state; notices follow."""
+    pod: core.Pod = entry.message
+    is_placed = pod.spec.nodeName or readiness.pod_finished(pod)
+    diagnosis = on_node(context, entry) if is_placed else _without_node(context, pod)
+    since = context.once(lasting_since, entry)
+    is_ready = pod.status.phase == "Succeeded" or pod_states.is_stable(context, pod)
+    if since is not None and not diagnosis.problems:
+        diagnosis.note("NotReady", "it is not ready")
+    if not diagnosis.problems:
+        diagnosis.progress = "" if is_ready else "it has only just started"
+        return diagnosis
+    if not is_ready and (pod.status.phase == "Failed" or pod_states.is_stuck(context, entry)):
+        state = ProblemState.FAILED
+    elif since is not None:
+        state = ProblemState.LASTING
+    else:
+        state = ProblemState.NOTICE if is_ready else ProblemState.IN_PROGRESS
+    diagnosis.update(state=ProblemState.NOTICE)
+    problems, positions = diagnosis.problems, [0]
+    if problems[0].subject == entry.key:  # An Event reports it, so the pod's own may be unrelated.
+        positions += [index for index, item in enumerate(problems) if not item.subject][:1]
+    for index in positions:
+        problems[index] = replace(
+            problems[index],
+            state=state,
+            since=since or 0.0,
+            label=pod_columns.status(pod),
+            detail="; ".join(problems),
+            pod=entry,
+            origins=(*problems[index].origins, *_origins(context, entry)),
+            blocks=not is_ready,
+            is_muted=since is None,
+        )
+    return diagnosis
+
+
+def lasting_since(context: DiagnosisContext, entry: CacheEntry) -> float | None:
+    """Return since when a pod needs attention, or None. It is much cheaper than `diagnose`."""
+    since = pod_states.failing_since(context, entry)
+    if since is None and readiness.pod_active(entry.message):
+        reported = signals.diagnose(context, entry, as_server=False).lasting()
+        return reported[0].since if reported else None
+    return since
+
+
+def representative(context: DiagnosisContext, failing: Iterable[CacheEntry]) -> CacheEntry | None:
+    """Return the newest of some failing pods, preferring one that no node or claim explains."""
+    newest = sorted(failing, key=lambda pod: -pod.created)[:COMPARED_MAX]
+    unexplained = (pod for pod in newest if not _origins(context, pod))
+    return next(chain(unexplained, newest), None)
+
+
+def _origins(context: DiagnosisContext, entry: CacheEntry) -> list[Key]:
+    """Return the lost node or the unusable claims of a pod."""
+    pod: core.Pod = entry.message
+    if pod_states.is_on_lost_node(context, pod):
+        return [Key("nodes", "", pod.spec.nodeName)]
+    used = (context.get(claims.CLAIMS, entry.key.namespace, name) for name in claims.used_by(pod))
+    return [
+        claim.key
+        for claim in filter(None, used)
+        if context.once(storage.diagnose_blockers, claim).lasting()
+    ]
+
+
+def _without_node(context: DiagnosisContext, pod: core.Pod) -> Diagnosis:
+    diagnosis = Diagnosis()
+    if reason := intents.skip_reason(pod):
+        diagnosis.note("SchedulingSkipped", reason)
+        return diagnosis
+    add_claims(context, pod, diagnosis)
+    scheduled = readiness.condition(pod.status.conditions, "PodScheduled")
+    if scheduled is None or not scheduled.message:
+        diagnosis.note(UNSCHEDULED, "the scheduler is about to place it")
+    else:
+        diagnosis.note(UNSCHEDULED, f"no node can take it: {scheduled.message}")
+    return diagnosis
 
 
 def on_node(context: DiagnosisContext, entry: CacheEntry) -> Diagnosis:
@@ -101,7 +194,8 @@ def add_claims(context: DiagnosisContext, pod: core.Pod, diagnosis: Diagnosis) -
         if entry is not None:
             claim_diagnosis = storage.diagnose_blockers(context, entry)
             diagnosis.problems += [
-                f"persistentvolumeclaim/{name}: {problem}" for problem in claim_diagnosis.problems
+                problem.about(f"persistentvolumeclaim/{name}", subject=entry.key)
+                for problem in claim_diagnosis.problems
             ]
             for hint in claim_diagnosis.hints:
                 diagnosis.suggest(*hint)
@@ -141,7 +235,7 @@ def _add_container_hints(
         diagnosis.suggest("create what is missing, or correct the container's env; it then starts")
     running, terminated = status.state.HasField("running"), status.state.HasField("terminated")
     termination = status.state.terminated if terminated else status.lastState.terminated
-    probe = pod_problems.fatal_probe(status, container, context.events(entry), context.now)
+    probe = pod_problems.find_fatal_probe(status, container, context.events(entry), context.now)
     if terminated and not termination.exitCode and not probe:
         return
     failed = terminated or pod_problems.is_restarting(status, context.now)

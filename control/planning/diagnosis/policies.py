@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING
 from holdfast.api import quantity
 from holdfast.api.objects import eviction, readiness
 from holdfast.control.planning.diagnosis import generic
-from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext, format_count
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count
+from holdfast.control.planning.diagnosis.result import Diagnosis
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
@@ -39,13 +40,14 @@ def disruption_budget(
     )
     allowed = readiness.condition(status.conditions, eviction.ALLOWED)
     if not pods and context.may("list", "pods", entry.key.namespace):
-        diagnosis.add("its selector matches no pod, so it protects nothing")
+        diagnosis.note("NoPodsSelected", "its selector matches no pod, so it protects nothing")
     elif allowed is not None and allowed.status == "False" and allowed.message:
-        diagnosis.add(f"it allows no eviction: {allowed.message}")
+        diagnosis.note("NoDisruptionAllowed", f"it allows no eviction: {allowed.message}")
     elif not status.disruptionsAllowed:
-        diagnosis.add(
+        diagnosis.note(
+            "NoDisruptionAllowed",
             f"it allows no eviction, so a drain would wait: it needs "
-            f"{format_count(status.desiredHealthy, 'healthy pod')} and has {status.currentHealthy}"
+            f"{format_count(status.desiredHealthy, 'healthy pod')} and has {status.currentHealthy}",
         )
         if status.desiredHealthy >= status.expectedPods:
             diagnosis.suggest("add a replica, or let the budget allow one unavailable pod")
@@ -62,7 +64,9 @@ def diagnose_quota(
         counter = entry.message.status.used.get(name)
         used = counter.string if counter is not None else "0"
         if quantity.parse(used) >= quantity.parse(limit.string):
-            diagnosis.add(f"its limit for {name} is reached: {used} of {limit.string} in use")
+            diagnosis.note(
+                "QuotaReached", f"its limit for {name} is reached: {used} of {limit.string} in use"
+            )
     return diagnosis
 
 
@@ -75,10 +79,16 @@ def certificate_request(
     if diagnosis.problems or message.status.certificate:
         return diagnosis
     if readiness.is_true(message.status.conditions, "Approved"):
-        diagnosis.add(f'it is approved and waits for the signer "{message.spec.signerName}"')
+        diagnosis.note(
+            "WaitingForSigner",
+            f'it is approved and waits for the signer "{message.spec.signerName}"',
+        )
     else:
         command = f"holdfast certificate approve {shlex.quote(entry.key.name)}"
-        diagnosis.add(
-            "it waits for approval", "check the requester and the request, then approve it", command
+        diagnosis.note(
+            "WaitingForApproval",
+            "it waits for approval",
+            "check the requester and the request, then approve it",
+            command,
         )
     return diagnosis

@@ -1,4 +1,4 @@
-"""Diagnoses why a Service or an Ingress carries no traffic, for `holdfast why`.
+"""The health rule of Services.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -9,31 +9,29 @@ import json
 import shlex
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api.features.federation import multicluster
 from holdfast.api.objects import dns_service, intorstring, load_balancer_pool, readiness
 from holdfast.api.objects.references import SIMILAR_MIN, format_labels, selects, similarity
 from holdfast.api.objects.service_proxy import PROXY_NAME_LABEL
 from holdfast.control.cache.indexes import SERVICE
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import generic
-from holdfast.control.planning.diagnosis.context import (
-    Diagnosis,
-    DiagnosisContext,
-    format_count,
-    format_names,
-)
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
+from holdfast.control.planning.diagnosis.result import Diagnosis
 from holdfast.control.registry.addresses.services import DNS_OWNER, SERVICE_IPS
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.api.discovery.v1 import discovery_pb2 as discovery
     from holdfast.control.cache import CacheEntry
 
 SLICES = "endpointslices.discovery.k8s.io"
-INGRESS_CLASSES = "ingressclasses.networking.k8s.io"
 COMPARED_MAX = 200
 """The most pods or workloads whose labels and ports are compared with a Service's."""
+SAMPLE_MAX = 3
+"""The most pods whose ports are compared with a Service's in a brief examination."""
 
 
 def selected_pods(context: DiagnosisContext, entry: CacheEntry) -> Iterator[CacheEntry | None]:
@@ -47,7 +45,7 @@ def selected_pods(context: DiagnosisContext, entry: CacheEntry) -> Iterator[Cach
         yield pod if is_selected and readiness.pod_active(pod.message) else None
 
 
-def service(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry]) -> Diagnosis:
+def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry]) -> Diagnosis:
     """Check a Service's selector, ports, endpoints and external address.
 
     `pods` are those that `selected_pods` yields.
@@ -57,13 +55,37 @@ def service(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEn
         return Diagnosis(summary=f"it is a DNS alias for {spec.externalName}")
     if not spec.selector and _has_dns_address(context, entry.message):
         return Diagnosis(summary="netproxy answers DNS on its address, so it needs no endpoints")
-    if (name := multicluster.import_name(entry.message)) and (
-        service_import := context.get(multicluster.IMPORTS, entry.key.namespace, name)
-    ):
-        return Diagnosis(related=[service_import], summary=f"it serves the ServiceImport {name}")
+    progress = _progress(context, entry) if spec.selector and not context.is_survey else ""
     if PROXY_NAME_LABEL in entry.message.metadata.labels:
-        return Diagnosis(summary=f"its label {PROXY_NAME_LABEL} leaves it to another proxy")
+        summary = f"its label {PROXY_NAME_LABEL} leaves it to another proxy"
+        return Diagnosis(summary=summary, progress=progress)
+    if context.is_brief:
+        pods = _sample_pods(context, entry)
     diagnosis = diagnose_configuration(context, entry, pods)
+    diagnosis.progress = progress
+    # Pods often listen on further ports than they declare, so one matching port clears the numbers.
+    faults = ["NoExternalAddress", "TargetPortNotFound"]
+    if len(diagnosis.problems) == len(spec.ports):
+        faults.append("TargetPortNotDeclared")
+    if spec.selector and not pods and not _has_workload(context, entry):
+        faults.append("SelectorMatchesNothing")
+    if not context.is_brief:
+        _check_endpoints(context, entry, pods, diagnosis)
+    _external_address(context, entry.message, diagnosis)
+    state = context.lasting_after(entry.message.metadata.creationTimestamp.seconds)
+    diagnosis.update(*faults, state=state, label="Unreachable", blocks=False)
+    if progress:
+        diagnosis.update(
+            "SelectorMatchesNothing", "TargetPortNotFound", blocks=True, detail=progress
+        )
+    generic.add_warnings(context, entry, diagnosis)
+    return diagnosis
+
+
+def _check_endpoints(
+    context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry], diagnosis: Diagnosis
+) -> None:
+    spec: core.ServiceSpec = entry.message.spec
     endpoints = ready_endpoints(context, entry)
     ready = sum(readiness.pod_ready(pod.message) for pod in pods)
     diagnosis.summary = f"it has {format_count(endpoints, 'ready endpoint')}"
@@ -72,7 +94,8 @@ def service(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEn
             "its endpoints were not checked, because you may not list EndpointSlices"
         )
     elif not spec.selector and not endpoints:
-        diagnosis.add(
+        diagnosis.note(
+            "NoEndpoints",
             "it has no selector, and no EndpointSlice gives it a ready endpoint",
             "give it a selector, or create an EndpointSlice with the label "
             f"kubernetes.io/service-name={entry.key.name}",
@@ -80,12 +103,82 @@ def service(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEn
     if pods and not ready:
         outcome = f"it still uses {format_count(endpoints, 'endpoint')}"
         outcome = outcome if endpoints else "it has no endpoints and connections to it fail"
-        diagnosis.add(f"no pod that it selects is ready (0 of {len(pods)}); {outcome}")
+        diagnosis.note(
+            "NoReadyPods", f"no pod that it selects is ready (0 of {len(pods)}); {outcome}"
+        )
     elif ready < len(pods):
-        diagnosis.add(f"only {ready} of the {len(pods)} pods that it selects can take traffic")
-    _external_address(context, entry.message, diagnosis)
-    generic.add_warnings(context, entry, diagnosis)
-    return diagnosis
+        diagnosis.note(
+            "SomePodsNotReady",
+            f"only {ready} of the {len(pods)} pods that it selects can take traffic",
+        )
+
+
+def _slices(context: DiagnosisContext, entry: CacheEntry) -> Sequence[CacheEntry]:
+    return context.cluster.by_index(SLICES, SERVICE, f"{entry.key.namespace}/{entry.key.name}")
+
+
+def _has_workload(context: DiagnosisContext, entry: CacheEntry) -> bool:
+    return any(context.selected_workloads(entry.key.namespace, dict(entry.message.spec.selector)))
+
+
+def _sample_pods(context: DiagnosisContext, entry: CacheEntry) -> list[CacheEntry]:
+    """Return a few of a Service's pods. Only one without endpoints or a workload needs a search."""
+    namespace, selector = entry.key.namespace, dict(entry.message.spec.selector)
+    if not selector or not context.may("list", "pods", namespace):
+        return []
+    endpoints = (item for part in _slices(context, entry) for item in part.message.endpoints)
+    listed = (context.cluster.get("pods", namespace, item.targetRef.name) for item in endpoints)
+    pods = [*islice(filter(None, listed), SAMPLE_MAX)]
+    if pods or _has_workload(context, entry):
+        return pods
+    unlisted = (pod for pod in context.suspects_in(namespace) if selects(selector, pod.labels))
+    return [*islice(unlisted, SAMPLE_MAX)]
+
+
+def _progress(context: DiagnosisContext, entry: CacheEntry) -> str:
+    """Return what a Service with a selector lacks for a ready endpoint that the proxies know."""
+    for item in sorted(_slices(context, entry), key=lambda item: item.revision):
+        if _serves(context, entry.message, item.message):
+            is_known = item.revision <= context.proxies_revision
+            return "" if is_known else "the nodes' proxies have not programmed its endpoints yet"
+    selector = dict(entry.message.spec.selector)
+    selected = list(context.selected_workloads(entry.key.namespace, selector))
+    if selected and all(map(_wants_no_pods, selected)):
+        return ""
+    return f"it has no endpoints: no ready pod with {format_labels(selector)} serves its ports"
+
+
+def _serves(
+    context: DiagnosisContext, service: core.Service, endpoint_slice: discovery.EndpointSlice
+) -> bool:
+    """Return whether a slice has a ready endpoint for the Service's present selector and ports."""
+    targets = {port.name: port.targetPort for port in service.spec.ports}
+    if targets and not endpoint_slice.ports:
+        return False
+    for port in endpoint_slice.ports:
+        target = targets.get(port.name)
+        if target is None or not (intorstring.is_text(target) or target.intVal == port.port):
+            return False
+    selector = dict(service.spec.selector).items()
+    for endpoint in endpoint_slice.endpoints:
+        if not endpoint.conditions.ready:
+            continue
+        pod = context.cluster.get("pods", service.metadata.namespace, endpoint.targetRef.name)
+        if pod is not None and readiness.pod_active(pod.message) and selector <= pod.labels.items():
+            return True
+    return False
+
+
+def _wants_no_pods(entry: CacheEntry) -> bool:
+    resource, workload = entry.key.resource, entry.message
+    if resource == workloads.CRON_JOBS:
+        return True
+    if resource == workloads.JOBS:
+        return readiness.is_true(workload.status.conditions, "Complete")
+    if resource == workloads.DAEMON_SETS:
+        is_observed = workload.status.observedGeneration >= workload.metadata.generation
+        return bool(is_observed and not workload.status.desiredNumberScheduled)
+    return not workload.spec.replicas
 
 
 def diagnose_configuration(
@@ -131,7 +224,9 @@ def describe_empty_selector(entry: CacheEntry) -> str:
 def _no_pods(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
     """Look for the workload that should have created the pods, or for a mistake in the selector."""
     selector, namespace = dict(entry.message.spec.selector), entry.key.namespace
-    diagnosis.add(describe_empty_selector(entry))
+    diagnosis.note("SelectorMatchesNothing", describe_empty_selector(entry))
+    if context.is_brief:
+        return
     for resource in (workloads.DEPLOYMENTS, workloads.STATEFUL_SETS, workloads.DAEMON_SETS):
         for owner in context.list(resource, namespace)[:COMPARED_MAX]:
             if selects(selector, owner.message.spec.template.metadata.labels):
@@ -146,8 +241,9 @@ def _no_pods(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis)
     ):
         return
     labels = closest.metadata.labels
-    diagnosis.add(
-        f"the closest match is pod {closest.metadata.name}, labelled {format_labels(labels)}"
+    diagnosis.note(
+        "SimilarPod",
+        f"the closest match is pod {closest.metadata.name}, labelled {format_labels(labels)}",
     )
     changes = {key: labels.get(key) for key, value in selector.items() if labels.get(key) != value}
     if any(key in labels for key in selector):
@@ -182,10 +278,11 @@ def check_target_port(
         if not missing:
             return
         subject = "none of its pods has" if missing == len(pods) else "not all of its pods have"
-        diagnosis.add(
+        diagnosis.note(
+            "TargetPortNotFound",
             f'its port {port.port} has the targetPort "{target.strVal}", but {subject} a '
             f"{protocol} "
-            f"port of that name; {offer}"
+            f"port of that name; {offer}",
         )
     else:
         number = target.intVal or port.port
@@ -193,9 +290,10 @@ def check_target_port(
             candidate.containerPort == number for ports in usable for candidate in ports
         ):
             return
-        diagnosis.add(
+        diagnosis.note(
+            "TargetPortNotDeclared",
             f"its port {port.port} sends traffic to the targetPort {number}/{protocol}, but "
-            f"{offer}; connections fail unless they also listen on {number}"
+            f"{offer}; connections fail unless they also listen on {number}",
         )
     numbers = {candidate.containerPort for ports in usable for candidate in ports}
     is_port_unique = sum(candidate.port == port.port for candidate in entry.message.spec.ports) == 1
@@ -224,7 +322,8 @@ def _external_address(
     pool_condition = readiness.condition(service.status.conditions, load_balancer_pool.FROM_POOL)
     pool_namespace = context.cluster.get("namespaces", "", load_balancer_pool.NAMESPACE)
     if name := service.spec.loadBalancerClass:
-        diagnosis.add(
+        diagnosis.note(
+            "WaitingForLoadBalancer",
             f'it waits for an external address from the load balancer class "{name}"',
             "check that the controller of that class runs, or recreate the Service without"
             " spec.loadBalancerClass to get an address from the cluster's pool",
@@ -234,45 +333,18 @@ def _external_address(
         and pool_condition.message
         and pool_condition.reason != load_balancer_pool.NO_POOL
     ):
-        diagnosis.add(f"it has no external address: {pool_condition.message}")
+        diagnosis.note("NoExternalAddress", f"it has no external address: {pool_condition.message}")
     elif pool_namespace is not None and pool_namespace.message.metadata.annotations.get(
         load_balancer_pool.ANNOTATION
     ):
-        diagnosis.add("it is about to get an external address from the cluster's pool")
+        diagnosis.note(
+            "WaitingForLoadBalancer",
+            "it is about to get an external address from the cluster's pool",
+        )
     else:
-        diagnosis.add(
+        diagnosis.note(
+            "NoAddressPool",
             "it has no external address, because the cluster has no pool of addresses",
             "use its node port, or have an administrator give the cluster a pool",
             load_balancer_pool.SET_POOL_COMMAND,
         )
-
-
-def diagnose_ingress(
-    context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
-) -> Diagnosis:
-    """Check the class, backends, certificates and address of another controller's Ingress."""
-    diagnosis, spec, namespace = Diagnosis(), entry.message.spec, entry.key.namespace
-    if spec.ingressClassName and context.is_missing(INGRESS_CLASSES, "", spec.ingressClassName):
-        diagnosis.add(f'its IngressClass "{spec.ingressClassName}" does not exist')
-    paths = [path for rule in spec.rules for path in rule.ingressRuleValue.http.paths]
-    backends = [spec.defaultBackend, *(path.backend for path in paths)]
-    wanted = {(b.service.name, b.service.port.name or b.service.port.number): 1 for b in backends}
-    for name, port in (item for item in wanted if item[0]):
-        backend_service = context.get("services", namespace, name)
-        if context.is_missing("services", namespace, name):
-            diagnosis.add(f'its backend Service "{name}" does not exist')
-        elif backend_service is not None:
-            diagnosis.related.append(backend_service)
-            ports = backend_service.message.spec.ports
-            if ports and all(port not in (item.name, item.port) for item in ports):
-                diagnosis.add(f'its backend Service "{name}" has no port {port}')
-    for tls in spec.tls:
-        if tls.secretName and context.is_missing("secrets", namespace, tls.secretName):
-            diagnosis.add(f'its TLS Secret "{tls.secretName}" does not exist')
-    addresses = [item.ip or item.hostname for item in entry.message.status.loadBalancer.ingress]
-    if not addresses:
-        hint = "check that an ingress controller runs and handles this Ingress's class"
-        diagnosis.add("no ingress controller has given it an address", hint)
-    diagnosis.summary = f"it is served at {format_names(addresses)}"
-    generic.add_warnings(context, entry, diagnosis)
-    return diagnosis

@@ -7,20 +7,27 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import network_policy, readiness
+from holdfast.api.objects import readiness
 from holdfast.api.objects.fault_events import (
     DENIED,
     DENIED_CLIENT,
     VOLUME_FULL,
-    denied_client,
-    reported_denial,
+    full_claim,
 )
+from holdfast.api.objects.storage import claims
 from holdfast.control.cache.indexes import INVOLVED
-from holdfast.control.features.networkpolicy import health as network_policies
 from holdfast.control.planning import event_history
-from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext
+from holdfast.control.planning.diagnosis.context import DiagnosisContext
+from holdfast.control.planning.diagnosis.result import (
+    Diagnosis,
+    DiagnosisHint,
+    HealthProblem,
+    ProblemState,
+)
+from holdfast.control.store.commands import Key
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -42,69 +49,47 @@ def diagnose(context: DiagnosisContext, entry: CacheEntry, *, as_server: bool = 
         if event.message.reason == VOLUME_FULL or (as_server and event.message.reason == DENIED)
     ]
     diagnosis, created_at = Diagnosis(), entry.message.metadata.creationTimestamp.seconds
-    current = [
-        event.message
+    current = (
+        read(context, event)
         for event in dict.fromkeys((*outgoing, *own))
-        if is_current(context, event) and event_history.seen_at(event.message) >= created_at
-    ]
-    for event in sorted(current, key=lambda event: event.reason != VOLUME_FULL)[:SHOWN_MAX]:
-        message = event_history.message_of(event)
-        if event.reason == VOLUME_FULL:
-            diagnosis.add(f"its {message}", "delete files from the volume, or make it larger")
-        elif _is_denied_lookup(context, event):
-            names = ", ".join(reported_denial(event).policies)
-            diagnosis.add(
-                f"it cannot resolve names: no egress rule of NetworkPolicy {names} allows DNS",
-                *network_policies.dns_hint(entry),
-            )
-        else:
-            diagnosis.add(
-                f"a NetworkPolicy {message[:1].lower()}{message[1:]}",
-                "if the connection is needed, `holdfast why connection FROM TO:PORT` prints a "
-                "policy that allows it",
-            )
+        if event_history.seen_at(event.message) >= created_at
+    )
+    problems = sorted(filter(None, current), key=lambda problem: problem.reason != VOLUME_FULL)
+    diagnosis.problems = problems[:SHOWN_MAX]
+    diagnosis.hints = [*dict.fromkeys(item.step for item in diagnosis.problems if item.step)]
     return diagnosis
 
 
-def is_current(context: DiagnosisContext, entry: CacheEntry) -> bool:
-    """Return whether the fault that an Event reports still exists, as far as anyone knows."""
-    event = entry.message
+def read(context: DiagnosisContext, entry: CacheEntry) -> HealthProblem | None:
+    """Return the fault that an Event reports if it still exists, as far as anyone knows."""
+    event: core.Event = entry.message
     if event_history.seen_at(event) < context.now - REASONS[event.reason]:
-        return False
-    if event.reason != DENIED or _is_denied_lookup(context, event):
-        return True
-    # After a change of the policies, only a new Event shows that the connection is still denied.
-    policies = context.cluster.list(network_policy.RESOURCE, entry.key.namespace)
-    if not {policy.key.name for policy in policies}.issuperset(reported_denial(event).policies):
-        return False
-    return bool(policies) and all(policy.revision < entry.revision for policy in policies)
+        return None
+    problem = context.rules.events[event.reason](context, entry)
+    return replace(problem, since=event.firstTimestamp.seconds) if problem else None
 
 
-def _is_denied_lookup(context: DiagnosisContext, event: core.Event) -> bool:
-    """Return whether an Event reports a DNS query of a pod that still cannot resolve names."""
-    denial = reported_denial(event)
-    if not denial.is_egress or denial.port != network_policy.DNS_PORT:
-        return False
-    pod = context.cluster.get("pods", event.metadata.namespace, event.involvedObject.name)
-    return pod is not None and network_policies.lacks_dns(context, pod)
+def read_full_volume(_context: DiagnosisContext, entry: CacheEntry) -> HealthProblem:
+    """Return the problem that a VolumeFull Event reports."""
+    event, namespace = entry.message, entry.key.namespace
+    claim = full_claim(event)
+    return HealthProblem(
+        VOLUME_FULL,
+        f"its {event_history.message_of(event)}",
+        ProblemState.LASTING,
+        step=DiagnosisHint("delete files from the volume, or make it larger"),
+        subject=Key("pods", namespace, event.involvedObject.name),
+        origins=(Key(claims.CLAIMS, namespace, claim),) if claim else (),
+    )
 
 
 def affected_pod(context: DiagnosisContext, entry: CacheEntry) -> CacheEntry | None:
-    """Return the pod that an Event shows to be failing even if it is ready, or None.
-
-    Denying connections is what policies are for. So a denial counts only if it keeps a pod from
-    resolving names, or if it is between two pods and the client keeps trying.
-    """
-    event, namespace = entry.message, entry.key.namespace
-    if not context.may("list", "events", namespace) or not is_current(context, entry):
+    """Return the pod that an Event shows to be failing even if it is ready, or None."""
+    problem = read(context, entry) if context.may("list", "events", entry.key.namespace) else None
+    if problem is None or problem.subject is None or not problem.needs_attention:
         return None
-    name = event.involvedObject.name
-    if event.reason == DENIED and not _is_denied_lookup(context, event):
-        if event.count <= 1 or " to pod " not in event.message:
-            return None
-        namespace, _, name = denied_client(event).partition("/")
-    pod = context.cluster.get("pods", namespace, name)
+    pod = context.cluster.get(*problem.subject)
     if pod is None or not readiness.pod_active(pod.message):
         return None
-    is_same_pod = pod.message.metadata.creationTimestamp.seconds <= event_history.seen_at(event)
-    return pod if is_same_pod else None
+    created_at = pod.message.metadata.creationTimestamp.seconds
+    return pod if created_at <= event_history.seen_at(entry.message) else None

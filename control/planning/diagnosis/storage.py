@@ -1,4 +1,4 @@
-"""Diagnoses PersistentVolumeClaims and PersistentVolumes for `holdfast why`.
+"""The health rules of PersistentVolumeClaims and PersistentVolumes.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -8,24 +8,20 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api.features.backups import restores
 from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims, matching
 from holdfast.control.cache.indexes import CLAIM
 from holdfast.control.controllers.persistentvolume import local_provisioner
-from holdfast.control.features.backups import restore_health as restore_diagnosis
-from holdfast.control.features.volumes.moves import health as volume_moves
-from holdfast.control.features.volumes.snapshots import health as snapshots
 from holdfast.control.planning import event_history, pod_problems
 from holdfast.control.planning.diagnosis import generic, signals
 from holdfast.control.planning.diagnosis.context import (
     NAMED_MAX,
-    Diagnosis,
     DiagnosisContext,
     detail_suffix,
     format_names,
 )
+from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState, reason_code
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -33,6 +29,8 @@ if TYPE_CHECKING:
 
 WAITING = ("WaitForFirstConsumer", "WaitForPodScheduled")
 """The reasons of the Events that say only that a claim waits for its pod."""
+PROVISIONING_S = 60.0
+"""How long a claim may wait for its volume."""
 
 
 def waiting_pods(context: DiagnosisContext, entry: CacheEntry) -> Iterator[CacheEntry]:
@@ -44,38 +42,50 @@ def waiting_pods(context: DiagnosisContext, entry: CacheEntry) -> Iterator[Cache
 
 
 def _cannot_mount(pod: core.Pod, claim: CacheEntry) -> bool:
-    error = pod_problems.mount_error(pod)
+    failed = pod_problems.mount_failure(pod).volumes
     return any(
-        f'volume "{volume.name}" :' in error and claims.name_of(pod, volume) == claim.key.name
+        volume.name in failed and claims.name_of(pod, volume) == claim.key.name
         for volume in filter(claims.is_claim, pod.spec.volumes)
     )
 
 
-def claim(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry]) -> Diagnosis:
+def diagnose_claim(
+    context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry]
+) -> Diagnosis:
     """Examine a PersistentVolumeClaim. `pods` are the pods that `waiting_pods` found for it."""
     diagnosis = diagnose_configuration(context, entry, pods)
     message: core.PersistentVolumeClaim = entry.message
+    if context.is_brief:
+        return diagnosis
     if claims.is_bound(message):
         size = message.status.capacity.get(matching.STORAGE)
         diagnosis.summary = f"it is bound to the volume {message.spec.volumeName}"
         diagnosis.summary += f" ({size.string})" if size is not None else ""
-        volume_moves.add_volume_state(context, message, diagnosis)
+
         if pods:
-            diagnosis.add(
-                f"it is bound, but cannot be mounted by {format_names(p.key.name for p in pods)}"
+            diagnosis.note(
+                "FailedMount",
+                f"it is bound, but cannot be mounted by {format_names(p.key.name for p in pods)}",
             )
         for user in _pods_using(context, entry)[:NAMED_MAX]:
             reported = signals.diagnose(context, user, as_server=False).problems
-            named = (text for text in reported if f'(claim "{entry.key.name}")' in text)
-            diagnosis.problems += [f"pod/{user.key.name}: {text}" for text in named]
+            diagnosis.problems += [
+                problem.about(f"pod/{user.key.name}", state=ProblemState.NOTICE)
+                for problem in reported
+                if entry.key in problem.origins
+            ]
         generic.add_warnings(context, entry, diagnosis, ("ProvisioningFailed", "FailedBinding"))
     elif not diagnosis.problems and pods:
         names = format_names(pod.key.name for pod in pods)
-        diagnosis.add(f"it gets its volume as soon as a pod that uses it has a node: {names}")
+        diagnosis.note(
+            "WaitForPodScheduled",
+            f"it gets its volume as soon as a pod that uses it has a node: {names}",
+        )
     elif not diagnosis.problems:
-        diagnosis.add(
+        diagnosis.note(
+            "WaitForFirstConsumer",
             f'it is Pending until a pod uses it, because its storage class "{class_of(message)}" '
-            "creates a volume where the first pod runs (WaitForFirstConsumer)"
+            "creates a volume where the first pod runs (WaitForFirstConsumer)",
         )
     return diagnosis
 
@@ -85,14 +95,16 @@ def diagnose_configuration(
 ) -> Diagnosis:
     """Return a claim's obstacles, and the ways in which its volume differs from its request."""
     diagnosis = diagnose_blockers(context, entry)
+    explained = [condition_type for _, condition_type in context.rules.populators]
     for condition in entry.message.status.conditions:
-        if condition.status != "True" or condition.type == restores.CONDITION:
+        if condition.status != "True" or condition.type in explained:
             continue
         if condition.type == local_provisioner.NOT_HONORED:
-            diagnosis.add(condition.message)
+            diagnosis.note(condition.type, condition.message)
         else:
-            diagnosis.add(
-                f"it has the condition {condition.type}{detail_suffix(condition.message)}"
+            diagnosis.note(
+                reason_code(condition.type, "ClaimCondition"),
+                f"it has the condition {condition.type}{detail_suffix(condition.message)}",
             )
     return diagnosis
 
@@ -103,20 +115,42 @@ def diagnose_blockers(context: DiagnosisContext, entry: CacheEntry) -> Diagnosis
     message: core.PersistentVolumeClaim = entry.message
     if message.metadata.HasField("deletionTimestamp"):
         users = format_names(pod.key.name for pod in _pods_using(context, entry))
-        diagnosis.add(f"it is being deleted{users and f' once no pod uses it: {users}'}")
+        diagnosis.note(
+            "ClaimDeleted", f"it is being deleted{users and f' once no pod uses it: {users}'}"
+        )
     elif message.status.phase == "Lost":
-        diagnosis.add(
+        diagnosis.report(
+            "Lost",
             f"its volume {message.spec.volumeName} was deleted or belongs to another claim",
             "restore the PersistentVolume, or delete the claim and create it again, empty",
+            state=ProblemState.FAILED,
         )
-    elif restores.is_incomplete(message):
-        restore_diagnosis.add_progress(message, diagnosis)
+    elif (diagnosis := _missing_data(context, entry)).problems or claims.is_bound(message):
         _check_data_node(context, message, diagnosis)
-    elif claims.is_bound(message):
-        _check_data_node(context, message, diagnosis)
-        snapshots.add_copy_progress(context, entry, diagnosis)
     else:
         _explain_unbound(context, entry, diagnosis)
+        since = message.metadata.creationTimestamp.seconds
+        state = context.lasting_after(since, PROVISIONING_S)
+        diagnosis.update(state=state, since=since, label=message.status.phase)
+    class_name = class_of(message) if message.status.phase == "Pending" else ""
+    if class_name and context.cluster.get(claims.CLASSES, "", class_name) is None:
+        diagnosis.update(state=context.failed_after(message.metadata.creationTimestamp.seconds))
+    return diagnosis
+
+
+def is_being_provisioned(context: DiagnosisContext, entry: CacheEntry) -> bool:
+    """Return whether a provisioner or a populator is expected to give a claim its volume."""
+    claim: core.PersistentVolumeClaim = entry.message
+    return not claims.is_bound(claim) and (
+        claims.PROVISIONER in claim.metadata.annotations
+        or bool(_missing_data(context, entry).problems)
+    )
+
+
+def _missing_data(context: DiagnosisContext, entry: CacheEntry) -> Diagnosis:
+    diagnosis = Diagnosis()
+    for add_progress, _ in context.rules.populators:
+        add_progress(context, entry, diagnosis)
     return diagnosis
 
 
@@ -153,13 +187,15 @@ def _check_data_node(
         return
     node = context.cluster.get("nodes", "", name)
     if node is None:
-        diagnosis.add(
+        diagnosis.note(
+            "DataNodeGone",
             f"its data is on the node {name}, which is no longer in the cluster",
             f"join {name} again, or delete the claim to start again without its data",
         )
     elif not readiness.node_ready(node.message):
-        diagnosis.add(
-            f"its data is on the node {name}, which is not ready; no other node has a copy"
+        diagnosis.note(
+            "DataNodeNotReady",
+            f"its data is on the node {name}, which is not ready; no other node has a copy",
         )
 
 
@@ -174,14 +210,16 @@ def _explain_unbound(context: DiagnosisContext, entry: CacheEntry, diagnosis: Di
         wanted = claim.spec.volumeName
         missing = context.is_missing(claims.VOLUMES, "", wanted)
         suffix = ", which does not exist" if missing else detail_suffix(reported)
-        diagnosis.add(f"it asks for the volume {wanted}{suffix}")
+        diagnosis.report("VolumeNotBound", f"it asks for the volume {wanted}{suffix}")
     elif not class_name:
-        diagnosis.add(
+        diagnosis.report(
+            "NoStorageClass",
             f"it has no storage class, and no existing volume offers {_format_request(claim)}",
             f"create the claim again with a storageClassName{_available_classes_text(context)}",
         )
     elif storage_class is None:
-        diagnosis.add(
+        diagnosis.report(
+            "StorageClassNotFound",
             f'its storage class "{class_name}" does not exist',
             f'create the storage class "{class_name}", or create the claim again with another '
             f"storageClassName{_available_classes_text(context)}",
@@ -189,23 +227,25 @@ def _explain_unbound(context: DiagnosisContext, entry: CacheEntry, diagnosis: Di
     elif storage_class.message.provisioner == claims.NO_PROVISIONER:
         all_volumes = (candidate.message for candidate in context.cluster.list(claims.VOLUMES))
         if matching.find_best_volume(claim, all_volumes) is None:
-            diagnosis.add(
+            diagnosis.report(
+                "NoMatchingVolume",
                 f'its storage class "{class_name}" creates no volumes, and no available volume of '
                 "that "
                 f"class offers {_format_request(claim)}",
                 "create a PersistentVolume that matches the claim",
             )
     elif latest is not None and latest.type == "Warning":
-        diagnosis.add(f"its volume cannot be created: {reported}")
+        diagnosis.report("ProvisioningFailed", f"its volume cannot be created: {reported}")
     elif provisioner := claim.metadata.annotations.get(claims.PROVISIONER):
-        diagnosis.add(
+        diagnosis.report(
+            "WaitingForProvisioner",
             f'it waits for the provisioner "{provisioner}" of its storage class "{class_name}" to '
             "create "
             "its volume",
             f'check that the provisioner "{provisioner}" is installed and running',
         )
     elif storage_class.message.volumeBindingMode != claims.WAIT:
-        diagnosis.add(f"it has no volume yet{detail_suffix(reported)}")
+        diagnosis.report("VolumeNotBound", f"it has no volume yet{detail_suffix(reported)}")
 
 
 def _format_request(claim: core.PersistentVolumeClaim) -> str:
@@ -226,25 +266,37 @@ def volume(context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEn
     reference, phase = message.spec.claimRef, message.status.phase
     claim_name = f"{reference.namespace}/{reference.name}"
     if phase == "Released" and message.spec.persistentVolumeReclaimPolicy == "Retain":
-        diagnosis.add(
+        diagnosis.note(
+            "Retained",
             f"its claim {claim_name} was deleted; it keeps the data (Retain) and takes no other "
             "claim",
             "to offer it again, with its data, remove the reference to the old claim",
             f"""holdfast patch pv/{entry.key.name} -p '{{"spec":{{"claimRef":null}}}}'""",
         )
     elif phase == "Released":
-        diagnosis.add(f"its claim {claim_name} was deleted, and its data has not been removed yet")
+        diagnosis.note(
+            "Released", f"its claim {claim_name} was deleted, and its data has not been removed yet"
+        )
     elif phase == "Failed":
-        diagnosis.add(f"it could not be reclaimed{detail_suffix(message.status.message)}")
+        diagnosis.report(
+            "ReclaimFailed",
+            f"it could not be reclaimed{detail_suffix(message.status.message)}",
+            blocks=False,
+        )
     if name := node_of(message):
         node = context.get("nodes", "", name)
         if context.is_missing("nodes", "", name):
-            diagnosis.add(f"its data is on the node {name}, which is not in the cluster")
+            diagnosis.note(
+                "DataNodeGone", f"its data is on the node {name}, which is not in the cluster"
+            )
         elif node is not None and not readiness.node_ready(node.message):
-            diagnosis.add(f"its data is on the node {name}, which is not ready")
+            diagnosis.note(
+                "DataNodeNotReady", f"its data is on the node {name}, which is not ready"
+            )
     if claims.may_share_data(message):
-        diagnosis.add(
-            "its volume handle holds an unexpanded template, so it may share its directory"
+        diagnosis.note(
+            "SharedDirectory",
+            "its volume handle holds an unexpanded template, so it may share its directory",
         )
     generic.add_warnings(context, entry, diagnosis)
     diagnosis.summary = (

@@ -1,34 +1,18 @@
-"""Maps each kind to its diagnosis functions. Unlisted kinds get the generic diagnosis.
+"""Builds the table of health rules from those of the core kinds and of the features.
 
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from functools import cache, partial
+from typing import TYPE_CHECKING
 
-from holdfast.api.features.federation import placements
-from holdfast.api.features.federation.multicluster import EXPORTS, IMPORTS
-from holdfast.api.features.gateway import gateway
-from holdfast.api.features.objectives import slo
-from holdfast.api.features.volumes.snapshots import SNAPSHOTS
-from holdfast.api.objects import eviction, network_policy, template_namespaces
+from holdfast.api.crd.definitions import CRD_RESOURCE
+from holdfast.api.feature_table import register_features
+from holdfast.api.objects import eviction, fault_events
+from holdfast.api.objects.rules.apiservices import RESOURCE as API_SERVICES
 from holdfast.api.objects.storage import claims
-from holdfast.control.cache.indexes import OWNER
-from holdfast.control.features.backups import health as backups
-from holdfast.control.features.backups.standby import health as standbys
-from holdfast.control.features.federation import health as federation
-from holdfast.control.features.federation.multicluster import health as multicluster
-from holdfast.control.features.federation.placement import health as placement_diagnosis
-from holdfast.control.features.federation.routes import health as peer_nodes
-from holdfast.control.features.gateway.controllers.gateway_api.objects import ROUTES
-from holdfast.control.features.gateway.health import gateway_api, ingresses
-from holdfast.control.features.networkpolicy import health as network_policies
-from holdfast.control.features.objectives import health as objectives
-from holdfast.control.features.operations import health as operations
-from holdfast.control.features.volumes.moves import health as volume_moves
-from holdfast.control.features.volumes.snapshots import health as snapshots
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import (
     autoscalers,
@@ -36,92 +20,73 @@ from holdfast.control.planning.diagnosis import (
     generic,
     nodes,
     owners,
+    pods,
     policies,
     services,
+    signals,
     storage,
 )
-from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext
+from holdfast.control.planning.diagnosis.context import DiagnosisContext
+from holdfast.control.planning.diagnosis.rules import Examination, HealthRules, ProblemRank
+from holdfast.control.planning.workloads import ROLLING
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
 
-PodFinder = Callable[[DiagnosisContext, "CacheEntry"], Iterable["CacheEntry | None"]]
-"""Yields the pods whose problems are also an object's problems.
 
-A search through many pods yields None for each one that it skips, so that the caller can let other
-work run in between.
-"""
-Diagnoser = Callable[[DiagnosisContext, "CacheEntry", Sequence["CacheEntry"]], Diagnosis]
-"""Examines an object, given the pods that its PodFinder found."""
+@cache
+def health_rules() -> HealthRules:
+    """Return the rules of all kinds."""
+    rules = HealthRules()
+    add = partial(rules.add, condition=None)
+    add("nodes", nodes.node, pods=nodes.stranded_pods, rank=ProblemRank.NODE)
+    add(
+        claims.CLAIMS,
+        storage.diagnose_claim,
+        pods=storage.waiting_pods,
+        configuration=storage.diagnose_configuration,
+        rank=ProblemRank.CLAIM,
+    )
+    for resource in (*ROLLING, workloads.SETS, "replicationcontrollers"):
+        add(resource, owners.diagnose_replicated, pods=owners.owned_pods)
+    add(workloads.JOBS, owners.diagnose_job, pods=owners.owned_pods)
+    add(workloads.CRON_JOBS, owners.cron_job)
+    add("pods", pods.diagnose, rank=None)  # They are listed as their workloads.
+    add(
+        "services",
+        services.diagnose,
+        pods=services.selected_pods,
+        configuration=services.diagnose_configuration,
+        rank=ProblemRank.TRAFFIC,
+    )
 
+    unlisted = partial(rules.add, rank=None)
+    unlisted(claims.VOLUMES, storage.volume)
+    unlisted(
+        autoscalers.AUTOSCALERS,
+        autoscalers.diagnose_autoscaler,
+        configuration=autoscalers.diagnose_configuration,
+    )
+    unlisted(deletions.NAMESPACES, deletions.diagnose_namespace)
+    unlisted(eviction.RESOURCE, policies.disruption_budget, pods=policies.covered_pods)
+    unlisted("resourcequotas", policies.diagnose_quota)
+    unlisted("certificatesigningrequests.certificates.k8s.io", policies.certificate_request)
+    unlisted(CRD_RESOURCE, generic.diagnose_definition, condition="Established")
+    unlisted(API_SERVICES, generic.diagnose, condition="Available")
 
-def _controlled_pods(context: DiagnosisContext, entry: CacheEntry) -> Iterable[CacheEntry]:
-    pods = context.by_index("pods", OWNER, entry.message.metadata.uid)
-    return (pod for pod in pods if pod.message.status.phase != "Succeeded")
-
-
-class Examination(NamedTuple):
-    """The functions that examine one kind."""
-
-    diagnose: Diagnoser = generic.diagnose
-    pods: PodFinder = _controlled_pods
-    configuration: Diagnoser | None = None
-    """Finds the mistakes that are visible before anything runs, which `holdfast plan` reports."""
-
-
-_BY_RESOURCE: Mapping[str, Examination] = {
-    **dict.fromkeys(workloads.OWNERS, Examination(owners.diagnose_workload, owners.owned_pods)),
-    workloads.CRON_JOBS: Examination(owners.cron_job),
-    "services": Examination(
-        services.service, services.selected_pods, services.diagnose_configuration
-    ),
-    "ingresses.networking.k8s.io": Examination(ingresses.diagnose),
-    gateway.GATEWAYS: Examination(gateway_api.diagnose_gateway),
-    **dict.fromkeys(ROUTES, Examination(gateway_api.diagnose_route)),
-    EXPORTS: Examination(
-        multicluster.diagnose_export, configuration=multicluster.diagnose_configuration
-    ),
-    IMPORTS: Examination(multicluster.diagnose_import),
-    network_policy.RESOURCE: Examination(
-        network_policies.diagnose,
-        network_policies.selected_pods,
-        network_policies.diagnose_configuration,
-    ),
-    claims.CLAIMS: Examination(storage.claim, storage.waiting_pods, storage.diagnose_configuration),
-    SNAPSHOTS: Examination(snapshots.diagnose),
-    claims.VOLUMES: Examination(storage.volume),
-    "volumemoves.holdfast.dev": Examination(volume_moves.diagnose),
-    "horizontalpodautoscalers.autoscaling": Examination(
-        autoscalers.diagnose_autoscaler, configuration=autoscalers.diagnose_configuration
-    ),
-    slo.RESOURCE: Examination(objectives.diagnose, configuration=objectives.diagnose_configuration),
-    deletions.NAMESPACES: Examination(deletions.diagnose_namespace),
-    "nodes": Examination(nodes.node, nodes.stranded_pods),
-    "peernodes.holdfast.dev": Examination(peer_nodes.diagnose),
-    eviction.RESOURCE: Examination(policies.disruption_budget, policies.covered_pods),
-    "operations.holdfast.dev": Examination(operations.diagnose),
-    "federationmembers.holdfast.dev": Examination(federation.diagnose),
-    "backuprepositories.holdfast.dev": Examination(backups.diagnose_repository),
-    "backupschedules.holdfast.dev": Examination(
-        backups.diagnose_schedule, configuration=backups.diagnose_configuration
-    ),
-    "backups.holdfast.dev": Examination(
-        backups.diagnose_backup, configuration=backups.diagnose_configuration
-    ),
-    placements.RESOURCE: Examination(placement_diagnosis.diagnose),
-    "standbys.holdfast.dev": Examination(standbys.diagnose),
-    "resourcequotas": Examination(policies.diagnose_quota),
-    "certificatesigningrequests.certificates.k8s.io": Examination(policies.certificate_request),
-}
+    rules.events[fault_events.VOLUME_FULL] = signals.read_full_volume
+    register_features("control", "health", rules)
+    rules.scalers.append(autoscalers.scalers_of)
+    return rules
 
 
 def examination_of(context: DiagnosisContext, entry: CacheEntry) -> Examination:
-    """Return the functions that examine an object other than a pod, which may be a template."""
-    if template_namespaces.is_template(context.cluster, *entry.key):
-        return Examination(placement_diagnosis.diagnose_template)
-    return examination_for(entry.key.resource)
+    """Return the functions that examine an object."""
+    rule = health_rules().override_of(context, entry)
+    return Examination(rule) if rule else examination_for(entry.key.resource)
 
 
 def examination_for(resource: str) -> Examination:
-    """Return the functions that examine a resource other than pods."""
-    return _BY_RESOURCE.get(resource, Examination())
+    """Return the functions that examine a resource, with the additions to its rule."""
+    rules = health_rules()
+    return rules.by_resource.get(resource, Examination())._replace(diagnose=rules.examine)

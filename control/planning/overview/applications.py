@@ -9,17 +9,18 @@ from holdfast.api.errors import ApiError
 from holdfast.api.objects import completion, readiness
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.planning import workloads
-from holdfast.control.planning.diagnosis import signals
+from holdfast.control.planning.diagnosis import pods as pod_rule
+from holdfast.control.planning.diagnosis import revisions, signals
 from holdfast.control.planning.diagnosis.context import format_count
-from holdfast.control.planning.overview import faults
+from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem
 from holdfast.control.planning.overview.scope import (
     HEALTH_ORDER,
     HealthState,
     OverviewScope,
+    health_of,
     matches,
     window,
 )
-from holdfast.control.planning.readiness import rollouts
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
@@ -43,37 +44,34 @@ class ApplicationState:
     entry: CacheEntry
     health: HealthState
     pods: SuspectPods
-    fault: faults.WorkloadFault | None
+    fault: HealthProblem | None
+    """The problem that makes it degraded."""
+    diagnosis: Diagnosis = field(default_factory=Diagnosis)
 
 
 async def examine_pods(scope: OverviewScope) -> dict[Key, SuspectPods]:
-    """Evaluate the suspect pods that the caller may list, and group them by workload."""
-    now = scope.caller.now
-    groups: dict[Key, SuspectPods] = {}
-    await scope.tracker.sync(now)
-
-    def group_of(pod: CacheEntry) -> SuspectPods:
-        return groups.setdefault((scope.workload_of(pod) or pod).key, SuspectPods())
-
-    suspects, terminating = [], scope.readiness.terminating
-    for pod in [*scope.tracker.pods.values()]:
-        await scope.slices.pause()
-        if scope.includes("pods", namespace := pod.key.namespace):
-            suspects.append(pod)
-            # This spares the readiness package a search through all pods of the namespace.
-            is_leaving = scope.readiness.is_leaving(pod.message)
-            terminating[namespace] = terminating.get(namespace, False) or is_leaving
-    for pod in suspects:
-        await scope.slices.pause()
-        if not (readiness.pod_ready(pod.message) and readiness.pod_active(pod.message)):
-            group_of(pod).unready.append(pod)
-        if (since := faults.failing_since(scope.readiness, pod)) is not None:
-            group_of(pod).failing[pod] = since
+    """Show the rules the suspect pods that the caller may list, and group them by workload."""
+    await scope.tracker.sync(scope.caller.now)
+    candidates = dict(scope.tracker.pods)
     for event in [*scope.tracker.events.values()]:
         await scope.slices.pause()
-        affected = signals.affected_pod(scope.caller, event)
-        if affected is not None and scope.includes("pods", affected.key.namespace):
-            group_of(affected).failing.setdefault(affected, event.message.firstTimestamp.seconds)
+        if affected := signals.affected_pod(scope.caller, event):
+            candidates[affected.key] = affected
+    suspects, scope.caller.suspects = [], {}
+    for pod in candidates.values():
+        await scope.slices.pause()
+        if scope.includes("pods", pod.key.namespace):
+            suspects.append(pod)
+            for owner in {pod.owner, ""}:
+                scope.caller.suspects.setdefault((pod.key.namespace, owner), []).append(pod)
+    groups: dict[Key, SuspectPods] = {}
+    for pod in suspects:
+        await scope.slices.pause()
+        group = groups.setdefault((scope.workload_of(pod) or pod).key, SuspectPods())
+        if not (readiness.pod_ready(pod.message) and readiness.pod_active(pod.message)):
+            group.unready.append(pod)
+        if (since := scope.caller.once(pod_rule.lasting_since, pod)) is not None:
+            group.failing[pod] = since
     return groups
 
 
@@ -90,17 +88,12 @@ async def examine_workloads(
 
 
 def state_of(scope: OverviewScope, entry: CacheEntry, pods: SuspectPods) -> ApplicationState:
-    """Return the health of one workload."""
-    has_changing_pods = any(not readiness.pod_finished(pod.message) for pod in pods.unready)
-    fault = faults.workload_fault(scope.readiness, entry, has_changing_pods=has_changing_pods)
-    is_complete = entry.key.resource == workloads.JOBS and _job_outcome(entry) == "Complete"
-    if fault or (pods.failing and not is_complete) or scope.requests.of(entry.key):
-        health = HealthState.DEGRADED
-    elif _suspension(entry):
-        health = HealthState.SUSPENDED
-    else:
-        health = HealthState.PROGRESSING if progress_of(entry) else HealthState.HEALTHY
-    return ApplicationState(entry, health, pods, fault)
+    """Return the health of one workload. Call `examine_pods` first."""
+    diagnosis = scope.examine(entry)
+    health, problem = health_of(diagnosis)
+    if health is not HealthState.DEGRADED:
+        health, problem = HealthState.SUSPENDED if _suspension(entry) else health, None
+    return ApplicationState(entry, health, pods, problem, diagnosis)
 
 
 def progress_of(entry: CacheEntry) -> str:
@@ -110,7 +103,7 @@ def progress_of(entry: CacheEntry) -> str:
     if entry.key.resource == workloads.JOBS:
         return "" if _job_outcome(entry) else "it has not completed yet"
     try:
-        return rollouts.progress_of(entry)
+        return revisions.progress_of(entry)
     except ApiError as failure:
         return failure.message
 
@@ -133,22 +126,10 @@ def _job_outcome(entry: CacheEntry) -> str:
     return next((end for end in ("Complete", "Failed") if readiness.is_true(conditions, end)), "")
 
 
-def pod_counts(entry: CacheEntry) -> tuple[int, int, int]:
-    """Return the numbers of a workload's desired, ready and updated pods."""
-    resource, spec, status = entry.key.resource, entry.message.spec, entry.message.status
-    if resource == workloads.CRON_JOBS:
-        return 0, 0, 0
-    if resource == workloads.JOBS:
-        return status.active, status.ready, status.active
-    if resource == workloads.DAEMON_SETS:
-        return status.desiredNumberScheduled, status.numberReady, status.updatedNumberScheduled
-    return spec.replicas, status.readyReplicas, getattr(status, "updatedReplicas", status.replicas)
-
-
 def describe(entry: CacheEntry) -> str:
     """Return a workload's state in a few words."""
     resource, suspension = entry.key.resource, _suspension(entry)
-    desired, ready, _ = pod_counts(entry)
+    desired, ready, _ = workloads.pod_counts(entry)
     if _has_completed(entry):
         return "Complete"
     if suspension and not desired:
@@ -170,8 +151,9 @@ def images_of(entry: CacheEntry) -> list[str]:
 def summarize(scope: OverviewScope, state: ApplicationState) -> wire.ApplicationSummary:
     """Return the message for one workload."""
     entry = state.entry
-    desired, ready, updated = pod_counts(entry)
-    summary = describe(entry) + (", requests fail" if scope.requests.of(entry.key) else "")
+    desired, ready, updated = workloads.pod_counts(entry)
+    incidents = (part.problems[0].label.lower() for part in state.diagnosis.shared.values())
+    summary = ", ".join([describe(entry), *dict.fromkeys(incidents)])
     return wire.ApplicationSummary(
         object=scope.health(entry.key, state.health, summary),
         desired_pods=desired,

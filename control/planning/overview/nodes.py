@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import readiness, requests
+from holdfast.api.objects import requests
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.planning.overview.scope import (
     HEALTH_ORDER,
     HealthState,
     OverviewScope,
+    health_of,
     matches,
     window,
 )
@@ -20,32 +21,12 @@ if TYPE_CHECKING:
     from holdfast.control.scheduler.table import NodeTable
     from holdfast.control.verbs.usage import UsageReporters
 
-JOINING_S = 60.0
-"""How long a new node may take to become ready."""
 _LOADS = (
     ("cpu_cores", requests.CPU, 1000),
     ("memory_bytes", requests.MEMORY, 1),
     ("pods", requests.PODS, 1),
 )
 """Each field of a summary, its resource, and how many of the scheduler's units make one of its."""
-
-
-def state_of(node: core.Node, now: float) -> tuple[HealthState, str, float]:
-    """Return a node's health, its state in a few words, and since when it fails (Unix seconds)."""
-    ready = readiness.condition(node.status.conditions, "Ready")
-    if ready is None or ready.status != "True":
-        created_at = node.metadata.creationTimestamp.seconds
-        is_lost = ready is not None and ready.status == "Unknown"
-        if not is_lost and now < created_at + JOINING_S:
-            return HealthState.PROGRESSING, "Joining", 0
-        since = ready.lastTransitionTime.seconds if ready else created_at
-        return HealthState.DEGRADED, "Unreachable" if is_lost else "NotReady", since
-    for condition in node.status.conditions:
-        if condition.status == "True" and condition.type.endswith(("Pressure", "Unavailable")):
-            return HealthState.DEGRADED, condition.type, condition.lastTransitionTime.seconds
-    if node.spec.unschedulable:
-        return HealthState.SUSPENDED, "Cordoned", 0
-    return HealthState.HEALTHY, "Ready", 0
 
 
 async def list_nodes(
@@ -73,7 +54,10 @@ def _summarize(
     scope: OverviewScope, entry: CacheEntry, table: NodeTable, sessions: UsageReporters
 ) -> wire.NodeSummary:
     node: core.Node = entry.message
-    state, text, _ = state_of(node, scope.caller.now)
+    state, problem = health_of(scope.examine(entry))
+    text = problem.label if problem else "Ready"
+    if node.spec.unschedulable and not problem:
+        state, text = HealthState.SUSPENDED, "Cordoned"
     summary = wire.NodeSummary(
         object=scope.health(entry.key, state, text),
         unschedulable=node.spec.unschedulable,

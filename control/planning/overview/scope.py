@@ -6,17 +6,15 @@ from collections.abc import AsyncIterator, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING, TypeVar
 
-from holdfast.api.objects import owners, template_namespaces
+from holdfast.api.objects import owners
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.cache.served_kinds import by_resource
-from holdfast.control.features.gateway.health.failing_requests import FailingRequests
-from holdfast.control.planning import event_history, workloads
-from holdfast.control.planning.readiness.context import ReadinessContext
+from holdfast.control.planning import workloads
+from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem, first_of
 from holdfast.control.timeslice import Slices
 
 if TYPE_CHECKING:
     from holdfast.control.cache import Cache, CacheEntry
-    from holdfast.control.features.gateway.traffic.series import SeriesTable
     from holdfast.control.planning.diagnosis.context import DiagnosisContext
     from holdfast.control.planning.overview.tracker import SuspectTracker
     from holdfast.control.store.commands import Key
@@ -51,17 +49,14 @@ class OverviewScope:
         tracker: SuspectTracker,
         caller: DiagnosisContext,
         namespace: str,
-        series: SeriesTable | None = None,
     ) -> None:
         self.cache = cache
         self.tracker = tracker
         self.caller = caller
         self.namespace = namespace
-        self.requests = FailingRequests(caller, series)
+        caller.is_brief = True
         self.slices = Slices()
-        revision = cache.revision
-        self.readiness = ReadinessContext(caller, event_history.RECENT_S, revision, revision)
-        """Evaluates readiness, and takes all recent Events into account."""
+
         self._workloads: dict[str, CacheEntry | None] = {}
 
     def includes(self, resource: str, namespace: str) -> bool:
@@ -71,14 +66,16 @@ class OverviewScope:
         )
 
     async def entries(self, resource: str) -> AsyncIterator[CacheEntry]:
-        """Yield the included objects of a namespaced resource, pausing between time slices."""
+        """Yield the included objects of a resource, pausing between time slices."""
         for entry in self.cache.list(resource, self.namespace):
             await self.slices.pause()
-            is_template = template_namespaces.is_template(
-                self.cache, *entry.key
-            )  # It runs elsewhere.
-            if self.includes(resource, entry.key.namespace) and not is_template:
+            is_included = self.includes(resource, entry.key.namespace)
+            if is_included and not self.caller.rules.override_of(self.caller, entry):
                 yield entry
+
+    def examine(self, entry: CacheEntry) -> Diagnosis:
+        """Return the health of an object."""
+        return self.caller.rules.examine(self.caller, entry)
 
     def workload_of(self, entry: CacheEntry) -> CacheEntry | None:
         """Return the outermost workload that controls an object, readable or not, or None."""
@@ -104,6 +101,15 @@ class OverviewScope:
             health=state,
             summary=summary[:TEXT_MAX],
         )
+
+
+def health_of(diagnosis: Diagnosis) -> tuple[HealthState, HealthProblem | None]:
+    """Return how a list shows an object, and the problem that decides it."""
+    shared = [problem for part in diagnosis.shared.values() for problem in part.lasting()]
+    if problem := first_of(diagnosis.lasting() or shared):
+        return HealthState.DEGRADED, problem
+    problem = diagnosis.obstacle()
+    return HealthState.PROGRESSING if problem else HealthState.HEALTHY, problem
 
 
 def matches(request: wire.OverviewRequest, key: Key) -> bool:

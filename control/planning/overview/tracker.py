@@ -11,16 +11,9 @@ import contextlib
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api.features.gateway import gateway
-from holdfast.api.features.gateway.ingress.classes import INGRESSES
-from holdfast.api.features.objectives import slo
-from holdfast.api.features.volumes import moves
-from holdfast.api.objects.storage import claims
-from holdfast.control.features.gateway.controllers.gateway_api.objects import ROUTES
-from holdfast.control.planning import workloads
-from holdfast.control.planning.diagnosis import signals
+from holdfast.control.planning.diagnosis import pod_states, signals, table
+from holdfast.control.planning.diagnosis.autoscalers import AUTOSCALERS
 from holdfast.control.planning.diagnosis.services import SLICES
-from holdfast.control.planning.overview import faults
 from holdfast.control.timeslice import Slices
 
 if TYPE_CHECKING:
@@ -28,15 +21,13 @@ if TYPE_CHECKING:
     from holdfast.control.cache.entries import CacheUpdate
     from holdfast.control.store.commands import Change, Key
 
-AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
 LINGER_S = 120.0
 """How long tracking continues after the last watcher, so that a user who returns needs no scan."""
 _PAGE = 200
 _TRACKED = ("pods", "events")
 _WATCHED = frozenset(
     (
-        *("pods", "nodes", "services", SLICES, INGRESSES, gateway.GATEWAYS, *ROUTES),
-        *(*workloads.OWNERS, claims.CLAIMS, moves.RESOURCE, slo.RESOURCE, AUTOSCALERS),
+        *("pods", SLICES, AUTOSCALERS),
         *(
             f"{scope}{name}.rbac.authorization.k8s.io"
             for scope in ("", "cluster")
@@ -44,7 +35,7 @@ _WATCHED = frozenset(
         ),
     )
 )
-"""The resources whose changes start a new summary. Others show at the next periodic one."""
+"""With the listed kinds, the resources whose changes start a new summary at once."""
 
 
 class SuspectTracker:
@@ -52,7 +43,7 @@ class SuspectTracker:
 
     def __init__(self, cache: Cache) -> None:
         self.pods: dict[Key, CacheEntry] = {}
-        """The pods for which `faults.is_suspect` holds."""
+        """The pods for which `pod_states.is_suspect` holds."""
         self.events: dict[Key, CacheEntry] = {}
         """The Events that report a fault which no status shows."""
         self.deleting: dict[Key, CacheEntry] = {}
@@ -111,7 +102,7 @@ class SuspectTracker:
 
     def _update(self, key: Key, entry: CacheEntry | None, now: float) -> None:
         if key.resource == "pods":
-            if entry is not None and faults.is_suspect(entry.message, now):
+            if entry is not None and pod_states.is_suspect(entry.message, now):
                 self.pods[key] = entry
             else:
                 self.pods.pop(key, None)
@@ -137,14 +128,14 @@ class SuspectTracker:
     def _on_commit(self, changes: Sequence[Change], updates: list[CacheUpdate]) -> None:
         if not self._watchers and self._linger is None:
             return
-        namespaces = set()
+        namespaces, listed = set(), table.health_rules().ranks
         for change, update in zip(changes, updates, strict=True):
             key, entry = change.key, update.new or update.old
             self._update_deleting(key, update.new)
             if key.resource == "events":
                 if entry is None or entry.message.reason not in signals.REASONS:
                     continue
-            elif key.resource not in _WATCHED:
+            elif key.resource not in _WATCHED and key.resource not in listed:
                 continue
             namespaces.add(key.namespace)
             if key.resource in _TRACKED:

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from itertools import chain, islice
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import not_found
-from holdfast.api.features.gateway.ingress import claims as ingress_claims
-from holdfast.api.features.gateway.ingress.classes import INGRESSES
-from holdfast.api.features.objectives import slo
 from holdfast.api.kinds.columns import pods as pod_columns
 from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects import intorstring, readiness
@@ -17,18 +15,14 @@ from holdfast.api.objects.storage import claims, matching
 from holdfast.api.rollout import status as rollout_status
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.cache.indexes import OWNER
-from holdfast.control.features.gateway import overview as traffic
-from holdfast.control.features.gateway.controllers.gateway_api.objects import ROUTES, spec_of
-from holdfast.control.features.gateway.health import gateway_api
-from holdfast.control.features.objectives import health as objectives
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import services
 from holdfast.control.planning.diagnosis.context import format_count
-from holdfast.control.planning.overview import applications, problems
+from holdfast.control.planning.diagnosis.result import ProblemState
+from holdfast.control.planning.overview import applications
 from holdfast.control.planning.overview.applications import ApplicationState, SuspectPods
-from holdfast.control.planning.overview.scope import HealthState, OverviewScope
-from holdfast.control.planning.overview.tracker import AUTOSCALERS
-from holdfast.control.planning.readiness.context import ROLLING, ReadinessState
+from holdfast.control.planning.overview.scope import HealthState, OverviewScope, health_of
+from holdfast.control.planning.workloads import ROLLING
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
@@ -38,11 +32,6 @@ PODS_MAX = 60
 RELATED_MAX = 20
 """The most Services, routes, ReplicaSets or Jobs, and scalers of one tree, each."""
 DETAILS_MAX = 8
-_HEALTH = {
-    ReadinessState.READY: HealthState.HEALTHY,
-    ReadinessState.IN_PROGRESS: HealthState.PROGRESSING,
-    ReadinessState.FAILED: HealthState.DEGRADED,
-}
 
 
 async def build_tree(scope: OverviewScope, request: wire.TreeRequest) -> wire.TreeReply:
@@ -76,7 +65,7 @@ class _TreeBuilder:
         await self._add_pods({entry.message.metadata.uid: root, **self._add_children(root)})
         if entry.key.resource in ROLLING:
             reply.rollout = applications.progress_of(entry)
-        await self._add_scalers()
+        self._add_scalers()
         return reply
 
     def _add(
@@ -104,9 +93,9 @@ class _TreeBuilder:
             if (selector := dict(service.message.spec.selector)) and selects(selector, self._labels)
         ][:RELATED_MAX]
         routes: dict[str, list[int]] = {service.key.name: [] for service in selecting}
-        for resource in (INGRESSES, *ROUTES) if selecting else ():
+        for resource, targets_of in scope.caller.rules.routes.items() if selecting else ():
             async for route in scope.entries(resource):
-                backends, urls = _targets(route)
+                backends, urls = targets_of(route)
                 if not backends.isdisjoint(routes) and len(self._reply.items) < RELATED_MAX:
                     position = self._add(route.key, *self._route_health(route), (), urls)
                     for name in backends.intersection(routes):
@@ -118,22 +107,19 @@ class _TreeBuilder:
         return positions
 
     def _route_health(self, route: CacheEntry) -> tuple[HealthState, str]:
-        state, reason, _ = traffic.route_state(self._scope.readiness, route)
-        if state is not ReadinessState.FAILED:
-            if traffic.certificate_fault(self._scope.readiness, route):
-                return HealthState.DEGRADED, traffic.BAD_CERTIFICATE
-            if self._scope.requests.of(route.key):
-                return HealthState.DEGRADED, traffic.REQUESTS_FAIL
-        return _HEALTH[state], reason or "Served"
+        health, problem = health_of(self._scope.examine(route))
+        if problem is None:
+            return health, "Served"
+        return health, problem.label if problem.state is ProblemState.LASTING else problem.detail
 
     def _add_service(self, entry: CacheEntry, parents: Sequence[int]) -> int:
         scope, spec = self._scope, entry.message.spec
         endpoints = services.ready_endpoints(scope.caller, entry)
         health, summary = HealthState.HEALTHY, format_count(endpoints, "ready endpoint")
-        if fault := traffic.service_fault(scope.readiness, entry, ()):
-            health, summary = HealthState.DEGRADED, fault
-        elif scope.requests.of(entry.key):
-            health, summary = HealthState.DEGRADED, traffic.REQUESTS_FAIL
+        diagnosis = scope.examine(entry)
+        state, problem = health_of(diagnosis)
+        if problem and state is HealthState.DEGRADED:
+            health, summary = state, problem.cause if diagnosis.lasting() else problem.label
         elif not scope.includes(services.SLICES, entry.key.namespace):
             health, summary = HealthState.UNKNOWN, spec.type
         elif not endpoints:
@@ -167,9 +153,7 @@ class _TreeBuilder:
             child_uid = child.message.metadata.uid
             positions[child_uid] = root  # Its pods are shown even if it is not.
             if scope.includes(resource, child.key.namespace):
-                all_failing = self._state.pods.failing.items()
-                failing = {pod: since for pod, since in all_failing if pod.owner == child_uid}
-                health = applications.state_of(scope, child, SuspectPods(failing)).health
+                health = applications.state_of(scope, child, SuspectPods()).health
                 revision = rollout_status.revision_of(child.message)
                 details = [
                     f"revision {revision}" if revision else "",
@@ -209,50 +193,17 @@ class _TreeBuilder:
 
     def _add_claim(self, entry: CacheEntry, parents: Sequence[int]) -> None:
         claim = entry.message
-        health = HealthState.HEALTHY if claim.status.phase == "Bound" else HealthState.PROGRESSING
-        if problems.claim_fault(self._scope, entry):
-            health = HealthState.DEGRADED
+        health, _ = health_of(self._scope.examine(entry))
+        if health is HealthState.HEALTHY and claim.status.phase != "Bound":
+            health = HealthState.PROGRESSING
         size = claim.status.capacity.get(matching.STORAGE)
         details = [size.string if size else "", class_of(claim)]
         self._add(entry.key, health, claim.status.phase, parents, details)
 
-    async def _add_scalers(self) -> None:
-        scope, key, scalers = self._scope, self._entry.key, []
-        if key.resource in slo.WORKLOADS:
-            for entry in slo.selecting(scope.caller, key.namespace, self._labels):
-                met = readiness.condition(entry.message.status.conditions, slo.MET)
-                states = {"True": HealthState.HEALTHY, "False": HealthState.DEGRADED}
-                health = states.get(met.status if met else "", HealthState.UNKNOWN)
-                scalers.append(
-                    scope.health(entry.key, health, objectives.attainment(entry.message))
-                )
-        async for entry in scope.entries(AUTOSCALERS):
-            spec, status = entry.message.spec, entry.message.status
-            target = spec.scaleTargetRef
-            if (target.kind, target.name) == (self._reply.application.object.kind, key.name):
-                active = readiness.condition(status.conditions, "ScalingActive")
-                health = HealthState.HEALTHY
-                summary = (
-                    f"{status.currentReplicas} of {spec.minReplicas} to {spec.maxReplicas} pods"
-                )
-                if active is not None and active.status == "False":
-                    health, summary = HealthState.DEGRADED, active.message
-                scalers.append(scope.health(entry.key, health, summary))
-        self._reply.scalers.extend(scalers[:RELATED_MAX])
-
-
-def _targets(route: CacheEntry) -> tuple[set[str], list[str]]:
-    """Return the names of a route's Services in its own namespace, and its URLs or hosts."""
-    if route.key.resource != INGRESSES:
-        backends = gateway_api.backends_of(route)
-        names = {name for namespace, name, _ in backends if namespace == route.key.namespace}
-        return names, [*spec_of(route).get("hostnames", ())]
-    ingress = route.message
-    secure = {host for tls in ingress.spec.tls for host in tls.hosts}
-    urls = [
-        f"{'https' if rule.host in secure else 'http'}://{rule.host or '*'}{path.path}"
-        for rule in ingress.spec.rules
-        for path in rule.ingressRuleValue.http.paths
-    ]
-    names = {path.backend.service.name for path in ingress_claims.paths_of(ingress)}
-    return names | {ingress.spec.defaultBackend.service.name}, urls
+    def _add_scalers(self) -> None:
+        scope, caller = self._scope, self._scope.caller
+        found = chain.from_iterable(find(caller, self._entry) for find in caller.rules.scalers)
+        for entry, summary, is_known in islice(found, RELATED_MAX):
+            health = HealthState.DEGRADED if scope.examine(entry).lasting() else HealthState.HEALTHY
+            health = health if is_known else HealthState.UNKNOWN
+            self._reply.scalers.append(scope.health(entry.key, health, summary))

@@ -13,7 +13,7 @@ import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 from holdfast.api import kinds
 from holdfast.api.client import waits
@@ -23,8 +23,8 @@ from holdfast.control.access import authorize, decide
 from holdfast.control.audit import recording
 from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
-from holdfast.control.planning.readiness import table
-from holdfast.control.planning.readiness.context import ReadinessContext, ReadinessState
+from holdfast.control.planning.readiness import targets
+from holdfast.control.planning.rule_loader import preload_rules
 from holdfast.control.store.engine import StoreError
 from holdfast.control.timeslice import Slices
 from holdfast.control.verbs.decoding import decode
@@ -34,7 +34,6 @@ from holdfast.control.verbs.read import serialize_for_subresource
 
 if TYPE_CHECKING:
     from holdfast.api.identity import Identity
-    from holdfast.control.features.gateway.distributor import RoutingDistributor
     from holdfast.control.verbs.verbs import ApiVerbs
 
 WAITERS_MAX = 2000
@@ -49,11 +48,25 @@ COMPILE_S = 0.5
 """The time that the controllers get to put a changed route into the routing table."""
 GATEWAY_ACK_S = 0.5
 REASON_CHARACTERS_MAX = 700
-_STATES = {
-    ReadinessState.READY: wire.WAIT_READY,
-    ReadinessState.IN_PROGRESS: wire.WAIT_IN_PROGRESS,
-    ReadinessState.FAILED: wire.WAIT_FAILED,
-}
+
+
+class ProgrammedRoutes(Protocol):
+    """The routes that a leader sends to the proxies for outside requests."""
+
+    @property
+    def is_listening(self) -> bool:
+        """Whether any of the proxies accepts connections."""
+
+    async def wait_applied(self) -> None:
+        """Wait until they all serve the present routes. Raises ApiError."""
+
+
+class RouteProgrammer(Protocol):
+    """The component that programs routes."""
+
+    @property
+    def term(self) -> ProgrammedRoutes | None:
+        """The routes, or None unless this control node leads."""
 
 
 class ReadinessWaiter:
@@ -64,7 +77,7 @@ class ReadinessWaiter:
         verbs: ApiVerbs,
         clock: Callable[[], float],
         proxies_revision: Callable[[], float] = lambda: math.inf,
-        routing: RoutingDistributor | None = None,
+        routing: RouteProgrammer | None = None,
     ) -> None:
         """`proxies_revision` returns the EndpointSlice revision that all proxies have applied."""
         self._verbs = verbs
@@ -147,6 +160,7 @@ class ReadinessWaiter:
                 self._waiters -= 1
 
     async def _wait(self, request: wire.WaitRequest, identity: Identity) -> wire.WaitReply:
+        await preload_rules()
         clock = asyncio.get_running_loop().time
         started_at = clock()
         deadline = started_at + min(request.timeout_ms / 1000, waits.CALL_S_MAX)
@@ -175,20 +189,22 @@ class ReadinessWaiter:
 
     def _context(
         self, identity: Identity, waited_s: float, gateways_revision: int
-    ) -> ReadinessContext:
+    ) -> DiagnosisContext:
         def permits(verb: str, resource: str, namespace: str, name: str) -> bool:
             return decide(
                 identity, verb, resource, namespace=namespace, name=name, view=self._cache
             ).allowed
 
         confirmed = min(self._proxies_revision(), self._cache.revision)
-        proxies_revision = max(int(confirmed), self._revision_before(SILENT_PROXY_S))
-        caller = DiagnosisContext(self._cache, self._clock(), permits)
-        return ReadinessContext(caller, waited_s, proxies_revision, gateways_revision)
+        context = DiagnosisContext(self._cache, self._clock(), permits)
+        context.is_brief, context.waited_s = True, waited_s
+        context.proxies_revision = max(int(confirmed), self._revision_before(SILENT_PROXY_S))
+        context.gateways_revision = gateways_revision
+        return context
 
     def _evaluate(
         self,
-        context: ReadinessContext,
+        context: DiagnosisContext,
         identity: Identity,
         target: wire.WaitTarget,
         result: wire.WaitResult,
@@ -198,9 +214,9 @@ class ReadinessWaiter:
         authorize(identity, "get", resource, namespace=namespace, name=name, view=self._cache)
         if resource.startswith("~") or not target.deleted:  # A CRD may go along with its objects.
             kind = by_resource(self._cache, resource)
-        state, reason, result.pod = table.evaluate(context, target)
-        result.state, result.reason = _STATES[state], reason[:REASON_CHARACTERS_MAX]
-        if return_object and state is ReadinessState.READY and not target.deleted:
+        result.CopyFrom(targets.wait_result(context, target))
+        result.reason = result.reason[:REASON_CHARACTERS_MAX]
+        if return_object and result.state == wire.WAIT_READY and not target.deleted:
             entry = self._cache.get(resource, namespace, name)
             assert entry is not None, "a ready object exists"
             kinds.subresource_message(kind, target.subresource)  # Rejects one that the kind lacks.
@@ -212,7 +228,7 @@ class ReadinessWaiter:
         if term is None:  # Only the leader hears from gateways.
             return self._revision_before(SILENT_PROXY_S)
         is_needed = any(target.resource.endswith("networking.k8s.io") for target, _ in pending)
-        if not is_needed or not any(state.listening_ports for state in term.gateways.values()):
+        if not is_needed or not term.is_listening:
             return 0
         revision = self._revision_before(COMPILE_S)
         try:

@@ -7,6 +7,8 @@ from dataclasses import replace
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.cli.checks.collectors import cluster
 from holdfast.cli.checks.results import CheckStatus
+from holdfast.control.planning.diagnosis.context import DiagnosisContext
+from holdfast.control.planning.diagnosis.nodes import check_conditions
 from tests.cli.checks.test_table import CLUSTER, MEMBERS, check_results
 
 
@@ -14,7 +16,10 @@ def test_nodes_that_have_never_reported_their_status() -> None:
     nodes = [core.Node(metadata={"name": name}) for name in ("node-1", "node-2")]
     for node in nodes:
         node.status.conditions.add(type="Ready", status="Unknown")
-    silent_nodes = tuple(map(cluster._node, nodes))
+    problems = [
+        item.to_message() for item in check_conditions(DiagnosisContext(None, 0), nodes[0]).problems
+    ]
+    silent_nodes = tuple(cluster._node(node, problems) for node in nodes)
     (all_silent,) = check_results("nodes", replace(CLUSTER, nodes=silent_nodes))
     assert all_silent.status is CheckStatus.FAILURE
     assert "heard from none of the 2 nodes" in all_silent.message

@@ -13,7 +13,7 @@ from holdfast.cli.checks.results import (
     ok,
     warning,
 )
-from holdfast.cli.checks.table import CHECKS
+from holdfast.cli.checks.table import check_registry
 
 LONG_MESSAGE = "the node's certificate /var/lib/holdfast/node/credentials/tls.crt ends in 3h"
 SKIPPED = CheckResult(CheckStatus.SKIPPED, "only root may read /d")
@@ -57,7 +57,7 @@ def test_summary_line_and_worst_status() -> None:
 
 
 def test_json_report() -> None:
-    tree = report.to_json(CHECKS, RESULTS)
+    tree = report.to_json(check_registry().checks, RESULTS)
     assert tree["result"] == "failure"
     assert tree["checks"][0] == {
         "check": "files",

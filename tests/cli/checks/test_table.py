@@ -7,14 +7,23 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from holdfast.api.rpc.v1.overview_pb2 import ObjectProblem
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors import sources
-from holdfast.cli.checks.evaluators.peer_nodes import PeerNodesFact
-from holdfast.cli.checks.evaluators.restores import RestoresFact
-from holdfast.cli.checks.evaluators.standbys import StandbysFact
 from holdfast.cli.checks.facts import CertificateSubject
+from holdfast.cli.checks.objects import ObjectsFact
 from holdfast.cli.checks.results import CheckResult, CheckStatus, UnknownFact, evaluate_checks
-from holdfast.cli.checks.table import CHECKS
+from holdfast.cli.checks.table import check_registry
+from holdfast.cli.features.backups.checks import BackupFact, RestoresFact, StandbysFact
+from holdfast.cli.features.federation.checks import (
+    FederationFact,
+    PeerNodesFact,
+    PlacementsFact,
+    SharedServicesFact,
+)
+from holdfast.cli.features.volumes.checks import VolumeMovesFact
+
+CHECKS = check_registry().checks
 
 GIB, DAY_S, NOW = 1 << 30, 86400.0, 1_800_000_000.0
 FAILURE, WARNING = CheckStatus.FAILURE, CheckStatus.WARNING
@@ -56,17 +65,18 @@ HEALTHY: dict[type, Any] = {
         facts.KernelRulesFact({"netproxy": ()}),
         facts.FilesFact((KEY,)),
         facts.EtcdFact(("db-1:2379", "db-2"), encrypted=True),
-        facts.FederationFact({"eu": "", "us": ""}, ("eu", "us")),
-        facts.PlacementsFact({}, ()),
+        FederationFact({"eu": "", "us": ""}, ("eu", "us")),
+        PlacementsFact({}, ()),
         facts.CertificatesFact(NOW, (ADMIN, AGENT, CA_CERTIFICATE)),
         CLUSTER,
         RestoresFact(1, ()),
+        ObjectsFact(()),
         StandbysFact((("main", "it holds the backup nightly", ""),)),
-        facts.SharedServicesFact({"serviceexport web -n shop": []}),
+        SharedServicesFact({"serviceexport web -n shop": []}),
         PeerNodesFact(2),
         facts.TokensFact((TOKEN,)),
-        facts.VolumeMovesFact((("a", "data", ""),)),
-        facts.BackupFact(DAY_S, 90 * DAY_S),
+        VolumeMovesFact((("a", "data", ""),)),
+        BackupFact(DAY_S, 90 * DAY_S),
         facts.PodsFact(
             (
                 facts.PodFact("kube-system", "agent", ("main",), ("/",)),
@@ -102,28 +112,28 @@ UNREACHABLE = "cannot reach it"
 PROBLEMS = [
     Problem(
         "placements",
-        facts.PlacementsFact({("shop-templates", "shop"): "deployment/web in us: it failed"}, ()),
+        PlacementsFact({("shop-templates", "shop"): "deployment/web in us: it failed"}, ()),
         WARNING,
         "deployment/web in us",
         "why placement shop -n shop-templates",
     ),
     Problem(
         "placements",
-        facts.PlacementsFact({}, ("deployment/web in shop",)),
+        PlacementsFact({}, ("deployment/web in shop",)),
         WARNING,
         "no template for deployment/web in shop",
         "apply the templates",
     ),
     Problem(
         "federation",
-        facts.FederationFact({"eu": "", "us": "it does not answer"}, ("eu", "us")),
+        FederationFact({"eu": "", "us": "it does not answer"}, ("eu", "us")),
         WARNING,
         "cluster us: it does not answer",
         "why federationmember us",
     ),
     Problem(
         "federation",
-        facts.FederationFact({"eu": "", "us": ""}, ("eu",)),
+        FederationFact({"eu": "", "us": ""}, ("eu",)),
         WARNING,
         "no member could take over",
         "mayCoordinate",
@@ -283,7 +293,7 @@ PROBLEMS = [
     Problem(
         "control nodes", replace(CLUSTER, members=MEMBERS[:2]), WARNING, "no more", "member add"
     ),
-    Problem("volume moves", facts.VolumeMovesFact((("a", "b", "waiting"),)), WARNING, "a/b", "why"),
+    Problem("volume moves", VolumeMovesFact((("a", "b", "waiting"),)), WARNING, "a/b", "why"),
     Problem("nodes", replace(CLUSTER, nodes=()), WARNING, "no pod can run", "token create"),
     Problem(
         "nodes",
@@ -364,7 +374,7 @@ PROBLEMS = [
     Problem("peer nodes", PeerNodesFact(2, (("west/n1", "it"),)), WARNING, "west/n1", "correct"),
     Problem(
         "exports",
-        facts.SharedServicesFact({"serviceexport web -n shop": ["There is no Service"]}),
+        SharedServicesFact({"serviceexport web -n shop": ["There is no Service"]}),
         WARNING,
         "no Service",
         "why serviceexport web -n shop",
@@ -388,18 +398,25 @@ PROBLEMS = [
     ),
     Problem(
         "backup",
-        facts.BackupFact(None, 9 * DAY_S),
+        BackupFact(None, 9 * DAY_S),
         WARNING,
         "no backup, and the cluster",
         "backup save",
     ),
-    Problem("backup", facts.BackupFact(8 * DAY_S, 9 * DAY_S), WARNING, "8d old", "backup save"),
+    Problem("backup", BackupFact(8 * DAY_S, 9 * DAY_S), WARNING, "8d old", "backup save"),
     Problem(
         "restores",
         RestoresFact(1, (("shop", "data", "no room"),)),
         FAILURE,
         "shop/data cannot be restored: no room",
         "why pvc/data",
+    ),
+    Problem(
+        "objects",
+        ObjectsFact([ObjectProblem(object={"kind": "Job", "name": "a"}, cause="it failed")]),
+        WARNING,
+        "it failed",
+        "why job/a",
     ),
     Problem(
         "standby", StandbysFact((("main", "", "too old"),)), FAILURE, "too old", "why standby/main"
@@ -448,7 +465,7 @@ def test_every_check_has_a_collector_and_a_test_case() -> None:
     names = [check.name for check in CHECKS]
     assert len(names) == len(set(names))
     assert {problem.check for problem in PROBLEMS} == set(names)
-    collected = {*sources.MACHINE, *sources.CLUSTER}
+    collected = {*sources.MACHINE, *sources.cluster_collectors()}
     assert {check.fact for check in CHECKS} == collected == set(HEALTHY)
 
 

@@ -1,21 +1,28 @@
 """Test `holdfast check` against a remote cluster, as a preflight check, and with invalid flags.
 
-The fixture `shared_cluster` is the test cluster that all CLI tests share (see
-tests/cli/conftest.py). A cluster's `refused` runs a command that must fail, and returns the error
-message.
+A cluster's `refused` runs a command that must fail, and returns the error message.
 """
 
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator
 from pathlib import Path
 
+import pytest
 import yaml
 
 from holdfast.cli.checks.collectors.machine import TOOLS
-from tests.cli.harness import Cluster
+from tests.cli.harness import Cluster, cluster
 
 ROOT = Path(__file__).parents[3]
+
+
+@pytest.fixture(scope="module")
+def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """Start a cluster without the broken objects that other modules leave in theirs."""
+    with cluster(tmp_path_factory.mktemp("cluster")) as instance:
+        yield instance
 
 
 def _results(text: str) -> dict[str, str]:

@@ -8,7 +8,7 @@ import pytest
 
 from holdfast.api.identity import for_controller
 from holdfast.api.rpc.v1 import planning_pb2 as wire
-from holdfast.control.planning import causal_chain
+from holdfast.control.features.changes.health import add_chain
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, permit_all
 from tests.control.changes.histories import config_map, deployment, recording
 from tests.control.controllers.world import World
@@ -53,7 +53,7 @@ async def chain_after(story: str, permits=permit_all) -> list[str]:
     trouble = wire.Trouble(pods=["web"], count=1, sentences=["its readiness probe fails"])
     reply = wire.WhyReply(troubles=[trouble])
     subject = world.cache.get(*web.key)
-    await causal_chain.add_chain(DiagnosisContext(world.cache, world.now, permits), subject, reply)
+    await add_chain(DiagnosisContext(world.cache, world.now, permits), subject, reply)
     return [step.text for step in reply.chain]
 
 

@@ -34,12 +34,8 @@ from holdfast.control.features.gateway.health.urls import explain_url
 from holdfast.control.features.gateway.setup import extend_planner
 from holdfast.control.features.gateway.table import RoutingTable
 from holdfast.control.features.gateway.traffic.monitor import TrafficMonitor
-from holdfast.control.planning.diagnosis.context import (
-    Diagnosis,
-    DiagnosisContext,
-    Permits,
-    permit_all,
-)
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, Permits, permit_all
+from holdfast.control.planning.diagnosis.result import Diagnosis
 from holdfast.control.planning.planner import Planner
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.scheduler.placement import PlacementView

@@ -6,11 +6,12 @@ from typing import Any
 
 import pytest
 
-from holdfast.api.rpc.v1.resources_pb2 import WaitTarget
+from holdfast.api.rpc.v1.resources_pb2 import WaitState, WaitTarget
 from holdfast.control.controllers import create_controllers
+from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
-from holdfast.control.planning.readiness import generic, table
-from holdfast.control.planning.readiness.context import ReadinessContext
+from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
+from holdfast.control.planning.readiness.targets import wait_result
 from tests.control.controllers.world import World, deployment, pod, replica_set
 
 DEPLOYMENTS = "deployments.apps"
@@ -28,10 +29,12 @@ def state(
     world: World, resource: str, name: str = "web", waited_s: float = 0.0, programmed: int = 1 << 60
 ) -> str:
     """Evaluate an object after a wait that begins now."""
-    caller = DiagnosisContext(world.cache, world.now + waited_s)
-    context = ReadinessContext(caller, waited_s, programmed, programmed)
-    result = table.evaluate(context, WaitTarget(resource=resource, namespace="default", name=name))
-    return f"{result.state}: {result.reason}".removesuffix(": ")
+    context = DiagnosisContext(world.cache, world.now + waited_s)
+    context.is_brief, context.waited_s = True, waited_s
+    context.proxies_revision = context.gateways_revision = programmed
+    result = wait_result(context, WaitTarget(resource=resource, namespace="default", name=name))
+    words = WaitState.Name(result.state).removeprefix("WAIT_").replace("_", " ").lower()
+    return f"{words}: {result.reason}".removesuffix(": ")
 
 
 async def break_pods(world: World, reason: str, restarts: int = 0, ended_s_ago: int = 0) -> None:
@@ -171,4 +174,6 @@ async def test_a_service_waits_for_the_proxies_and_for_its_new_selector(world: W
     ],
 )
 def test_custom_resources_follow_kstatus(status: Any, expected: str) -> None:
-    assert generic.from_status(status, 2).state == expected
+    generic.follow_status(status, 2, "", diagnosis := Diagnosis())
+    states = {"ready": None, "in progress": ProblemState.IN_PROGRESS, "failed": ProblemState.FAILED}
+    assert getattr(diagnosis.obstacle(), "state", None) is states[expected]

@@ -18,7 +18,6 @@ from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
 from holdfast.control.controllers.persistentvolume.binder import ClaimBinder
 from holdfast.control.controllers.reconcile import ReconcileKey
 from holdfast.control.features.volumes import plan
-from holdfast.control.features.volumes.moves import health as diagnosis
 from holdfast.control.features.volumes.moves import targets
 from holdfast.control.features.volumes.moves.controller import StepReport, VolumeMoveController
 from holdfast.control.features.volumes.moves.move_rules import UnmovableError
@@ -206,8 +205,9 @@ async def test_a_failed_step_leaves_the_data(scenario: MoveScenario, step: str) 
     assert (scenario.status.phase, scenario.places()) == ("Failed", {("n1", "")})
     await scenario.finish("CleanTarget")
     assert not scenario.status.step
-    move = scenario.world.get(moves.RESOURCE, "move")
-    assert diagnosis.fault(move, scenario.world.now) == "the disk is full"
+    context = DiagnosisContext(scenario.world.cache, scenario.world.now)
+    (entry,) = context.list(moves.RESOURCE)
+    assert context.rules.examine(context, entry).lasting()[0].detail == "the disk is full"
 
 
 async def test_slow_copies_are_repeated_up_to_a_limit(scenario: MoveScenario) -> None:

@@ -8,13 +8,13 @@ import { Loading, Notice, Warnings } from "../ui/states.js";
 import { html, useLayoutEffect, useRef, useState } from "../vendor/core.js";
 
 const LINES_MAX = 1_000;
-const WARNING = "Warning: ";
 const OPTIONS = /** @type {const} */ ([
   ["force", "--force", "Also delete pods that no controller replaces"],
   ["deleteEmptyDirData", "--delete-emptydir-data", "Also evict pods that lose emptyDir data"],
 ]);
 
-/** @typedef {{lines: string[], claims?: string[], done?: boolean, error?: Failure}} Progress */
+/** @typedef {{line: string, warning?: string, pod?: string}} Line */
+/** @typedef {{lines: Line[], claims?: string[], done?: boolean, error?: Failure}} Progress */
 
 /**
  * Run a drain for as long as the component exists, and again if `action` changes.
@@ -36,7 +36,7 @@ function useDrain(action, isStopped) {
       { action },
       {
         once: true,
-        onData: ({ line, claims }) =>
+        onData: ({ claims, ...line }) =>
           update(claims ? { claims } : { lines: [...progress.lines, line].slice(-LINES_MAX) }),
         onDone: () => update({ done: true }),
         onError: (error) => update({ error }),
@@ -92,11 +92,11 @@ export function DrainDialog({ target, onClose }) {
 function DryRun({ lines, claims, done, error, command }) {
   if (error) return html`<${Notice} tone="bad">${sentence(error.message)}<//>`;
   if (!done) return html`<${Loading} />`;
-  const warnings = lines.filter((line) => line.startsWith(WARNING));
-  const pods = lines.filter((line) => !line.startsWith(WARNING));
+  const warnings = lines.flatMap(({ warning }) => warning ?? []);
+  const pods = lines.flatMap(({ pod }) => pod ?? []);
   return html`
     <h3>Dry run: ${pods.length ? plural(pods.length, "pod") : "no pods"} would be evicted</h3>
-    ${pods.length > 0 && html`<pre class="code output" tabindex="0" role="region" aria-label="Pods to evict">${pods.map((line) => line.split(" ").at(-1)).join("\n")}</pre>`}
+    ${pods.length > 0 && html`<pre class="code output" tabindex="0" role="region" aria-label="Pods to evict">${pods.join("\n")}</pre>`}
     ${
       claims &&
       html`
@@ -106,7 +106,7 @@ function DryRun({ lines, claims, done, error, command }) {
       <${Snippet} text=${command} />
     `
     }
-    <${Warnings} warnings=${warnings.map((line) => line.slice(WARNING.length))} />
+    <${Warnings} warnings=${warnings} />
   `;
 }
 
@@ -122,6 +122,6 @@ function DrainProgress({ lines, done, error, isRunning }) {
     outcome = html`<${Notice} tone="info">The node is drained. Uncordon it when it should run pods again.<//>`;
   return html`
     <div role="status">${outcome}</div>
-    <pre class="code output" ref=${output} tabindex="0" role="log" aria-label="Progress">${lines.join("\n") || " "}</pre>
+    <pre class="code output" ref=${output} tabindex="0" role="log" aria-label="Progress">${lines.map(({ line }) => line).join("\n") || " "}</pre>
   `;
 }

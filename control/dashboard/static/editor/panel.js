@@ -13,12 +13,11 @@ import { html, useLayoutEffect, useState } from "../vendor/core.js";
 import { CodeEditor, Difference } from "./code.js";
 import { discardDraft, draftOf, keepDraft } from "./drafts.js";
 
-const WARNING = "Warning: ";
 /** The parts of an object's YAML that change without anyone editing it. */
 const VOLATILE = /^status:.*\n( .*\n|\n)*|^ {2}(resourceVersion|generation): .*\n/gm;
 
 /** @typedef {{yaml: string, original: string, namespace: string}} Edit */
-/** @typedef {{edit: Edit, results: string[], plan: string[]}} Review */
+/** @typedef {{edit: Edit, results: string[], plan: string[], warnings?: string[]}} Review */
 
 /** @param {{target: Target, text: string}} props `text` is "" if the object does not exist. */
 export function YamlPanel({ target, text }) {
@@ -110,7 +109,8 @@ function ChangedMeanwhile({ original, live, brief }) {
 }
 
 /** @param {{review: Review, name: string, live: string, onApplied?: () => void, onClose: () => void}} props */
-function ReviewDialog({ review: { edit, results, plan }, name, live, onApplied, onClose }) {
+function ReviewDialog({ review, name, live, onApplied, onClose }) {
+  const { edit, results, plan, warnings = [] } = review;
   const [isApplying, setApplying] = useState(false);
   async function run() {
     setApplying(true);
@@ -121,16 +121,14 @@ function ReviewDialog({ review: { edit, results, plan }, name, live, onApplied, 
     onApplied?.();
     return applied.results.join(", ");
   }
-  const warnings = plan.filter((line) => line.startsWith(WARNING));
-  const effects = plan.filter((line) => !line.startsWith(WARNING));
   return html`
     <${Confirmation} wide title=${name ? `Apply your changes to ${name}?` : `Create ${plural(results.length, "object")}?`} verb=${name ? "Apply" : "Create"} run=${run} onClose=${onClose}>
       ${name && !isApplying && html`<${ChangedMeanwhile} brief original=${edit.original} live=${live} />`}
       <h3>Difference</h3>
       <${Difference} before=${edit.original} after=${edit.yaml} />
       <h3>Plan</h3>
-      <pre class="code output" tabindex="0" role="region" aria-label="Plan">${[...results, ...effects].join("\n")}</pre>
-      <${Warnings} warnings=${warnings.map((line) => line.slice(WARNING.length))} />
+      <pre class="code output" tabindex="0" role="region" aria-label="Plan">${[...results, ...plan].join("\n")}</pre>
+      <${Warnings} warnings=${warnings} />
     <//>
   `;
 }

@@ -1,4 +1,4 @@
-"""Explains ServiceExports and ServiceImports, for `holdfast why` and `holdfast plan`.
+"""The health rules of ServiceExports, ServiceImports and the Services derived from them.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -15,11 +15,27 @@ from holdfast.api.objects import topology
 from holdfast.control.cache.indexes import SERVICE
 from holdfast.control.features.federation.multicluster import conflicts, exports
 from holdfast.control.features.federation.multicluster.membership import cluster_set_of
-from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext, format_count
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count
+from holdfast.control.planning.diagnosis.result import Diagnosis
+from holdfast.control.planning.diagnosis.rules import HealthRules, ProblemRank
 from holdfast.control.planning.diagnosis.services import SLICES
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
+
+
+def register(rules: HealthRules) -> None:
+    """Add the feature's health rules."""
+    rules.add(
+        multicluster.EXPORTS,
+        diagnose_export,
+        configuration=diagnose_configuration,
+        rank=ProblemRank.TRAFFIC,
+    )
+    rules.add(multicluster.IMPORTS, diagnose_import, rank=ProblemRank.TRAFFIC)
+    rules.override(
+        ["services"], lambda context, entry: bool(_imports_of(context, entry)), _diagnose_derived
+    )
 
 
 def diagnose_export(
@@ -31,7 +47,7 @@ def diagnose_export(
         diagnosis = diagnose_configuration(context, entry, pods)
         diagnosis.summary = "it has no status yet"
         return diagnosis
-    diagnosis = Diagnosis(multicluster.problems(content))
+    diagnosis = _reported(context, entry, "NotExported", "Not exported as is")
     diagnosis.summary = f"the members can use it as {_dns_name(entry)}"
     if service := context.get("services", entry.key.namespace, entry.key.name):
         diagnosis.related.append(service)
@@ -45,20 +61,25 @@ def diagnose_configuration(
     diagnosis, (_, namespace, name) = Diagnosis(), entry.key
     cluster = cluster_set_of(context.cluster).name
     if not cluster:
-        diagnosis.add("this cluster is in no federation", "join one", "holdfast federation --help")
+        diagnosis.note(
+            "NotFederated",
+            "this cluster is in no federation",
+            "join one",
+            "holdfast federation --help",
+        )
     service = context.cluster.get("services", namespace, name)
     if not context.may_read("services", namespace, name):
         return diagnosis
     if problem := exports.problem_of(name, service.message if service else None):
-        diagnosis.add(problem.message)
+        diagnosis.note("InvalidExport", problem.message)
     elif service and cluster:
         local = exports.export_service(entry, service.message, (), cluster, ())
         stored = context.by_index(multicluster.EXPORTED_SERVICES, SERVICE, f"{namespace}/{name}")
         copies = [copy.message for copy in stored if copy.key.name != name]
         if conflict := conflicts.conflict_of(conflicts.merge([local.exported, *copies])):
-            diagnosis.add(conflict.message)
+            diagnosis.note("ExportConflict", conflict.message)
         if local.metadata_error:
-            diagnosis.add(local.metadata_error)
+            diagnosis.note("InvalidMetadata", local.metadata_error)
     return diagnosis
 
 
@@ -66,9 +87,9 @@ def diagnose_import(
     context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
 ) -> Diagnosis:
     """Report the conditions of a ServiceImport, and which clusters can take its traffic."""
-    diagnosis, (_, namespace, name) = Diagnosis(), entry.key
-    diagnosis.problems += multicluster.problems(content_of(entry.message))
-    if diagnosis.problems or not context.may("list", SLICES, namespace):
+    _, namespace, name = entry.key
+    diagnosis = _reported(context, entry, "NotImported", "Not imported")
+    if diagnosis.problems or context.is_brief or not context.may("list", SLICES, namespace):
         diagnosis.summary = f"it has the name {_dns_name(entry)}"
         return diagnosis
     ready: Counter[str] = Counter()
@@ -77,13 +98,15 @@ def diagnose_import(
         ready[cluster] += sum(map(exports.is_ready, item.message.endpoints))
     for cluster in sorted(cluster_set_of(context.cluster).silent & ready.keys()):
         effect = "still get traffic, as there are no others" if ready[cluster] else "get no traffic"
-        diagnosis.add(
+        diagnosis.note(
+            "ClusterSilent",
             f"the cluster {cluster} is silent, and its endpoints {effect}",
             "see why it does not answer",
             f"holdfast why federationmember {cluster}",
         )
     if not ready.total():
-        diagnosis.add(
+        diagnosis.note(
+            "NoEndpoints",
             "no exporting cluster has a ready endpoint in its pod ranges",
             "examine the export in each of those clusters",
             f"holdfast why serviceexport {name} -n {namespace}",
@@ -98,3 +121,24 @@ def diagnose_import(
 
 def _dns_name(entry: CacheEntry) -> str:
     return f"{entry.key.name}.{entry.key.namespace}.svc.{multicluster.DOMAIN}"
+
+
+def _reported(context: DiagnosisContext, entry: CacheEntry, reason: str, label: str) -> Diagnosis:
+    diagnosis = Diagnosis()
+    state = context.lasting_after(entry.message.metadata.creationTimestamp.seconds)
+    for cause in multicluster.problems(content_of(entry.message)):
+        diagnosis.report(reason, cause, state=state, label=label, blocks=False)
+    return diagnosis
+
+
+def _imports_of(context: DiagnosisContext, service: CacheEntry) -> list[CacheEntry]:
+    name = multicluster.import_name(service.message)
+    entry = context.get(multicluster.IMPORTS, service.key.namespace, name) if name else None
+    return [entry] if entry else []
+
+
+def _diagnose_derived(
+    context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
+) -> Diagnosis:
+    imports = _imports_of(context, entry)
+    return Diagnosis(related=imports, summary=f"it serves the ServiceImport {imports[0].key.name}")

@@ -1,4 +1,4 @@
-"""Explains Placements and their templates for `holdfast why`, `apply --wait` and `holdfast plan`.
+"""The health rules of Placements and their templates.
 
 The pods of a template run in other clusters, so all that is known here comes from statuses.
 
@@ -10,9 +10,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from holdfast.api.errors import ApiError
 from holdfast.api.features.federation import federation, placements
 from holdfast.api.objects import conditions, template_namespaces
-from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext, format_count
+from holdfast.control.planning import workloads
+from holdfast.control.planning.diagnosis import revisions
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count
+from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem, ProblemState
+from holdfast.control.planning.diagnosis.rules import HealthRules
+from holdfast.control.planning.workloads import ROLLING
 
 if TYPE_CHECKING:
     from holdfast.api.placements.v1.placements_pb2 import Placement, UnreadyTemplate
@@ -23,6 +29,16 @@ TEMPLATES_MAX = 5
 """The most unready templates that are reported."""
 NOT_FEDERATED = "this cluster is not in a federation, so nothing is placed"
 NOT_SELECTED = "it is a template that no Placement selects, so no cluster gets it or its changes"
+
+
+def register(rules: HealthRules) -> None:
+    """Add the feature's health rules."""
+    rules.add(placements.RESOURCE, diagnose, condition=placements.READY)
+    rules.override(
+        template_namespaces.KINDS,
+        lambda context, entry: template_namespaces.is_template(context.cluster, *entry.key),
+        diagnose_template,
+    )
 
 
 def is_federated(context: DiagnosisContext) -> bool:
@@ -49,45 +65,80 @@ def diagnose(
     """Report which templates of a Placement are not ready, and which clusters are missing."""
     status, diagnosis = entry.message.status, Diagnosis()
     if not is_federated(context):
-        diagnosis.add(NOT_FEDERATED, "start a federation", "holdfast federation init NAME")
+        diagnosis.note(
+            "NotFederated", NOT_FEDERATED, "start a federation", "holdfast federation init NAME"
+        )
         return diagnosis
     names = ", ".join(cluster.name for cluster in status.clusters)
     diagnosis.summary = f"it places {format_count(status.objects, 'object')} in {names}, all ready"
     ready = conditions.condition(status.conditions, placements.READY)
     if ready is None or status.observedGeneration < entry.message.metadata.generation:
-        diagnosis.add("the coordinator has not seen its latest change yet")
+        diagnosis.note("NotObserved", "the coordinator has not seen its latest change yet")
     elif ready.status != "True" and not status.unready:
-        diagnosis.add(ready.message)
+        diagnosis.note("NotReady", ready.message)
         if not status.clusters:
             hint = "compare spec.clusters with the members' names and labels"
             diagnosis.suggest(hint, "holdfast federation list")
     for unready in status.unready[:TEMPLATES_MAX]:
-        diagnosis.add(placements.unready_text(unready))
+        diagnosis.note("TemplateNotReady", placements.unready_text(unready))
         _suggest_member(context, entry, unready, diagnosis)
+    stalled = conditions.condition(status.conditions, placements.STALLED)
+    if stalled is not None and stalled.status == "True":
+        since = stalled.lastTransitionTime.seconds
+        failure = HealthProblem(placements.STALLED, stalled.message, ProblemState.FAILED, since)
+        # The condition usually repeats one of the other problems.
+        diagnosis.problems = [*dict.fromkeys([failure, *diagnosis.problems])]
     if conditions.is_true(status.conditions, placements.DEGRADED):
         degraded = conditions.condition(status.conditions, placements.DEGRADED)
-        diagnosis.add(degraded.message, "see the members' states", "holdfast federation list")
+        diagnosis.note(
+            "Degraded", degraded.message, "see the members' states", "holdfast federation list"
+        )
     return diagnosis
 
 
 def diagnose_template(
     context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
 ) -> Diagnosis:
-    """Report where a template is not ready."""
+    """Report where a template is not ready, by its own status and by its Placement's."""
     placement, diagnosis = placement_of(context, entry), Diagnosis()
     if not is_federated(context):
-        diagnosis.add(f"it is a template, and {NOT_FEDERATED}")
-    elif placement is None:
-        diagnosis.add(NOT_SELECTED, "create a Placement in its namespace")
-    elif not context.may_read(placements.RESOURCE, entry.key.namespace, placement.metadata.name):
-        diagnosis.summary = "it is a template of a Placement that you may not read"
-    elif unready := unready_state(placement, entry):
-        diagnosis.add(placements.unready_text(unready))
+        cause = f"it is a template, and {NOT_FEDERATED}"
+        diagnosis.report("NotFederated", cause, state=ProblemState.FAILED, detail=NOT_FEDERATED)
+        return diagnosis
+    if placement is None:
+        hint = "create a Placement in its namespace"
+        diagnosis.report("NotSelected", NOT_SELECTED, hint, state=context.failed_after())
+        return diagnosis
+    name = placement.metadata.name
+    if unready := unready_state(placement, entry):
+        # The statuses may still describe the previous version, so a failure must last.
+        state = context.failed_after() if unready.failed else ProblemState.IN_PROGRESS
+        diagnosis.report("TemplateNotReady", placements.unready_text(unready), state=state)
         _suggest_member(context, entry, unready, diagnosis)
     else:
-        name = placement.metadata.name
         diagnosis.summary = f"it is a template, and placement/{name} lists no problem with it"
-    return diagnosis
+        _add_progress(context, entry, placement, diagnosis)
+    if context.may_read(placements.RESOURCE, entry.key.namespace, name):
+        return diagnosis
+    summary = "it is a template of a Placement that you may not read"
+    return Diagnosis(summary=summary, inherited=diagnosis.problems, progress=diagnosis.progress)
+
+
+def _add_progress(
+    context: DiagnosisContext, entry: CacheEntry, placement: Placement, diagnosis: Diagnosis
+) -> None:
+    record = context.cluster.get(placements.PLACED, "", placements.placed_name(*entry.key))
+    answering = [cluster.name for cluster in placement.status.clusters if not cluster.silent]
+    if record is None or not answering or record.message.spec.waitingFor in answering:
+        diagnosis.progress = "it has not reached all clusters yet"
+    elif entry.key.resource == workloads.JOBS:
+        is_complete = conditions.is_true(entry.message.status.conditions, "Complete")
+        diagnosis.progress = "" if is_complete else "it has not finished"
+    elif entry.key.resource in ROLLING:
+        try:
+            diagnosis.progress = revisions.progress_of(entry)
+        except ApiError as error:
+            diagnosis.report("RolloutFailed", error.message, state=ProblemState.FAILED)
 
 
 def _suggest_member(

@@ -12,14 +12,10 @@ from typing import TYPE_CHECKING
 from holdfast.api.features.federation import placements
 from holdfast.api.features.federation.placements import PlacedPhase
 from holdfast.api.objects import conditions
+from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
-from holdfast.control.planning.readiness import rollouts
-from holdfast.control.planning.readiness.context import (
-    READY,
-    ROLLING,
-    ReadinessContext,
-    ReadinessState,
-)
+from holdfast.control.planning.diagnosis.result import ProblemState
+from holdfast.control.planning.workloads import ROLLING
 
 if TYPE_CHECKING:
     from holdfast.api.placements.v1.placements_pb2 import PlacedState
@@ -28,11 +24,6 @@ if TYPE_CHECKING:
 
 MESSAGE_CHARACTERS_MAX = 512
 CONFIGURATION = ("configmaps", "secrets")
-_PHASES = {
-    ReadinessState.READY: PlacedPhase.READY,
-    ReadinessState.IN_PROGRESS: PlacedPhase.PROGRESSING,
-    ReadinessState.FAILED: PlacedPhase.FAILED,
-}
 
 
 def set_phase(report: PlacedState, phase: PlacedPhase, message: str = "") -> None:
@@ -62,16 +53,17 @@ def set_counts(report: PlacedState, entry: CacheEntry) -> None:
 
 def set_readiness(report: PlacedState, view: ClusterView, entry: CacheEntry, now: float) -> None:
     """Set the phase of an existing object. A kind without pods is ready once it exists."""
-    context = ReadinessContext(DiagnosisContext(view, now), now - report.since.seconds, 0, 0)
-    readiness = READY
-    if entry.key.resource in ROLLING:
-        readiness = rollouts.evaluate(context, entry)
-    elif entry.key.resource == placements.JOBS:
-        readiness = rollouts.evaluate_job(context, entry)
-    elif entry.key.resource in CONFIGURATION:
-        readiness = rollouts.evaluate_configuration(context, entry)
-    subject = "" if readiness.pod in readiness.reason else f"pod {readiness.pod}: "
-    set_phase(report, _PHASES[readiness.state], subject + readiness.reason)
+    context = DiagnosisContext(view, now)
+    context.is_brief, context.waited_s = True, now - report.since.seconds
+    has_pods = entry.key.resource in (*ROLLING, workloads.JOBS, *CONFIGURATION)
+    problem = context.rules.examine(context, entry).obstacle() if has_pods else None
+    if problem is None:
+        set_phase(report, PlacedPhase.READY)
+        return
+    if problem.pod is not None and problem.subject == entry.key:
+        problem = problem.about(f"pod {problem.pod.key.name}")
+    has_failed = problem.state is ProblemState.FAILED
+    set_phase(report, PlacedPhase.FAILED if has_failed else PlacedPhase.PROGRESSING, problem.detail)
 
 
 def set_deleted_job(report: PlacedState, previous: PlacedState) -> None:

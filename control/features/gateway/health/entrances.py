@@ -6,6 +6,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from datetime import UTC, datetime
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from cryptography import x509
@@ -15,16 +16,20 @@ from holdfast.api.kinds.cells import duration
 from holdfast.api.objects import host_ports, load_balancer_pool
 from holdfast.api.objects.conditions import condition
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
+from holdfast.control.cache.indexes import SERVICE
 from holdfast.control.features.gateway.controllers.endpoints import SERVED
 from holdfast.control.features.gateway.controllers.exposure import Exposure, ExposureRequest, expose
 from holdfast.control.features.gateway.controllers.gateway_api.gateways import service_name
-from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext, format_names
+from holdfast.control.planning.diagnosis import services
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
+from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem, ProblemState
 from holdfast.control.store.commands import Key
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from holdfast.api.rpc.v1.gateways_pb2 import ServingCertificate
+    from holdfast.control.cache import CacheEntry
 
 _UNREADABLE_NAMES = (
     x509.ExtensionNotFound,
@@ -36,6 +41,10 @@ _CERTIFICATE_HINT = "put a valid certificate for this host into the Secret"
 EMPTY_SECRET_HINT = "put a certificate and its key into that Secret"  # noqa: S105
 SECRET_HINTS = (_CERTIFICATE_HINT, EMPTY_SECRET_HINT)
 """The hints that do not apply to an automatic certificate."""
+NOT_SERVED = "Not served"
+BAD_CERTIFICATE = "Invalid certificate"
+ISSUANCE_S = 120.0
+"""How long a new Ingress or Gateway may wait for its certificates."""
 
 
 class GatewayEntrance(NamedTuple):
@@ -83,7 +92,9 @@ def check_entrance(
     exposure, (namespace, name) = entrance.exposure(context), entrance.service
     problems, cause = [], exposure.problem
     if not exposure.serving_ports.issuperset(ports):
-        problems.append("no gateway accepts connections")
+        problems.append(
+            HealthProblem("NoGateway", "no gateway accepts connections", ProblemState.IN_PROGRESS)
+        )
         service = context.cluster.get("services", namespace, name)
         served = condition(service.message.status.conditions, SERVED) if service else None
         if not needs_address and not exposure.addresses:  # Leave out the advice on addresses.
@@ -95,7 +106,7 @@ def check_entrance(
             hint = "if this lasts, have an administrator read the gateway's log on its nodes"
             diagnosis.suggest(hint)
     if needs_address and not exposure.addresses:
-        problems.append("the gateway has no address")
+        problems.append(HealthProblem("NoAddress", "the gateway has no address"))
         diagnosis.suggest(
             "have an administrator give the cluster a pool of addresses",
             load_balancer_pool.SET_POOL_COMMAND,
@@ -109,7 +120,22 @@ def check_entrance(
     diagnosis.problems += problems
     may_read = entrance.gateway is not None or context.may_read("services", namespace, name)
     if problems and cause and may_read:
-        diagnosis.add(f"service/{name} ({namespace}) reports: {cause}")
+        diagnosis.report(
+            problems[0].reason,
+            f"service/{name} ({namespace}) reports: {cause}",
+            state=problems[0].state,
+        )
+
+
+def progress_of(
+    context: DiagnosisContext, entry: CacheEntry, entrance: GatewayEntrance | None = None
+) -> str:
+    """Return what the proxies or the gateways have yet to program for an object, or ""."""
+    if entrance is not None:
+        slices = context.cluster.by_index(services.SLICES, SERVICE, "/".join(entrance.service))
+        if any(item.revision > context.proxies_revision for item in slices):
+            return "the nodes' proxies do not forward to the gateway yet"
+    return "no gateway has programmed it yet" if entry.revision > context.gateways_revision else ""
 
 
 def check_certificates(
@@ -124,12 +150,13 @@ def check_certificates(
     subject = f"the certificate for {host}" if host else "the certificate"
     names = format_names(_host_names(leaf)) or "no host name"
     start, end = leaf.not_valid_before_utc, leaf.not_valid_after_utc
+    report = partial(diagnosis.report, hint=_CERTIFICATE_HINT, label=BAD_CERTIFICATE, blocks=False)
     if not _covers(leaf, host):
-        diagnosis.add(f"the certificate is for {names}, not for {host}", _CERTIFICATE_HINT)
+        report("CertificateHostMismatch", f"the certificate is for {names}, not for {host}")
     elif end.timestamp() < now:
-        diagnosis.add(f"{subject} expired on {_date(end)}", _CERTIFICATE_HINT)
+        report("CertificateExpired", f"{subject} expired on {_date(end)}")
     elif start.timestamp() > now:
-        diagnosis.add(f"{subject} is not valid before {_date(start)}", _CERTIFICATE_HINT)
+        report("CertificateNotYetValid", f"{subject} is not valid before {_date(start)}")
     else:
         remaining = duration(end.timestamp() - now)
         return f"for {names}, expires on {_date(end)} (in {remaining}), issuer: {_issuer(leaf)}"

@@ -16,20 +16,17 @@ from holdfast.api.objects.references import selects
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.features.gateway.health import failures, gateway_api, ingresses, policies
 from holdfast.control.features.gateway.health.failures import RequestFailure, RequestSymptom
+from holdfast.control.features.gateway.traffic.series import SeriesTable
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import services
-from holdfast.control.planning.diagnosis.context import (
-    Diagnosis,
-    DiagnosisContext,
-    LogSource,
-    format_count,
-)
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count
+from holdfast.control.planning.diagnosis.result import Diagnosis, LogSource
+from holdfast.control.planning.diagnosis.rules import HealthRules
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from holdfast.control.cache import CacheEntry
-    from holdfast.control.features.gateway.traffic.series import SeriesTable
     from holdfast.control.store.commands import Key
 
 SHOWN_MAX = 3
@@ -41,6 +38,11 @@ _SYMPTOMS = {
     RequestSymptom.SERVER_ERROR: "caused server errors (5xx)",
 }
 _SERVERS = (workloads.DEPLOYMENTS, workloads.STATEFUL_SETS, workloads.DAEMON_SETS)
+
+
+def register(rules: HealthRules) -> None:
+    """Add the feature's health rules."""
+    rules.extend([*workloads.OWNERS, "services", *rules.routes], _add_failures)
 
 
 class FailingRequests:
@@ -73,19 +75,19 @@ class FailingRequests:
         if failure.last_failed_at <= context.now - failures.WINDOW_S:
             when = f"{context.ago(failure.last_failed_at)}, and none has arrived since"
         count = f"{failure.failed} of {format_count(failure.total, 'request')}"
-        diagnosis.add(": ".join([f"{count} through {way} failed {when}", *cause.problems[:1]]))
+        diagnosis.report(
+            "RequestsFail",
+            ": ".join([f"{count} through {way} failed {when}", *cause.problems[:1]]),
+            label="Requests fail",
+            origins=cause.problems[0].origins if cause.problems else (),
+            blocks=False,
+        )
         diagnosis.logs += [log for log in cause.logs if log not in diagnosis.logs]
         for hint in cause.hints:
             diagnosis.suggest(*hint)
         if route is not None:
             command = f"holdfast logs {way} -n {route.key.namespace} --tail 20"
             diagnosis.suggest("see which requests fail", command)
-
-    def describe(self, failure: RequestFailure) -> str:
-        """Return the sentence that `explain` adds."""
-        diagnosis = Diagnosis()
-        self.explain(failure, diagnosis)
-        return diagnosis.problems[0]
 
     def _affected(self, failure: RequestFailure) -> Iterator[Key]:
         """Yield the objects that have a failure. It ends with the deletion of its route."""
@@ -118,7 +120,8 @@ class FailingRequests:
         """Return a diagnosis whose first problem, if it has any, is the likely cause."""
         context, cause = self._context, Diagnosis()
         if failure.service is None:
-            return Diagnosis(["the gateway could not pass them to a backend"])
+            cause.note("NoBackend", "the gateway could not pass them to a backend")
+            return cause
         if (service := context.get(*failure.service)) is None:
             return cause
         _, namespace, name = service.key
@@ -130,8 +133,9 @@ class FailingRequests:
         if cause.problems:
             return cause
         if failure.symptom is RequestSymptom.UNREACHED and not failure.controllers[0]:
-            return Diagnosis([f"service/{name} had no ready endpoint for the gateway"])
-        cause.add(f"the pods of service/{name} {_SYMPTOMS[failure.symptom]}")
+            cause.note("NoEndpoints", f"service/{name} had no ready endpoint for the gateway")
+            return cause
+        cause.note(failure.symptom, f"the pods of service/{name} {_SYMPTOMS[failure.symptom]}")
         if pod := self._sample_pod(namespace, failure.controllers[0]):
             containers = pod.message.spec.containers
             server = next((item for item in containers if item.ports), containers[0])
@@ -142,3 +146,13 @@ class FailingRequests:
         owner = self._workload(namespace, controller)
         pods = self._context.by_index("pods", OWNER, owner.message.metadata.uid) if owner else ()
         return next((pod for pod in pods if readiness.pod_ready(pod.message)), None)
+
+
+def _add_failures(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    requests = context.once(_measured)
+    for failure in requests.of(entry.key)[:SHOWN_MAX]:
+        requests.explain(failure, diagnosis.shared.setdefault(failure, Diagnosis()))
+
+
+def _measured(context: DiagnosisContext) -> FailingRequests:
+    return FailingRequests(context, context.find(SeriesTable))

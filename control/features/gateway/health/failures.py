@@ -1,6 +1,6 @@
 """Decides from the gateways' reports whether requests are failing.
 
-This is the only rule for that. `diagnosis.requests` relates its results to objects.
+This is the only rule for that. `failing_requests` relates its results to objects.
 
 Pure module: no I/O, clock or randomness.
 """

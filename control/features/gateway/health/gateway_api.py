@@ -12,6 +12,7 @@ from holdfast.api.crd.objects import content_of
 from holdfast.api.features.gateway import gateway
 from holdfast.control.features.gateway.controllers import certificates
 from holdfast.control.features.gateway.controllers.gateway_api.objects import (
+    ROUTES,
     Tree,
     parent_key,
     spec_of,
@@ -20,12 +21,13 @@ from holdfast.control.features.gateway.health import entrances, issuance, polici
 from holdfast.control.features.gateway.health.wording import object_name
 from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis.context import (
-    Diagnosis,
     DiagnosisContext,
     detail_suffix,
     format_count,
     format_names,
 )
+from holdfast.control.planning.diagnosis.result import Diagnosis, reason_code
+from holdfast.control.planning.diagnosis.rules import HealthRules, ProblemRank
 from holdfast.control.store.commands import Key
 
 if TYPE_CHECKING:
@@ -49,6 +51,16 @@ _HINTS = {
 }
 _SPEC_CONDITIONS = ("Accepted", "ResolvedRefs")
 """The conditions that say what is wrong in a spec. `Programmed` repeats them, or the Service's."""
+_PARENT_CONDITIONS = ("Accepted", "Programmed")
+
+
+def register(rules: HealthRules) -> None:
+    """Add the feature's health rules."""
+    for resource in ROUTES:
+        rules.add(resource, diagnose_route, rank=ProblemRank.TRAFFIC, condition=None)
+        rules.routes[resource] = _targets
+    rules.add(gateway.GATEWAYS, diagnose_gateway, rank=ProblemRank.TRAFFIC, condition=None)
+    rules.add(gateway.LISTENER_SETS, _diagnose_listener_set, rank=None, condition=None)
 
 
 def diagnose_gateway(
@@ -59,13 +71,24 @@ def diagnose_gateway(
     diagnosis = Diagnosis() if is_ours else generic.diagnose(context, entry, pods)
     if is_ours or diagnosis.problems:
         check_parent(context, entry, diagnosis)
+    status = content.get("status", {})
+    _require(context, entry, status, _PARENT_CONDITIONS, diagnosis)
+    created_at = entry.message.metadata.creationTimestamp.seconds
+    diagnosis.update(
+        "InvalidCertificateRef",
+        "RefNotPermitted",
+        state=context.lasting_after(created_at, entrances.ISSUANCE_S),
+        label=entrances.BAD_CERTIFICATE,
+        blocks=False,
+    )
     if not is_ours:
         return diagnosis
-    status = content.get("status", {})
+    entrance = entrances.GatewayEntrance(entry.key)
+    diagnosis.progress = diagnosis.progress or entrances.progress_of(context, entry, entrance)
     listeners = content["spec"].get("listeners", ())
-    if not diagnosis.problems:
+    if not diagnosis.problems and not context.is_brief:
         ports = [listener["port"] for listener in listeners]
-        entrances.check_entrance(context, entrances.GatewayEntrance(entry.key), ports, diagnosis)
+        entrances.check_entrance(context, entrance, ports, diagnosis)
     if not diagnosis.problems:
         _add_conditions(status, ("Programmed",), "it", diagnosis)
     check_certificates(context, entry, diagnosis)
@@ -84,8 +107,14 @@ def diagnose_route(
 ) -> Diagnosis:
     """Check an HTTPRoute, GRPCRoute or TLSRoute: its parents, its status and its backends."""
     diagnosis = Diagnosis()
-    check_attachment(context, entry, diagnosis)
+    if context.is_brief:
+        add_route_conditions(entry, diagnosis, ("Accepted",))
+    else:
+        check_attachment(context, entry, diagnosis)
     add_route_conditions(entry, diagnosis, ("ResolvedRefs", "PartiallyInvalid"))
+    _require_parents(context, entry, diagnosis)
+    if context.is_brief:
+        return diagnosis
     is_served, parents = False, [key for key, _ in _parents(entry)]
     for key in dict.fromkeys(parents):
         parent = context.cluster.get(*key)
@@ -106,9 +135,65 @@ def diagnose_route(
         f"it is accepted by {format_names(map(object_name, dict.fromkeys(parents)))}"
     )
     if not parents:
-        diagnosis.add("its parentRefs name no Gateway, so the gateway does not serve it")
+        diagnosis.note(
+            "NoParent", "its parentRefs name no Gateway, so the gateway does not serve it"
+        )
     generic.add_warnings(context, entry, diagnosis)
     return diagnosis
+
+
+def _diagnose_listener_set(
+    context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
+) -> Diagnosis:
+    diagnosis = generic.diagnose(context, entry)
+    _require(context, entry, generic.status_of(entry), _PARENT_CONDITIONS, diagnosis)
+    return diagnosis
+
+
+def _require_parents(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """Keep a route from being ready until each of its parents has accepted and programmed it."""
+    content = content_of(entry.message)
+    parents = content.get("status", {}).get("parents") or []
+    for parent in parents:
+        _require(context, entry, parent, _SPEC_CONDITIONS, diagnosis)
+        if diagnosis.progress:
+            return
+    if len(parents) < len(content.get("spec", {}).get("parentRefs") or []):
+        diagnosis.progress = "not all of its parents have accepted it yet"
+    elif any(parent.get("controllerName") == gateway.CONTROLLER_NAME for parent in parents):
+        diagnosis.progress = entrances.progress_of(context, entry)
+
+
+def _require(
+    context: DiagnosisContext,
+    entry: CacheEntry,
+    status: Tree,
+    types: Sequence[str],
+    diagnosis: Diagnosis,
+) -> None:
+    """Let the first of these conditions that is not True decide the state of its problem."""
+    conditions, meta = generic.conditions_of(status), entry.message.metadata
+    for name in types:
+        condition = conditions.get(name, {"observedGeneration": None})
+        if condition.get("observedGeneration", meta.generation) != meta.generation:
+            diagnosis.await_controller()
+            return
+        if condition.get("status") == "True":
+            continue
+        diagnosis.progress = generic.describe(condition)
+        if name in _SPEC_CONDITIONS and condition.get("status") == "False":
+            diagnosis.update(
+                reason_code(condition["reason"], name),
+                state=context.failed_after(meta.creationTimestamp.seconds),
+                label=entrances.NOT_SERVED,
+                detail=diagnosis.progress,
+            )
+        return
+
+
+def _targets(route: CacheEntry) -> tuple[set[str], list[str]]:
+    names = {name for namespace, name, _ in backends_of(route) if namespace == route.key.namespace}
+    return names, [*spec_of(route).get("hostnames", ())]
 
 
 def check_attachment(
@@ -124,11 +209,15 @@ def check_attachment(
         own, parent = Diagnosis(), context.get(*key)
         has_status = any(status["parentRef"] == reference for status in statuses)
         if context.is_missing(*key):
-            own.add("it does not exist", "create it, or correct the route's parentRefs")
+            own.note(
+                "ParentNotFound",
+                "it does not exist",
+                "create it, or correct the route's parentRefs",
+            )
         elif parent is not None and (port or not has_status or _is_ours(context, parent)):
             check_parent(context, parent, own, port, reference.get("sectionName"))
         if not has_status and not own.problems:
-            own.add("no controller has accepted the route for it")
+            own.note("NotAccepted", "no controller has accepted the route for it")
         merge_diagnosis(own, object_name(key), diagnosis)
     add_route_conditions(entry, diagnosis, ("Accepted",))
 
@@ -156,7 +245,8 @@ def check_parent(
             cause = "does not exist"
         elif gateway_class := context.get(gateway.GATEWAY_CLASSES, "", name):
             cause = f"belongs to {spec_of(gateway_class)['controllerName']}"
-        diagnosis.add(
+        diagnosis.note(
+            "OtherClass",
             f'the built-in gateway does not serve it: its class "{name}" {cause}',
             f"to use the built-in gateway, set gatewayClassName to {gateway.CLASS_NAME}",
         )
@@ -178,7 +268,7 @@ def check_parent(
 
 def merge_diagnosis(source: Diagnosis, subject: str, target: Diagnosis) -> None:
     """Add another object's problems, each after that object's name, and its hints."""
-    problems = (f"{subject}: {problem}" for problem in source.problems)
+    problems = (problem.about(subject) for problem in source.problems)
     target.problems += [problem for problem in problems if problem not in target.problems]
     for hint in source.hints:
         target.suggest(*hint)
@@ -221,22 +311,13 @@ def _add_conditions(
             message = detail_suffix(condition["message"][: generic.TEXT_MAX])
             problem = f"{subject} has {name}={condition['status']} ({reason}){message}"
             if problem not in diagnosis.problems:
-                diagnosis.add(problem, _HINTS.get(reason, ""))
+                diagnosis.note(reason_code(reason, name), problem, _HINTS.get(reason, ""))
 
 
 def check_certificates(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
     """Report the certificates of a served Gateway that are expired or are for other hosts."""
     for listener in spec_of(entry).get("listeners", ()) if _is_ours(context, entry) else ():
         _check_certificates(context, entry.key.namespace, listener, diagnosis)
-
-
-def check_certificate_references(entry: CacheEntry, diagnosis: Diagnosis) -> None:
-    """Report the listeners of a Gateway whose Secrets are missing, unusable or not permitted."""
-    for listener in content_of(entry.message).get("status", {}).get("listeners", ()):
-        reasons = {condition["reason"] for condition in listener.get("conditions", ())}
-        if reasons & {"InvalidCertificateRef", "RefNotPermitted"}:
-            subject = f'its listener "{listener["name"]}"'
-            _add_conditions(listener, ("ResolvedRefs",), subject, diagnosis)
 
 
 def _check_certificates(

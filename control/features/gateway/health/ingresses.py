@@ -21,8 +21,10 @@ from holdfast.control.features.gateway.ingress_claims import (
     stored_claimants,
     stored_classes,
 )
-from holdfast.control.planning.diagnosis import generic, services
-from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext, format_names
+from holdfast.control.planning.diagnosis import generic
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
+from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
+from holdfast.control.planning.diagnosis.rules import HealthRules, ProblemRank
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
@@ -37,21 +39,51 @@ _HINTS = {
     IngressReason.INVALID_CERTIFICATE: entrances.EMPTY_SECRET_HINT,
     IngressReason.PATH_CONFLICT: "remove the path from one of the two Ingresses",
 }
+_NOT_SERVED = (
+    IngressReason.HOST_REFUSED,
+    IngressReason.FAILED_CLOSED,
+    IngressReason.INVALID_PATH,
+    IngressReason.PATH_CONFLICT,
+    IngressReason.BACKEND_NOT_FOUND,
+    IngressReason.UNSUPPORTED_BACKEND,
+)
+"""The problems with which some requests for an Ingress fail."""
+
+
+def register(rules: HealthRules) -> None:
+    """Add the feature's health rules."""
+    rules.add(INGRESSES, diagnose, rank=ProblemRank.TRAFFIC, condition=None)
+    rules.routes[INGRESSES] = _targets
 
 
 def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry]) -> Diagnosis:
     """Check an Ingress's class, hosts, address, certificates and backends."""
     ingress = entry.message
     if not queries.is_served(context.cluster, ingress):
-        diagnosis = services.diagnose_ingress(context, entry, pods)
+        diagnosis = diagnose_ingress(context, entry, pods)
         if not ingress.status.loadBalancer.ingress:
             check_class(context, entry, diagnosis)
         return diagnosis
     diagnosis, entrance = Diagnosis(), entrances.GatewayEntrance()
     add_problems(context, entry, diagnosis)
-    entrances.check_entrance(context, entrance, frontends.PORTS, diagnosis)
+    created_at = ingress.metadata.creationTimestamp.seconds
+    diagnosis.update(
+        *_NOT_SERVED, state=context.failed_after(created_at), label=entrances.NOT_SERVED
+    )
+    # A certificate may be on its way from an issuer.
+    diagnosis.update(
+        IngressReason.INVALID_CERTIFICATE,
+        state=context.lasting_after(created_at, entrances.ISSUANCE_S),
+        label=entrances.BAD_CERTIFICATE,
+    )
+    entrances.check_entrance(
+        context, entrance, frontends.PORTS, diagnosis, needs_address=not context.is_brief
+    )
     check_certificates(context, entry, diagnosis)
     issuance.check_issuance(context, entry, diagnosis)
+    diagnosis.progress = entrances.progress_of(context, entry, entrance)
+    if context.is_brief:
+        return diagnosis
     policies.check_backends(context, backends_of(entry), diagnosis)
     diagnosis.summary = f"it is served at {format_names(entrance.exposure(context).addresses)}"
     outdated = () if diagnosis.problems else (frontends.NO_ADDRESS, frontends.NOT_SERVED)
@@ -89,7 +121,13 @@ def check_class(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnos
         cause = f'its class "{name}" belongs to {ingress_class.message.spec.controller}'
     else:
         cause = f'its class "{name}" is not one of the gateway\'s'
-    diagnosis.add(f"the built-in gateway does not serve it: {cause}")
+    cause = f"the built-in gateway does not serve it: {cause}"
+    diagnosis.report(
+        "OtherClass",
+        cause,
+        state=ProblemState.IN_PROGRESS,
+        detail=f"it has no address, and {cause}",
+    )
     if gateway.CLASS_NAME in ours:
         diagnosis.suggest(
             "to use the built-in gateway, change the class",
@@ -114,7 +152,7 @@ def add_problems(
     ]
     for problem in problems[:PROBLEMS_MAX]:
         if (message := visible_message(context, problem)) not in diagnosis.problems:
-            diagnosis.add(message, _HINTS.get(problem.reason, ""))
+            diagnosis.note(problem.reason, message, _HINTS.get(problem.reason, ""))
 
 
 def visible_message(context: DiagnosisContext, problem: IngressProblem) -> str:
@@ -133,3 +171,51 @@ def visible_message(context: DiagnosisContext, problem: IngressProblem) -> str:
         return name[0] if is_readable else " of another namespace"
 
     return _OTHER_INGRESS.sub(hide, problem.message)
+
+
+def diagnose_ingress(
+    context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
+) -> Diagnosis:
+    """Check the class, backends, certificates and address of another controller's Ingress."""
+    diagnosis, spec, namespace = Diagnosis(), entry.message.spec, entry.key.namespace
+    if spec.ingressClassName and context.is_missing(INGRESS_CLASSES, "", spec.ingressClassName):
+        diagnosis.note(
+            "IngressClassNotFound", f'its IngressClass "{spec.ingressClassName}" does not exist'
+        )
+    paths = [path for rule in spec.rules for path in rule.ingressRuleValue.http.paths]
+    backends = [spec.defaultBackend, *(path.backend for path in paths)]
+    wanted = {(b.service.name, b.service.port.name or b.service.port.number): 1 for b in backends}
+    for name, port in (item for item in wanted if item[0]):
+        backend_service = context.get("services", namespace, name)
+        if context.is_missing("services", namespace, name):
+            diagnosis.note("BackendNotFound", f'its backend Service "{name}" does not exist')
+        elif backend_service is not None:
+            diagnosis.related.append(backend_service)
+            ports = backend_service.message.spec.ports
+            if ports and all(port not in (item.name, item.port) for item in ports):
+                diagnosis.note(
+                    "BackendNotFound", f'its backend Service "{name}" has no port {port}'
+                )
+    for tls in spec.tls:
+        if tls.secretName and context.is_missing("secrets", namespace, tls.secretName):
+            diagnosis.note(
+                "InvalidCertificate", f'its TLS Secret "{tls.secretName}" does not exist'
+            )
+    addresses = [item.ip or item.hostname for item in entry.message.status.loadBalancer.ingress]
+    if not addresses:
+        hint = "check that an ingress controller runs and handles this Ingress's class"
+        diagnosis.note("NoAddress", "no ingress controller has given it an address", hint)
+    diagnosis.summary = f"it is served at {format_names(addresses)}"
+    generic.add_warnings(context, entry, diagnosis)
+    return diagnosis
+
+
+def _targets(entry: CacheEntry) -> tuple[set[str], list[str]]:
+    spec = entry.message.spec
+    secure = {host for tls in spec.tls for host in tls.hosts}
+    urls = [
+        f"{'https' if rule.host in secure else 'http'}://{rule.host or '*'}{path.path}"
+        for rule in spec.rules
+        for path in rule.ingressRuleValue.http.paths
+    ]
+    return {spec.defaultBackend.service.name, *(name for _, name, _ in backends_of(entry))}, urls

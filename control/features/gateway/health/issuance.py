@@ -15,10 +15,12 @@ from holdfast.control.features.gateway.certificates.status import (
     certificate_statuses,
 )
 from holdfast.control.features.gateway.health import entrances
+from holdfast.control.planning.diagnosis.result import ProblemState
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
-    from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext
+    from holdfast.control.planning.diagnosis.context import DiagnosisContext
+    from holdfast.control.planning.diagnosis.result import Diagnosis
 
 PROBLEMS_MAX = 20
 """The most problems of one object that are shown."""
@@ -32,6 +34,8 @@ def check_issuance(
     Call it after the checks of the Secrets, because it withdraws their advice to fill a Secret by
     hand. A renewal that is merely due is no problem.
     """
+    if context.is_brief and not diagnosis.problems:
+        return
     if (requester := parse_requester(entry)) is None:
         return
     names, problems = {host, f"*.{host.partition('.')[2]}"}, []
@@ -52,6 +56,15 @@ def check_issuance(
                 f'the certificate from {order.issuer.name} for the Secret "{status.secret}" is '
                 "pending"
             )
+    # They explain a certificate that clients reject, and are notices while the old one is good.
+    is_rejected = any(item.label == entrances.BAD_CERTIFICATE for item in diagnosis.lasting())
+    state = ProblemState.LASTING if is_rejected else ProblemState.NOTICE
     for problem in problems[:PROBLEMS_MAX]:
         if problem not in diagnosis.problems:
-            diagnosis.add(problem)
+            diagnosis.report(
+                "CertificateNotIssued",
+                problem,
+                state=state,
+                label=entrances.BAD_CERTIFICATE,
+                blocks=False,
+            )

@@ -16,12 +16,8 @@ from holdfast.control.features.gateway.controllers.ingress import queries
 from holdfast.control.features.gateway.health import gateway_api, host_owners, ingresses, wording
 from holdfast.control.features.gateway.health.requests import FrontendResult, ParsedUrl, item_owner
 from holdfast.control.features.gateway.health.wording import NOT_FOUND
-from holdfast.control.planning.diagnosis.context import (
-    NAMED_MAX,
-    Diagnosis,
-    DiagnosisContext,
-    format_names,
-)
+from holdfast.control.planning.diagnosis.context import NAMED_MAX, DiagnosisContext, format_names
+from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem
 from holdfast.control.timeslice import Slices
 
 if TYPE_CHECKING:
@@ -91,19 +87,22 @@ async def explain_miss(
         cause = _OWN_RESPONSES[max(statuses, default=0)]
     elif routes:
         cause = cause or "no rule matches the request"
-        diagnosis.problems += _near_misses(routes, url)
+        diagnosis.problems += [
+            HealthProblem("NearMiss", text) for text in _near_misses(routes, url)
+        ]
         diagnosis.suggest("correct the request, or add a rule for it")
     elif elsewhere := [result for result in others if _readable_routes(context, result)]:
         cause = cause or f"no listener serves {url.host} with this scheme, address and port"
         origins = dict.fromkeys(_origin(result, url) for result in elsewhere)
-        diagnosis.add(
+        diagnosis.note(
+            "ServedElsewhere",
             f"the host is served at {format_names(origins)}",
             "use that URL, or attach the route to a listener for this one",
         )
     elif not cause:
         cause = f"no Ingress or route has the host {url.host}"
         if similar := get_close_matches(url.host, _hosts(context, table), NAMED_MAX, cutoff=0.8):
-            diagnosis.add(f"similar hosts are {format_names(similar)}")
+            diagnosis.note("SimilarHosts", f"similar hosts are {format_names(similar)}")
         if names.ip(url.host.strip("[]")):  # that is, the host is a name
             command = f"holdfast expose deployment/NAME --host {url.host}"
             diagnosis.suggest("put a workload behind the host", command)

@@ -18,8 +18,10 @@ from holdfast.api.rpc.v1.gateways_pb2 import BackendEndpoint
 from holdfast.control.cache.indexes import SERVICE
 from holdfast.control.features.networkpolicy import health as network_policies
 from holdfast.control.features.networkpolicy.connections import proposals
-from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext, format_names
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
+from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem
 from holdfast.control.planning.diagnosis.services import SLICES
+from holdfast.control.store.commands import Key
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -44,6 +46,13 @@ class GatewayDenial:
     """What else the manifests would allow."""
     manifests: list[str] = field(default_factory=list)
     """Policies that together were verified to allow the connections."""
+    policies: tuple[Key, ...] = ()
+    """The policies that isolate the backend."""
+
+    def problems(self) -> list[HealthProblem]:
+        """Return the denial and its caveats."""
+        caveats = (HealthProblem("OutsideClientsAdmitted", text) for text in self.caveats)
+        return [HealthProblem("GatewayDenied", self.problem, origins=self.policies), *caveats]
 
 
 def find_denial(
@@ -80,6 +89,7 @@ def find_denial(
         f"NetworkPolicy denies {'the gateway' if is_total else 'some gateway nodes'} access to "
         f"{format_names(pods)}: no rule of {format_names(policy_names)} matches",
         is_total,
+        policies=tuple(Key(network_policy.RESOURCE, *name.split("/")) for name in policy_names),
     )
     if all(with_proposals.decide(connection).allowed for connection, _ in denied):
         denial.manifests = [*map(proposals.to_yaml, added)]
@@ -105,7 +115,7 @@ def check_backends(
         diagnosis.related.append(service)
         denial = find_denial(context, namespace, [*_endpoints(context, service, port)])
         if denial.problem:
-            diagnosis.problems += [denial.problem, *denial.caveats]
+            diagnosis.problems += denial.problems()
         for manifest in denial.manifests:
             diagnosis.suggest("apply this policy, which allows the gateway", manifest)
 

@@ -32,7 +32,8 @@ from holdfast.control.features.gateway.health.failing_requests import SHOWN_MAX,
 from holdfast.control.features.gateway.health.requests import FrontendResult, ParsedUrl, item_owner
 from holdfast.control.features.networkpolicy.connections.targets import TargetResolver
 from holdfast.control.planning.diagnosis import generic
-from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext, format_names
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
+from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem
 from holdfast.control.store.commands import Key
 from holdfast.control.timeslice import Slices, collect
 
@@ -229,7 +230,9 @@ class _RequestTrace:
         self._report("gateway", diagnosis)
         if not diagnosis.problems and context.may("list", "nodes"):
             reports = [
-                f'the gateway on node "{node}" reports: {state.problem}'
+                HealthProblem(
+                    "GatewayError", f'the gateway on node "{node}" reports: {state.problem}'
+                )
                 for node, state in sorted(gateways.items())
                 if state.problem
             ]
@@ -239,7 +242,9 @@ class _RequestTrace:
         context, diagnosis, server = self._context, Diagnosis(), self._url.server
         results = self._failures
         if item is None:
-            diagnosis.add(f"{server} has no certificate, so clients get a self-signed one")
+            diagnosis.note(
+                "NoCertificate", f"{server} has no certificate, so clients get a self-signed one"
+            )
             if entry := context.get(*self._owner):
                 reasons = [IngressReason.INVALID_CERTIFICATE]
                 ingresses.add_problems(context, entry, diagnosis, server, reasons)
@@ -371,6 +376,6 @@ class _RequestTrace:
         if denial.problem:
             results = failures if denial.is_total else self._partial_failures
             results.append(f"NetworkPolicy keeps the gateway from {name}")
-            self._report(step, Diagnosis([denial.problem, *denial.caveats]), [])
+            self._report(step, Diagnosis(denial.problems()), [])
             self.manifests += denial.manifests
         return not denial.is_total

@@ -25,12 +25,8 @@ from holdfast.control.cache.indexes import SERVICE
 from holdfast.control.features.networkpolicy import health as network_policies
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import services
-from holdfast.control.planning.diagnosis.context import (
-    Diagnosis,
-    DiagnosisContext,
-    format_count,
-    format_names,
-)
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
+from holdfast.control.planning.diagnosis.result import Diagnosis
 from holdfast.control.timeslice import Slices, collect
 
 if TYPE_CHECKING:
@@ -274,7 +270,7 @@ class TargetResolver:
                 return port
         offered = format_names(f"{port.port}/{port.protocol}" for port in spec.ports) or "none"
         target.fails = True
-        target.diagnosis.add(f"it has no port {text}/{protocol}; it has {offered}")
+        target.diagnosis.note("PortNotFound", f"it has no port {text}/{protocol}; it has {offered}")
         for port in spec.ports:
             if port.protocol == protocol and intorstring.to_text(port.targetPort) == text:
                 target.diagnosis.suggest(f"connect to its port {port.port}, which leads to {text}")
@@ -295,7 +291,8 @@ class TargetResolver:
         ready = [pod for pod in selected if publishes_all or readiness.pod_ready(pod.message)]
         if not ready:
             target.fails = True
-            target.diagnosis.add(
+            target.diagnosis.note(
+                "NoReadyPods",
                 f"it has no endpoints: no pod that it selects is ready (0 of {len(selected)})",
                 "find out why its pods are not ready",
                 f"holdfast why service/{entry.key.name} -n {entry.key.namespace}",
@@ -336,8 +333,9 @@ class TargetResolver:
         await self._add_addresses(ports, target)
         if not target.members:
             target.fails = True
-            target.diagnosis.add(
-                "it has no selector, and no EndpointSlice gives it a ready endpoint for this port"
+            target.diagnosis.note(
+                "NoEndpoints",
+                "it has no selector, and no EndpointSlice gives it a ready endpoint for this port",
             )
 
     def _requested_port(self, member: TargetMember) -> int:

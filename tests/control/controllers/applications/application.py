@@ -11,13 +11,10 @@ from typing import Any
 
 from holdfast.api.objects import configuration, dependencies, readiness, rollouts
 from holdfast.api.objects.pods.sources import source_uses
-from holdfast.api.rpc.v1.resources_pb2 import WaitTarget
 from holdfast.control.controllers import create_controllers
-from holdfast.control.planning.diagnosis.context import DiagnosisContext
-from holdfast.control.planning.readiness import table
-from holdfast.control.planning.readiness.context import ReadinessContext
 from tests.control.controllers.rollouts.releases import REPLICAS, Release, manifest
 from tests.control.controllers.world import World, pod
+from tests.control.planning.test_readiness import state
 
 SUPERVISED = {
     rollouts.CANARY_STEPS: "25%:20s, 50%:20s",
@@ -73,12 +70,7 @@ class Application(Release):
 
     def state(self, resource: str = "", name: str = "web") -> str:
         """Return what `apply --wait` sees."""
-        context = ReadinessContext(
-            DiagnosisContext(self.world.cache, self.world.now), 0.0, 1 << 60, 1 << 60
-        )
-        target = WaitTarget(resource=resource or self.resource, namespace="default", name=name)
-        result = table.evaluate(context, target)
-        return f"{result.state}: {result.reason}".removesuffix(": ")
+        return state(self.world, resource or self.resource, name)
 
     async def run(self, rounds: int = 3, seconds: int = 3) -> None:
         """Let time pass. The defaults cover the delays before a revision starts."""

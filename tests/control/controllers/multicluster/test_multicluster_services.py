@@ -18,7 +18,8 @@ from holdfast.control.features.federation import metrics
 from holdfast.control.features.federation.multicluster.exports import is_ready
 from holdfast.control.monitoring.state import samples
 from holdfast.control.planning.diagnosis import table
-from holdfast.control.planning.diagnosis.context import Diagnosis, DiagnosisContext
+from holdfast.control.planning.diagnosis.context import DiagnosisContext
+from holdfast.control.planning.diagnosis.result import Diagnosis
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.controllers.multicluster.clusters import SLICES, Member
 

@@ -18,7 +18,6 @@ from holdfast.control.features.objectives import health as objectives
 from holdfast.control.features.objectives import plan
 from holdfast.control.features.objectives.controllers import ObjectiveController
 from holdfast.control.features.objectives.ledger import BURN_WINDOWS_S, RequestLedger
-from holdfast.control.planning.diagnosis import owners
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.sessions.request_metrics import FinishedRequests, SeriesLabels
@@ -153,7 +152,7 @@ async def test_the_cost_limits_scaling_and_why_says_so() -> None:
     assert "cost more than $72/day" in objectives.diagnose(context, entry, ()).problems[-1]
     assert "would scale deployment/web" in next(plan.plan_remarks(context, [entry.key]))
     workload = world.cache.list(DEPLOYMENTS)[0]
-    assert "slo/web" in owners.diagnose_workload(context, workload, ()).summary
+    assert "slo/web" in context.rules.examine(context, workload).summary
 
 
 async def test_only_one_scaler_acts() -> None:

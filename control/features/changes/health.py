@@ -29,10 +29,12 @@ from holdfast.api.objects import (
     terminations,
 )
 from holdfast.api.objects.pods import sources
+from holdfast.api.objects.storage import claims
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.control.features.changes import backlog, reader, rows
-from holdfast.control.planning import snippets
+from holdfast.control.planning import snippets, workloads
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
+from holdfast.control.planning.diagnosis.rules import HealthRules
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -66,22 +68,24 @@ _RUNTIME = re.compile(
     r"(?!.*\.resources\.requests)"
 )
 _RESOURCES = re.compile(r"\.resources\.")
-_SETTINGS = (
-    ("scaled to 0", "spec.replicas"),
-    ("paused", "spec.paused"),
-    ("suspended", "spec.suspend"),
-    ("cordoned", "spec.unschedulable"),
-)
-"""What a diagnosis says about an object, and the field of the object that decides it."""
-_GUARDS = {
-    "resourcequotas": "quota",
-    "networkpolicies.networking.k8s.io": "NetworkPolic",
+_SETTINGS = {
+    "ScaledToZero": "spec.replicas",
+    "Paused": "spec.paused",
+    "Suspended": "spec.suspend",
+    "Cordoned": "spec.unschedulable",
 }
-_CLUSTER_GUARDS = {
-    "validatingadmissionpolicies.admissionregistration.k8s.io": "ValidatingAdmissionPolicy",
-    "validatingadmissionpolicybindings.admissionregistration.k8s.io": "binding",
+"""The reason of a problem, and the field of the object that decides it."""
+_SERVICE_SETTINGS = {
+    "spec.selector.": ("SelectorMatchesNothing", "NoEndpoints", "NoReadyPods", "SomePodsNotReady"),
+    "spec.ports": ("TargetPortNotFound", "TargetPortNotDeclared", "RequestsFail"),
 }
-"""The resources that can block a workload, each with the word by which a diagnosis names one."""
+"""The fields of a Service, and the reasons of the problems that they can cause."""
+_NO_GUARDS = ("nodes", "namespaces", "pods", claims.CLAIMS, *workloads.OWNERS)
+
+
+def register(rules: HealthRules) -> None:
+    """Add the feature's health rules."""
+    rules.cause_finders.append(add_chain)
 
 
 class _Suspect(NamedTuple):
@@ -132,14 +136,26 @@ def _sample_pod(
 def _object_of(
     context: DiagnosisContext, subject: CacheEntry, trouble: wire.Trouble
 ) -> CacheEntry | None:
-    """Return the object that has a trouble: the subject, unless the sentence names another."""
-    prefix = re.match(r"([a-z]+)/(\S+): ", "".join(trouble.sentences[:1]))
-    if prefix is None:
+    """Return the object that has a trouble."""
+    if not trouble.problems:
         return subject
-    kind = next((kind for kind in kinds.all_kinds() if kind.singular == prefix[1]), None)
-    if kind is None:
-        return None
-    return context.get(kind.resource, subject.key.namespace if kind.namespaced else "", prefix[2])
+    key = trouble.problems[0].object
+    return context.get(key.resource, key.namespace, key.name)
+
+
+def _has_reason(trouble: wire.Trouble, *reasons: str) -> bool:
+    return any(problem.reason in reasons for problem in trouble.problems)
+
+
+def _guards_of(trouble: wire.Trouble) -> list[wire.ProblemObject]:
+    """Return the quotas and policies among the origins of a trouble."""
+    origins = (origin for problem in trouble.problems for origin in problem.origins)
+    return [origin for origin in origins if origin.resource not in _NO_GUARDS]
+
+
+def _names(trouble: wire.Trouble, name: str) -> bool:
+    """Return whether a trouble has a name in it. A missing object's is only in an error's text."""
+    return any(name in sentence for sentence in trouble.sentences)
 
 
 def _workload_of(context: DiagnosisContext, pod: CacheEntry) -> CacheEntry:
@@ -154,11 +170,12 @@ async def _read_changes(
     context: DiagnosisContext, workload: CacheEntry, pod: CacheEntry | None, trouble: wire.Trouble
 ) -> list[ObjectChange]:
     """Return the changes to the objects that a trouble may concern, the newest first."""
-    text = "\n".join(trouble.sentences)
+
     objects = {(workload.key.resource, workload.key.name), *reader.used_objects(workload)}
-    objects |= {(resource, "") for resource, word in _GUARDS.items() if word in text}
+    guards = _guards_of(trouble)
+    objects |= {(guard.resource, guard.name) for guard in guards if guard.namespace}
     scopes = {workload.key.namespace or rows.CLUSTER_SCOPE: objects}
-    cluster_objects = {(resource, "") for resource, word in _CLUSTER_GUARDS.items() if word in text}
+    cluster_objects = {(guard.resource, guard.name) for guard in guards if not guard.namespace}
     if pod is not None:
         cluster_objects |= {("nodes", name) for item in trouble.obstacles for name in item.names}
     if cluster_objects:
@@ -177,36 +194,45 @@ def _explain_object(
     changes: Sequence[ObjectChange],
 ) -> _Chain:
     """Explain a problem that the object itself has."""
-    text, own = "\n".join(trouble.sentences), _changes_of(subject, changes)
+    own = _changes_of(subject, changes)
     status_conditions = getattr(getattr(subject.message, "status", None), "conditions", ())
     if subject.key.resource in configuration.WORKLOADS and conditions.is_true(
         status_conditions, rollouts.ROLLED_BACK
     ):
         return _explain_rollback(subject, changes)
-    if "cannot be created" in text and subject.key.resource in references.POD_SOURCES:
+    if _has_reason(trouble, *workloads.REJECTIONS):
         failure = conditions.condition(status_conditions, "ReplicaFailure")
         onset = failure.lastTransitionTime.seconds + 1 if failure else context.now
-        is_quota = "quota" in text
-        suspects = [*_guards(changes, text, onset), *_deleted(context, subject, changes, text)]
+        is_quota = _has_reason(trouble, workloads.QUOTA_EXCEEDED)
+        suspects = [
+            *_guards(changes, trouble, onset),
+            *_deleted(context, subject, changes, trouble),
+        ]
         recent = _between(own, onset - PROMPT_S, onset)
         suspects += _last(recent, _in_template(_RESOURCES if is_quota else _RUNTIME))
         suspects += _last(recent, _adds_replicas) if is_quota else ()
         return _Chain(_with_last(suspects))
-    suspects = [*_guards(changes, text, context.now), *_deleted(context, subject, changes, text)]
-    for words, path in _SETTINGS:
-        suspects += _last(own, _under(path)) if words in text else ()
+    suspects = [
+        *_guards(changes, trouble, context.now),
+        *_deleted(context, subject, changes, trouble),
+    ]
+    for reason, path in _SETTINGS.items():
+        suspects += _last(own, _under(path)) if _has_reason(trouble, reason) else ()
     if subject.key.resource == "services":
-        suspects += _service_changes(context, subject.message, own, text)
+        suspects += _service_changes(context, subject.message, own, trouble)
     return _Chain(suspects)
 
 
 def _service_changes(
-    context: DiagnosisContext, service: core.Service, changes: Sequence[ObjectChange], text: str
+    context: DiagnosisContext,
+    service: core.Service,
+    changes: Sequence[ObjectChange],
+    trouble: wire.Trouble,
 ) -> Iterator[_Suspect]:
     """Yield the last change to a Service's selector or ports, if it cut off existing pods."""
     pods = context.list("pods", service.metadata.namespace)[:PODS_MAX]
-    for words, path in ((r"\bselect", "spec.selector."), (r"[pP]ort\b", "spec.ports")):
-        for suspect in _last(changes, _under(path)) if re.search(words, text) else ():
+    for path, reasons in _SERVICE_SETTINGS.items():
+        for suspect in _last(changes, _under(path)) if _has_reason(trouble, *reasons) else ():
             selector = dict(service.spec.selector)
             for field in suspect.fields if path == "spec.selector." else ():
                 selector.pop(field.path.removeprefix(path), None)
@@ -236,12 +262,12 @@ def _explain_pod(
     trouble: wire.Trouble,
     changes: Sequence[ObjectChange],
 ) -> _Chain:
-    text = "\n".join(trouble.sentences)
+
     node = context.cluster.get("nodes", "", pod.message.spec.nodeName)
     is_disrupted = pod.message.metadata.HasField("deletionTimestamp") or pod.message.status.reason
     if is_disrupted or (node is not None and not readiness.node_ready(node.message)):
         return _Chain()
-    if missing := [*_deleted(context, workload, changes, text)]:
+    if missing := [*_deleted(context, workload, changes, trouble)]:
         return _Chain(missing)
     owned = context.by_index("pods", "owner", pod.owner) if pod.owner else [pod]
     siblings = [entry for entry in owned[:PODS_MAX] if _hash(entry) == _hash(pod)] or [pod]
@@ -255,17 +281,17 @@ def _explain_pod(
         earlier = _between(changes, onset - RELOAD_S, onset)
         mounted = _mounted_sources(workload) - _rolling_sources(workload)
         return _Chain(
-            [*_source_changes(workload, earlier, mounted), *_guards(earlier, text, onset)]
+            [*_source_changes(workload, earlier, mounted), *_guards(earlier, trouble, onset)]
         )
     born = min(_created_at(entry) for entry in [pod, *siblings] if entry not in ready) + 1
     earlier = _between(changes, max(born - LATENT_S, _created_at(workload)), born)
     recent = _between(_changes_of(workload, earlier), born - PROMPT_S, born)
-    is_pull = "pull" in text
+    is_pull = _has_reason(trouble, "ImagePullFailed")
     suspects = [] if ready else _last(recent, _in_template(_PULL if is_pull else _RUNTIME))
     proven_until = max(map(_created_at, ready), default=0.0)
     used = _pull_secrets(workload) if is_pull else set(_used_keys(workload))
     suspects += _source_changes(workload, _between(earlier, proven_until + 1, born), used)
-    suspects = _with_last([*suspects, *_guards(changes, text, born)])
+    suspects = _with_last([*suspects, *_guards(changes, trouble, born)])
     return _Chain(suspects, _start_effects(workload, pod, suspects, recent, born - 1))
 
 
@@ -283,7 +309,7 @@ def _explain_pending(
     born = _created_at(pod) + 1
     recent = _between(_changes_of(workload, changes), born - PROMPT_S, born)
     suspects = [] if has_ready_sibling else _last(recent, _in_template(_PLACEMENT))
-    if any("more than is free" in obstacle.reason for obstacle in trouble.obstacles):
+    if any(obstacle.code == "InsufficientResource" for obstacle in trouble.obstacles):
         suspects += _last(recent, _adds_replicas)
     for obstacle in trouble.obstacles:
         for name in obstacle.names:
@@ -292,22 +318,25 @@ def _explain_pending(
                 for change in _between(changes, born - LATENT_S, born)
                 if (change.resource, change.name) == ("nodes", name)
             ]
-            suspects += _last(of_node, _makes_obstacle(obstacle.reason, pod.message))
+            suspects += _last(of_node, _makes_obstacle(obstacle, pod.message))
     return _Chain(suspects)
 
 
-def _makes_obstacle(reason: str, pod: core.Pod) -> Callable[[FieldChange], bool]:
+def _makes_obstacle(obstacle: wire.Obstacle, pod: core.Pod) -> Callable[[FieldChange], bool]:
     """Return a test for the changes to a node that give the scheduler this reason to reject it."""
 
     def concerns(field: FieldChange) -> bool:
         if field.path == "spec.unschedulable":
-            return "unschedulable" in reason and field.after == "true"
+            return obstacle.code == "Cordoned" and field.after == "true"
         if field.path == "spec.taints":
-            taint = re.search(r"taint \{([^:}]+)", reason)
             before, after = (re.split("[=:, ]", text) for text in (field.before, field.after))
-            return taint is not None and taint[1] in after and taint[1] not in before
+            return bool(obstacle.taint) and obstacle.taint in set(after) - set(before)
         wanted = pod.spec.nodeSelector.get(field.path.removeprefix("metadata.labels."))
-        return "selector" in reason and field.HasField("before") and field.before == wanted
+        return (
+            obstacle.code == "NodeSelectorMismatch"
+            and field.HasField("before")
+            and field.before == wanted
+        )
 
     return concerns
 
@@ -394,30 +423,34 @@ def _source_changes(
     return suspects
 
 
-def _guards(changes: Sequence[ObjectChange], text: str, onset: float) -> Iterator[_Suspect]:
+def _guards(
+    changes: Sequence[ObjectChange], trouble: wire.Trouble, onset: float
+) -> Iterator[_Suspect]:
     """Yield the last change before `onset` of each quota or policy that a diagnosis names."""
-    seen = set()
+    guards = {(guard.resource, guard.name) for guard in _guards_of(trouble)}
     for change in _between(changes, onset - LATENT_S, onset):
-        word = (_GUARDS | _CLUSTER_GUARDS).get(change.resource)
-        if not word or (change.resource, change.name) in seen or change.action == backlog.DELETED:
-            continue
-        if not re.search(rf"{word}.*(?<![\w.-]){re.escape(change.name)}(?![\w-])", text):
+        if (change.resource, change.name) not in guards or change.action == backlog.DELETED:
             continue
         fields = [field for field in change.fields if field.path.startswith("spec.")]
         if change.resource == "resourcequotas":
-            fields = [field for field in fields if field.path.removeprefix("spec.hard.") in text]
+            fields = [
+                field for field in fields if _names(trouble, field.path.removeprefix("spec.hard."))
+            ]
         if fields or change.action == backlog.CREATED:
-            seen.add((change.resource, change.name))
+            guards.remove((change.resource, change.name))
             yield _Suspect(change, fields)
 
 
 def _deleted(
-    context: DiagnosisContext, user: CacheEntry, changes: Sequence[ObjectChange], text: str
+    context: DiagnosisContext,
+    user: CacheEntry,
+    changes: Sequence[ObjectChange],
+    trouble: wire.Trouble,
 ) -> Iterator[_Suspect]:
     """Yield the deletion of each object that `user` needs and that the diagnosis misses."""
     for resource, name in sorted(reader.used_objects(user)):
         last = next((c for c in changes if (c.resource, c.name) == (resource, name)), None)
-        if last is None or last.action != backlog.DELETED or name not in text:
+        if last is None or last.action != backlog.DELETED or not _names(trouble, name):
             continue
         if context.is_missing(resource, last.namespace, name):
             yield _Suspect(last)

@@ -1,0 +1,101 @@
+"""Reads the health of objects for `holdfast check`. The control node's rules decide it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from holdfast.api.client import Client
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.rpc.v1 import overview_pb2 as wire
+from holdfast.cli.checks.collectors.scope import CheckScope
+from holdfast.cli.checks.results import CheckResult, problems_or, warning
+from holdfast.cli.output import problems
+from holdfast.cli.output.diagnosis import sanitize_line
+
+if TYPE_CHECKING:
+    from holdfast.api.rpc.v1.planning_pb2 import ProblemDetail
+
+NOTICE = "Notice"
+TERMINATING = "Terminating"
+STATUS_TIMEOUT_S = 3.0
+
+
+@dataclass(frozen=True, slots=True)
+class ObjectsFact:
+    """The lasting problems of the cluster's objects, as `holdfast why -A` lists them."""
+
+    problems: Sequence[wire.ObjectProblem]
+
+
+async def read_problems(client: Client, resource: str) -> list[ProblemDetail]:
+    """Return all problems of a resource's objects, except for deletions. Raises ApiError.
+
+    It needs no leader. The client must have made a call, so that its control node responds.
+    """
+    try:
+        reply = await problems.first_reply(client, wire.OverviewRequest(resource=resource))
+    except ApiError as error:
+        if error.reason not in (Reason.NOT_LEADER, Reason.METHOD_NOT_ALLOWED):
+            raise
+        reply = wire.ProblemsReply()
+    if not reply.HasField("examined"):
+        message = f"the control node at {client.address} is too old to report on {resource}"
+        raise ApiError(Reason.METHOD_NOT_ALLOWED, message)
+    return [problem for problem in reply.examined.problems if problem.reason != TERMINATING]
+
+
+async def read_health(
+    scope: CheckScope, resource: str, reason: str = "", absent: Collection[Reason] = tuple(Reason)
+) -> list[tuple[Any, str]]:
+    """Return each object of a resource with the detail of its first problem, or with "".
+
+    Notices do not count, and with a `reason`, only that one does. If the list fails for a reason in
+    `absent`, there are no objects. Raises ApiError otherwise.
+    """
+    if scope.endpoint is None:
+        return []
+    async with Client.connect(scope.endpoint, others=scope.impersonation) as client:
+        try:
+            listed = (await client.list(resource, stale=True)).objects
+        except ApiError as error:
+            if error.reason not in absent:
+                raise
+            return []
+        reported = await read_problems(client, resource) if listed else []
+    details = {
+        (problem.object.namespace, problem.object.name): problem.detail
+        for problem in reversed(reported)
+        if problem.state != NOTICE and reason in ("", problem.reason)
+    }
+    return [
+        (item, details.get((item.metadata.namespace, item.metadata.name), "")) for item in listed
+    ]
+
+
+async def collect_objects(scope: CheckScope) -> ObjectsFact | None:
+    """Collect the leader's list of problems. Other checks report a missing leader."""
+    if scope.endpoint is None:
+        return None
+    async with Client.connect(scope.endpoint, others=scope.impersonation) as client:
+        try:
+            members = (await client.status(STATUS_TIMEOUT_S)).members
+        except ApiError:
+            return None
+        if not any(member.leader for member in members):
+            return None
+        return ObjectsFact((await problems.request_problems(client, "")).problems)
+
+
+def check_objects(covered: Collection[str], fact: ObjectsFact) -> list[CheckResult]:
+    """Warn of each problem whose resource or reason no other check covers."""
+    results = []
+    for listed in fact.problems:
+        subject, reason = listed.object, listed.problem.reason
+        if reason in covered or (subject.resource in covered and reason != TERMINATING):
+            continue
+        name = f"{subject.kind.lower()}/{subject.name}"
+        name += f" -n {subject.namespace}" if subject.namespace else ""
+        results.append(warning(sanitize_line(f"{name}: {listed.cause}"), f"`holdfast why {name}`"))
+    return problems_or("no other object has a lasting problem", results)

@@ -1,0 +1,178 @@
+"""The checks of backups, of restores and of standbys."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from holdfast.api import kinds
+from holdfast.api.client import Client
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.backups import backups, restores, standbys
+from holdfast.api.kinds.cells import duration
+from holdfast.api.objects import conditions, load_balancer_pool
+from holdfast.api.objects.storage import claims
+from holdfast.cli.checks.collectors.scope import CheckScope
+from holdfast.cli.checks.objects import NOTICE, read_health, read_problems
+from holdfast.cli.checks.results import CheckResult, HealthCheck, failure, ok, problems_or, warning
+from holdfast.cli.features.backups import last_backup
+
+if TYPE_CHECKING:
+    from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.cli.checks.table import CheckRegistry
+
+NAMED_MAX = 5
+DAY_S = 86400.0
+BACKUP_OLD_S = 7 * DAY_S
+
+
+def register(checks: CheckRegistry) -> None:
+    """Add the feature's checks."""
+    backup = HealthCheck("backup", "age of the last backup", BackupFact, check_backup)
+    checks.add(backup, collect_backup, after="tokens")
+    restore = HealthCheck(
+        "restores", "claims that are filled from backups", RestoresFact, check_restores
+    )
+    checks.add(restore, collect_restores, after="volume moves")
+    standby = HealthCheck("standby", "the backups that standbys hold", StandbysFact, check_standbys)
+    checks.add(standby, collect_standbys)
+    checks.covered |= {backups.REPOSITORIES, backups.SCHEDULES, standbys.RESOURCE}
+    checks.covered |= {"Restoring", "RestoreFailed"}
+
+
+@dataclass(frozen=True, slots=True)
+class BackupFact:
+    """The age of the last backup."""
+
+    age_s: float | None
+    """None if the cluster has no record of a backup."""
+    cluster_age_s: float
+    problems: tuple[tuple[str, str], ...] = ()
+    """Each failing repository or schedule, as TYPE/NAME, and what is wrong with it."""
+
+
+async def collect_backup(scope: CheckScope) -> BackupFact | None:
+    """Collect the age of the last backup, of either kind, and the problems of scheduled backups."""
+    if scope.endpoint is None:
+        return None
+    async with Client.connect(scope.endpoint, others=scope.impersonation) as client:
+        # This is the kube-system namespace, which has the backup's time in an annotation.
+        namespace = await client.get("namespaces", load_balancer_pool.NAMESPACE, stale=True)
+        backup_time, problems = await survey(client, namespace)
+    now = time.time()
+    created_at = namespace.metadata.creationTimestamp.seconds
+    age_s = None if backup_time is None else now - backup_time
+    return BackupFact(age_s, now - created_at, problems)
+
+
+async def survey(
+    client: Client, namespace: core.Namespace
+) -> tuple[float | None, tuple[tuple[str, str], ...]]:
+    """Return the time of this cluster's newest backup of either kind, and `BackupFact.problems`."""
+    listed: dict[str, list[Any]] = {}
+    for resource in (backups.REPOSITORIES, backups.SCHEDULES, backups.BACKUPS):
+        try:
+            listed[resource] = (await client.list(resource, stale=True)).objects
+        except ApiError as error:
+            # The control node is too old, or the user may only see the time of `backup save`.
+            if error.reason not in (Reason.NOT_FOUND, Reason.NOT_BUILT, Reason.FORBIDDEN):
+                raise
+            listed[resource] = []
+    good = {item.metadata.name: item for item in listed[backups.BACKUPS] if backups.is_good(item)}
+    problems: dict[str, str] = {}
+    newest = {
+        item.metadata.name: good.get(item.status.lastSuccessfulBackup)
+        for item in listed[backups.SCHEDULES]
+    }
+    for resource in (backups.REPOSITORIES, backups.SCHEDULES):
+        for problem in await read_problems(client, resource) if listed[resource] else ():
+            name = f"{kinds.by_resource(resource).singular}/{problem.object.name}"
+            if problem.state != NOTICE:
+                problems.setdefault(name, problem.detail)
+            elif problem.reason == "BackupWarning" and (backup := newest.get(problem.object.name)):
+                problems.setdefault(name, f"in its newest backup, {backups.summary(backup)}")
+    own = (item for item in good.values() if item.status.cluster == namespace.metadata.uid)
+    taken = (last_backup.recorded_time(namespace), *map(backups.taken_at, own))
+    return max(filter(None, taken), default=None), tuple(problems.items())
+
+
+def check_backup(fact: BackupFact) -> list[CheckResult]:
+    """Check that a recent backup exists, and that the scheduled ones work."""
+    if fact.problems:
+        failing = (
+            warning(f"{name}: {text}", f"`holdfast why {name}`") for name, text in fact.problems
+        )
+        return problems_or("", failing)
+    fix = "`holdfast backup schedule`, or `holdfast backup save FILE` daily to another machine"
+    if fact.age_s is None:
+        if fact.cluster_age_s < DAY_S:
+            return [ok("no backup yet, but the cluster is new")]
+        age = duration(fact.cluster_age_s)
+        return [warning(f"there is no backup, and the cluster is {age} old", fix)]
+    newest = f"the newest is {duration(fact.age_s)} old"
+    return [warning(newest, fix)] if fact.age_s > BACKUP_OLD_S else [ok(newest)]
+
+
+@dataclass(frozen=True, slots=True)
+class RestoresFact:
+    """The claims that do not have their data yet."""
+
+    incomplete: int
+    failures: tuple[tuple[str, str, str], ...]
+    """The namespace, name and error of those whose last attempt failed."""
+
+
+async def collect_restores(scope: CheckScope) -> RestoresFact | None:
+    """Collect the incomplete claims of all namespaces."""
+    if scope.endpoint is None:
+        return None
+    listed = await read_health(scope, claims.CLAIMS, "RestoreFailed", absent=())
+    failures = tuple(
+        (claim.metadata.namespace, claim.metadata.name, status.message)
+        for claim, problem in listed
+        if problem and (status := conditions.condition(claim.status.conditions, restores.CONDITION))
+    )
+    return RestoresFact(sum(restores.is_incomplete(claim) for claim, _ in listed), failures)
+
+
+def check_restores(fact: RestoresFact) -> list[CheckResult]:
+    """Check that no restore of a claim is failing."""
+    results = [
+        failure(
+            f"claim {namespace}/{name} cannot be restored: {error}",
+            f"`holdfast why pvc/{name} -n {namespace}`",
+        )
+        for namespace, name, error in fact.failures[:NAMED_MAX]
+    ]
+    return results or [ok(f"{fact.incomplete} in progress" if fact.incomplete else "none pending")]
+
+
+@dataclass(frozen=True, slots=True)
+class StandbysFact:
+    """What the cluster's standbys hold."""
+
+    states: tuple[tuple[str, str, str], ...]
+    """The name, summary and problem of each. The problem may be empty."""
+
+
+async def collect_standbys(scope: CheckScope) -> StandbysFact | None:
+    """Collect the backup and the problem of each standby."""
+    states = tuple(
+        (standby.metadata.name, standbys.summary(standby, time.time()), problem)
+        for standby, problem in await read_health(
+            scope, standbys.RESOURCE, absent=[Reason.NOT_FOUND]
+        )
+    )
+    return StandbysFact(states) if scope.endpoint else None
+
+
+def check_standbys(fact: StandbysFact) -> list[CheckResult]:
+    """Check that each standby holds a recent backup."""
+    results = [
+        failure(f"standby {name}: {problem}", f"`holdfast why standby/{name}`")
+        if problem
+        else ok(f"{name}: {summary}")
+        for name, summary, problem in fact.states
+    ]
+    return results or [ok("none")]
