@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from holdfast.control.event_budget import EventBudget
     from holdfast.control.manager import Component, Hook
     from holdfast.control.planning.planner import Planner
+    from holdfast.control.planning.readiness.waiter import RouteProgrammer
     from holdfast.control.recorder import EventRecorder
     from holdfast.control.registry import Registry
     from holdfast.control.rpc.interceptors import Authenticate
@@ -120,7 +121,7 @@ class ControlHooks:
         """Called for each scrape of /metrics, in another thread."""
         self.start_checks: list[PolicyChecker] = []
         """They answer the node agents that ask whether a pod may start. Each can make it wait."""
-        self.routing: Any = None
+        self.routing: RouteProgrammer | None = None
         """Tells those who wait for a route when it is served."""
         self.crds: list[CrdBundle] = []
 
