@@ -18,9 +18,9 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Any, TypedDict, Unpack
 
+import holdfast.control.access.plugins as plugins
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import ADMINS, Identity
-from holdfast.control.access import plugins
 from holdfast.control.access.attributes import AccessAttributes, AuthorizerCache
 from holdfast.control.access.node_authorizer import denial_reason
 from holdfast.control.access.rbac.authorizer import allowed_by, allows_any_name

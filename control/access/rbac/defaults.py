@@ -11,12 +11,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from functools import cache
 
+import holdfast.control.access.plugins as plugins
 from holdfast.api.kinds.declaration import BuiltinKind
 from holdfast.api.kinds.table import declarations
 from holdfast.api.meta.v1 import meta_pb2 as meta
 from holdfast.api.objects.rbac_subjects import GROUP
 from holdfast.api.rbac.v1 import rbac_pb2 as rbac
-from holdfast.control.access import plugins
 from holdfast.control.access.rbac.aggregation import aggregate
 from holdfast.control.access.rbac.bootstrap_policy import (
     BINDINGS,
