@@ -25,7 +25,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import events, readiness, taints, unreachable
-from holdfast.api.objects.conditions import BY_TAINT
+from holdfast.api.objects.conditions import BY_TAINT, remove_conditions
 from holdfast.control.cache.indexes import NODE_AT
 from holdfast.control.controllers import tainteviction
 from holdfast.control.controllers.reconcile import (
@@ -152,13 +152,7 @@ class NodeLifecycleController:
             self._returning.add(pod.spec.nodeName)
             return None
         message = core.Pod(status=pod.status)
-        conditions = [
-            condition
-            for condition in pod.status.conditions
-            if condition.type != unreachable.REPLACING
-        ]
-        del message.status.conditions[:]
-        message.status.conditions.extend(conditions)
+        remove_conditions(message.status.conditions, (unreachable.REPLACING,))
         return WriteAction(Intent.update_of(entry, message, "status"))
 
     def _pod_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:

@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from google.protobuf.message import Message
 
     from holdfast.control.cache import CacheEntry
+    from holdfast.control.controllers.reconcile import ClusterView
+    from holdfast.control.store.commands import Key
 
 SOURCE = events.EventSource("persistentvolume-controller")
 
@@ -81,6 +83,14 @@ def event_decision(
 ) -> Decision:
     """Return a decision that only records a `volume_event`."""
     return Decision(events=[volume_event(entry, reason, message, warning=warning)])
+
+
+def report_csi_error(
+    reason: str, key: Key, view: ClusterView, error: Exception, _now: float
+) -> Decision:
+    """Record a driver's error as a warning about an object, unless the object is gone."""
+    entry = view.get(*key)
+    return NOTHING if entry is None else event_decision(entry, reason, str(error), warning=True)
 
 
 def volume_event(

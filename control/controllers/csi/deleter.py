@@ -19,7 +19,7 @@ from holdfast.control.controllers import updates
 from holdfast.control.controllers.csi import requests, services, sidecars
 from holdfast.control.controllers.csi.attacher import ATTACHER_FINALIZER_PREFIX
 from holdfast.control.controllers.csi.provisioner import DELETION_SECRET
-from holdfast.control.controllers.persistentvolume.lifecycle import detached_volume
+from holdfast.control.controllers.persistentvolume.lifecycle import attached_volume, detached_volume
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     ClusterView,
@@ -69,7 +69,8 @@ class CsiDeleter:
         if released and sidecars.find(view, source.driver, Sidecar.PROVISIONER):
             return sidecars.defer_to_sidecar(now)
         if any(
-            _volume_of(attachment.message) == key.name for attachment in view.list(csi.ATTACHMENTS)
+            attached_volume(attachment.message) == key.name
+            for attachment in view.list(csi.ATTACHMENTS)
         ):
             return NOTHING
         service = services.find(view, source.driver, volume=volume)
@@ -158,10 +159,6 @@ def _on_error(key: Any, view: ClusterView, error: CsiDriverError, _now: float) -
     if entry is None:
         return NOTHING
     return updates.event_decision(entry, "VolumeFailedDelete", str(error), warning=True)
-
-
-def _volume_of(attachment: Any) -> str:
-    return str(attachment.spec.source.persistentVolumeName)
 
 
 def _drivers_changed(view: ClusterView, _update: CacheUpdate) -> Iterable[ReconcileKey]:

@@ -29,7 +29,6 @@ from holdfast.control.controllers.registration import ControllerRegistration
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate
-    from holdfast.control.sessions.drivers import CsiDriverError
 
 FAILED = "VolumeModifyFailed"
 
@@ -74,7 +73,7 @@ class CsiModifier:
             volume_id=source.volumeHandle, secrets=secrets, mutable_parameters=parameters
         )
         on_response = partial(_on_modified, volume.key, wanted)
-        on_error = partial(_on_error, entry.key)
+        on_error = partial(updates.report_csi_error, FAILED, entry.key)
         method = "ControllerModifyVolume"
         return Decision(
             csi_call=CsiCall(
@@ -94,15 +93,6 @@ def _on_modified(
         copy.spec.volumeAttributesClassName = class_name
 
     return updates.update_object(entry, set_class)
-
-
-def _on_error(key: Any, view: ClusterView, error: CsiDriverError, _now: float) -> Decision:
-    entry = view.get(*key)
-    return (
-        NOTHING
-        if entry is None
-        else updates.event_decision(entry, FAILED, str(error), warning=True)
-    )
 
 
 def _driver_registered(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:

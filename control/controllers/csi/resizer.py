@@ -37,7 +37,6 @@ from holdfast.control.controllers.registration import ControllerRegistration
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate
-    from holdfast.control.sessions.drivers import CsiDriverError
 
 RETRY_S = 15.0
 FAILED = "VolumeResizeFailed"
@@ -122,7 +121,7 @@ def _controller_expand(
         secrets=secrets,
         volume_capability=csi.of_volume(volume.message),
     )
-    on_error = partial(_on_error, claim.key)
+    on_error = partial(updates.report_csi_error, FAILED, claim.key)
     return Decision(
         csi_call=CsiCall(
             service.node, source.driver, "ControllerExpandVolume", request, on_expanded, on_error
@@ -151,7 +150,7 @@ def _node_expand(view: ClusterView, claim: CacheEntry, volume: CacheEntry, now: 
     )
     on_response, on_error = (
         partial(_on_node_expanded, claim.key, volume.key, size),
-        partial(_on_error, claim.key),
+        partial(updates.report_csi_error, FAILED, claim.key),
     )
     node = pod.spec.nodeName
     return Decision(
@@ -217,15 +216,6 @@ def _report_missing_secret(
     """Report that the Secret for an expansion is missing, and retry later."""
     event = updates.volume_event(claim, FAILED, str(error), warning=True)
     return Decision(events=[event], requeue_at=now + RETRY_S)
-
-
-def _on_error(key: Any, view: ClusterView, error: CsiDriverError, _now: float) -> Decision:
-    entry = view.get(*key)
-    return (
-        NOTHING
-        if entry is None
-        else updates.event_decision(entry, FAILED, str(error), warning=True)
-    )
 
 
 def _volume_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:

@@ -34,6 +34,7 @@ from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.api.storage.v1.storage_pb2 import VolumeAttachment
     from holdfast.control.cache import CacheEntry, CacheUpdate
 
 CLAIMS, VOLUMES = claims.CLAIMS, claims.VOLUMES
@@ -122,7 +123,7 @@ def _finalize(
         if claim is not None and claim.spec.volumeName == entry.key.name:
             return _set_phase(entry, "Bound", now)
         if any(
-            _attached_volume(attachment.message) == entry.key.name
+            attached_volume(attachment.message) == entry.key.name
             for attachment in view.list(csi.ATTACHMENTS)
         ):
             return NOTHING
@@ -134,8 +135,9 @@ def _finalize(
     return NOTHING
 
 
-def _attached_volume(attachment: Any) -> str:
-    return str(attachment.spec.source.persistentVolumeName)
+def attached_volume(attachment: VolumeAttachment) -> str:
+    """Return the name of the PersistentVolume that an attachment is for."""
+    return attachment.spec.source.persistentVolumeName
 
 
 def _reclaim(entry: CacheEntry, now: float) -> Decision:
@@ -228,7 +230,7 @@ def detached_volume(_view: ClusterView, update: CacheUpdate) -> Iterable[Reconci
     """Return the key of the volume whose VolumeAttachment was deleted, if one was."""
     if update.new is not None or update.old is None:
         return ()
-    return (ReconcileKey("", _attached_volume(update.old.message)),)
+    return (ReconcileKey("", attached_volume(update.old.message)),)
 
 
 def _node_gone(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:

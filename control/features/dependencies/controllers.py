@@ -19,7 +19,7 @@ from holdfast.api import identity, kinds, multimaps
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.dependencies import dependency_states
 from holdfast.api.kinds.indexes import SERVICE_LABEL
-from holdfast.api.messages import copy_of
+from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.objects import dependencies, events
 from holdfast.api.objects.dependencies import (
     CONTROLLER,
@@ -220,10 +220,7 @@ def _ungate(view: ClusterView, pods: Iterable[Any]) -> Decision:
         entry = view.get(PODS, pod.metadata.namespace, pod.metadata.name)
         assert entry is not None, "the pod came from this view"
         copy = copy_of(pod)
-        del copy.spec.schedulingGates[:]
-        copy.spec.schedulingGates.extend(
-            gate for gate in pod.spec.schedulingGates if gate.name != dependencies.GATE
-        )
+        remove_where(copy.spec.schedulingGates, lambda gate: gate.name == dependencies.GATE)
         actions.append(WriteAction(Intent.update_of(entry, copy)))
     # The pods' updates do not requeue the workload, so it is reconciled again until none is left.
     return Decision(actions, requeue_at=0.0) if actions else NOTHING
