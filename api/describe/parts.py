@@ -13,7 +13,6 @@ from google.protobuf.message import Message
 
 from holdfast.api.describe.layout import NONE, DescribeTable, Fields, key_value_lines
 from holdfast.api.kinds import cells
-from holdfast.api.meta.v1.meta_pb2 import Time
 from holdfast.api.objects import dependencies, owners
 from holdfast.api.objects.labels import LAST_APPLIED
 
@@ -110,9 +109,3 @@ def _age(event: Any, now: float) -> str:
 
 def _source(event: Any) -> str:
     return event.source.component or event.reportingComponent or NONE
-
-
-def run_times(start: Time, completion: Time) -> Fields:
-    """Return the fields Started and Finished, without those whose time is unset."""
-    pairs = (("Started", start), ("Finished", completion))
-    return [(label, format_time(time)) for label, time in pairs if time.seconds]

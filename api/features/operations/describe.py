@@ -36,7 +36,7 @@ def describe_operation(obj: Operation, related: RelatedObjects, now: float) -> F
         ("Respects Budgets", parts.format_bool(operations.disrupts(spec))),
         ("Phase", status.phase),
         ("Message", operations.summary(status)),
-        *parts.runparts.run_times(status.startTime, status.completionTime),
+        *parts.run_times(status),
         ("Pods", DescribeBlock([(target.name, _pod_block(target)) for target in status.pods])),
         ("Events", parts.events_table(related.events, now)),
     ]
@@ -46,7 +46,7 @@ def _pod_block(target: OperationPodStatus) -> DescribeBlock:
     fields: Fields = [("Result", operations.result_text(target))]
     if target.container:
         fields.append(("Container", f"{target.container} on node {target.node}"))
-    fields += parts.runparts.run_times(target.startTime, target.completionTime)
+    fields += parts.run_times(target)
     if lines := operations.output_lines(target):
         fields.append(("Output", lines))
     return DescribeBlock(fields)
