@@ -1,1 +1,1 @@
-"""The kind Operation."""
+"""The kind Operation, which acts once on each of some pods."""

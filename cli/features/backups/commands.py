@@ -1,4 +1,4 @@
-"""Registers the commands `backup`, `restore` and `standby`."""
+"""Adds `backup`, `restore` and `standby` to the table of commands."""
 
 from holdfast.cli.extensions import CommandTable
 

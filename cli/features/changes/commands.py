@@ -1,4 +1,4 @@
-"""Registers the commands `changes` and `history`."""
+"""Adds `changes` and `history` to the table of commands."""
 
 from holdfast.cli.extensions import CommandTable
 

@@ -1,4 +1,4 @@
-"""Registers the command `compose`."""
+"""Adds `compose` to the table of commands."""
 
 from holdfast.cli.extensions import CommandTable
 

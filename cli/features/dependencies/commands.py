@@ -1,4 +1,4 @@
-"""Registers the command `deps`."""
+"""Adds `deps` to the table of commands."""
 
 from holdfast.cli.extensions import CommandTable
 

@@ -1,4 +1,4 @@
-"""Registers the command `federation`."""
+"""Adds `federation` to the table of commands."""
 
 from holdfast.cli.extensions import CommandTable
 

@@ -1,4 +1,4 @@
-"""Registers the command `operation`."""
+"""Adds `operation` to the table of commands."""
 
 from holdfast.cli.extensions import CommandTable
 

@@ -1,4 +1,4 @@
-"""Registers the command `trace`."""
+"""Adds `trace` to the table of commands."""
 
 from holdfast.cli.extensions import CommandTable
 

@@ -1,4 +1,4 @@
-"""Registers the command `top`."""
+"""Adds `top` to the table of commands."""
 
 from holdfast.cli.extensions import CommandTable
 

@@ -1,4 +1,4 @@
-"""Registers the command `volume`."""
+"""Adds `volume` to the table of commands."""
 
 from holdfast.cli.extensions import CommandTable
 

@@ -1,1 +1,1 @@
-"""A node's part of a log search."""
+"""Searches a node's present and archived logs for the leader."""
