@@ -12,6 +12,7 @@ from holdfast.control.features.changes.health import add_chain
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, permit_all
 from tests.control.changes.histories import config_map, deployment, recording
 from tests.control.controllers.world import World
+from tests.control.planning.test_diagnosis import set_status, why
 
 SYSTEM = for_controller("test")
 IMAGE = "dev changed containers[main].image of Deployment web from app:1 to app:2"
@@ -103,3 +104,26 @@ async def test_suspects(story, expected):
 async def test_changes_that_the_caller_may_not_read_are_left_out():
     chain = await chain_after("mode image start", lambda _, resource, *__: resource != "configmaps")
     assert chain == [IMAGE, ROLLOUT]
+
+
+async def test_reasons_and_origins_select_the_quota_and_the_setting():
+    world = await World().boot()
+    async with recording(world) as history:
+        await history.put(deployment())
+        for name in ("small", "pods"):
+            quota = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": name}}
+            await history.put({**quota, "spec": {"hard": {"pods": "0"}}})
+        paused = deployment()
+        paused["spec"]["paused"] = True
+        await history.put(paused)
+        await history.recorder.flush()
+    assert "changed spec.paused of Deployment web" in await why(world, "deployments.apps", "web")
+    rejection = {
+        "type": "ReplicaFailure",
+        "status": "True",
+        "message": "exceeded quota: small, requested: pods=1",
+        "lastTransitionTime": timestamp(world.now),
+    }
+    await set_status(world, "deployments.apps", "web", {"conditions": [rejection]})
+    output = await why(world, "deployments.apps", "web")
+    assert "created ResourceQuota small" in output and "ResourceQuota pods" not in output
