@@ -43,7 +43,7 @@ def validate(request: certificates.CertificateSigningRequest, errors: FieldError
         errors.invalid_unquoted("spec.request", str(error))
     if not spec.usages:
         errors.required("spec.usages")
-    seen = set()
+    seen: set[str] = set()
     for index, usage in enumerate(spec.usages):
         errors.among(f"spec.usages[{index}]", usage, _USAGES)
         errors.unique(f"spec.usages[{index}]", usage, seen)

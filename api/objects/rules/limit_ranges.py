@@ -58,7 +58,7 @@ def default(item: core.LimitRange) -> None:
 
 def validate(item: core.LimitRange, errors: FieldErrors) -> None:
     """Check that each type appears once, and that min, the defaults and max are in order."""
-    types = set()
+    types: set[str] = set()
     for index, limit in enumerate(item.spec.limits):
         path = f"spec.limits[{index}]"
         errors.rule(f"{path}.type", limit.type, _type_error(limit.type))
