@@ -19,7 +19,7 @@ from mypy.plugin import AttributeContext, MethodContext, Plugin
 
 from holdfast.api import kinds
 
-CHECKED_PATHS = re.compile(r"holdfast/(\w+/features|control/health)/")
+CHECKED_PATHS = re.compile(r"holdfast/(\w+/features|control/planning/diagnosis)/")
 """The files to which the plugin applies."""
 
 _CLIENT_CALL = re.compile(r"holdfast\.api\.client\.client\.Client\.(get|list|create|update|patch)")

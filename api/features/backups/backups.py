@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api import phrases
 from holdfast.api.identity import Identity
@@ -25,6 +25,8 @@ if TYPE_CHECKING:
         BackupSpec,
         BackupVolumeStatus,
     )
+    from holdfast.api.messages import ObjectView
+    from holdfast.api.meta.v1.meta_pb2 import Condition
 
 REPOSITORIES = "backuprepositories.holdfast.dev"
 SCHEDULES = "backupschedules.holdfast.dev"
@@ -140,7 +142,7 @@ def age_order(backup: Backup) -> tuple[int, str]:
     return taken_at(backup), backup.metadata.name
 
 
-def failed_condition(message: Any) -> Any:
+def failed_condition(message: Backup | BackupSchedule | BackupRepository) -> Condition | None:
     """Return the condition that says why a repository or a schedule does not work, or None."""
     watched = (item for item in message.status.conditions if item.type in (READY, HEALTHY))
     return next((item for item in watched if item.status == "False"), None)
@@ -158,7 +160,7 @@ def direct_access_warning(nodes: Sequence[str]) -> str:
     return f"{text}: {phrases.join_first(nodes, 3)}"
 
 
-def cluster_uid(view: Any) -> str:
+def cluster_uid(view: ObjectView) -> str:
     """Return what `status.cluster` is in this cluster's backups. `view` is a view of the cache.
 
     Unlike the cluster ID, it survives `recover`, `store migrate` and `backup restore`.
@@ -167,7 +169,7 @@ def cluster_uid(view: Any) -> str:
     return str(entry.message.metadata.uid) if entry else ""
 
 
-def schedule_history(view: Any, schedule: BackupSchedule, cluster: str) -> list[Backup]:
+def schedule_history(view: ObjectView, schedule: BackupSchedule, cluster: str) -> list[Backup]:
     """Return the backups that a cluster made for a schedule in its repository, oldest first."""
     history = [
         entry.message

@@ -8,7 +8,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from holdfast.api.objects import completion, dependencies, readiness
 from holdfast.api.objects.dependencies import (
@@ -22,6 +22,11 @@ from holdfast.api.objects.dependencies import (
     DependencyNode,
 )
 
+if TYPE_CHECKING:
+    from holdfast.api.core.v1.core_pb2 import Pod, Service
+    from holdfast.api.discovery.v1.discovery_pb2 import EndpointSlice
+    from holdfast.api.messages import ApiObject, UnknownObject
+
 SLICES = "endpointslices.discovery.k8s.io"
 SEARCH_MAX = 500
 """The most objects that one search for a cycle visits."""
@@ -34,13 +39,13 @@ class DependencyLookup(Protocol):
     def get(self, resource: str, name: str) -> Any:
         """Return the object, or None."""
 
-    def slices(self, service: str) -> Iterable[Any]:
+    def slices(self, service: str) -> Iterable[EndpointSlice]:
         """Return the EndpointSlices of the Service with this name."""
 
-    def pods(self, workload: Any) -> Iterable[Any]:
+    def pods(self, workload: ApiObject) -> Iterable[Pod]:
         """Return a workload's pods, including those of its ReplicaSets."""
 
-    def selected(self, service: Any) -> Iterable[Any]:
+    def selected(self, service: Service) -> Iterable[Any]:
         """Return the workloads that a Service selects. Those without dependencies are optional."""
 
 
@@ -85,7 +90,7 @@ def evaluate(
     return _workload_state(dependency.resource, target)
 
 
-def is_complete(target: Any) -> bool:
+def is_complete(target: UnknownObject) -> bool:
     """Return whether a Job or a pod has succeeded."""
     if target.DESCRIPTOR.name == "Pod":
         return bool(target.status.phase == "Succeeded")
@@ -95,7 +100,7 @@ def is_complete(target: Any) -> bool:
     return readiness.is_true(target.status.conditions, "Complete")
 
 
-def _service_state(service: Any, lookup: DependencyLookup) -> DependencyState:
+def _service_state(service: Service, lookup: DependencyLookup) -> DependencyState:
     if service.spec.type == "ExternalName":
         return DependencyState(True, "is an external name")
     for endpoint_slice in lookup.slices(service.metadata.name):
@@ -108,7 +113,7 @@ def _service_state(service: Any, lookup: DependencyLookup) -> DependencyState:
     return DependencyState(False, "has no ready endpoint")
 
 
-def _workload_state(resource: str, workload: Any) -> DependencyState:
+def _workload_state(resource: str, workload: UnknownObject) -> DependencyState:
     status = workload.status
     if resource == DAEMON_SETS:
         ready, wanted = status.numberReady, status.desiredNumberScheduled
@@ -121,7 +126,7 @@ def _workload_state(resource: str, workload: Any) -> DependencyState:
     return DependencyState(wanted > 0, "is ready" if wanted else "has no pods")
 
 
-def _is_rolling_out(resource: str, workload: Any) -> bool:
+def _is_rolling_out(resource: str, workload: UnknownObject) -> bool:
     """Return whether the workload has pods that its controller is going to replace."""
     spec, status = workload.spec, workload.status
     if status.observedGeneration < workload.metadata.generation:
@@ -136,7 +141,7 @@ def _is_rolling_out(resource: str, workload: Any) -> bool:
     return bool(status.updatedReplicas < status.replicas - partition)
 
 
-def _has_started(resource: str, target: Any, lookup: DependencyLookup) -> bool:
+def _has_started(resource: str, target: UnknownObject, lookup: DependencyLookup) -> bool:
     """Return whether a pod has started. During a rollout, only the new revision counts."""
     if resource == DEPLOYMENTS and completion.has_completed(target):
         return True

@@ -14,6 +14,9 @@ from holdfast.api.objects.dependencies import PODS, SERVICES, WORKLOADS, Depende
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+    from holdfast.api.core.v1.core_pb2 import Pod, Service
+    from holdfast.api.discovery.v1.discovery_pb2 import EndpointSlice
+    from holdfast.api.messages import ApiObject
 
 RESOURCES = (*WORKLOADS.values(), SERVICES, SLICES)
 
@@ -24,9 +27,9 @@ class ListedNamespace:
     def __init__(self, objects: Sequence[tuple[str, Any]]) -> None:
         self.objects = objects
         self._by_node = {DependencyNode(r, m.metadata.name): m for r, m in objects}
-        self._slices: dict[str, list[Any]] = {}
-        self._pods: dict[DependencyNode, list[Any]] = {}
-        self._selected: dict[str, list[Any]] = {}
+        self._slices: dict[str, list[EndpointSlice]] = {}
+        self._pods: dict[DependencyNode, list[Pod]] = {}
+        self._selected: dict[str, list[ApiObject]] = {}
         for (resource, message), needs in zip(objects, dependencies.edges(objects), strict=True):
             if resource == SERVICES:
                 self._selected[message.metadata.name] = [objects[i][1] for i in needs]
@@ -40,19 +43,19 @@ class ListedNamespace:
         """Return the object, or None."""
         return self._by_node.get(DependencyNode(resource, name))
 
-    def slices(self, service: str) -> Iterable[Any]:
+    def slices(self, service: str) -> Iterable[EndpointSlice]:
         """Return the EndpointSlices of the Service with this name."""
         return self._slices.get(service, ())
 
-    def pods(self, workload: Any) -> Iterable[Any]:
+    def pods(self, workload: ApiObject) -> Iterable[Pod]:
         """Return a workload's pods. A pod without a workload is its own."""
         return self._pods.get(dependencies.node_of(workload), ())
 
-    def selected(self, service: Any) -> Iterable[Any]:
+    def selected(self, service: Service) -> Iterable[ApiObject]:
         """Return the workloads that a Service selects."""
         return self._selected.get(service.metadata.name, ())
 
-    def dependants(self) -> Iterator[Any]:
+    def dependants(self) -> Iterator[ApiObject]:
         """Yield the workloads that have dependencies."""
         for resource, message in self.objects:
             if resource in WORKLOADS.values() and dependencies.of(message):

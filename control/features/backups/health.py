@@ -20,8 +20,14 @@ from holdfast.control.planning.diagnosis.rules import HealthRules
 from holdfast.control.store.commands import Key
 
 if TYPE_CHECKING:
-    from holdfast.api.backups.v1.backups_pb2 import Backup, BackupSchedule, BackupSpec
+    from holdfast.api.backups.v1.backups_pb2 import (
+        Backup,
+        BackupRepository,
+        BackupSchedule,
+        BackupSpec,
+    )
     from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.api.standbys.v1.standbys_pb2 import Standby
     from holdfast.control.cache import CacheEntry
 
 
@@ -47,7 +53,7 @@ def register(rules: HealthRules) -> None:
 
 
 def diagnose_repository(
-    _context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
+    _context: DiagnosisContext, entry: CacheEntry[BackupRepository], _pods: Sequence[CacheEntry]
 ) -> Diagnosis:
     """Report why a repository cannot be opened, or which backups could not be listed."""
     spec, ready = entry.message.spec, conditions.condition(entry.message.status.conditions, "Ready")
@@ -170,7 +176,7 @@ def diagnose_configuration(
 
 
 def diagnose_standby(
-    context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
+    context: DiagnosisContext, entry: CacheEntry[Standby], _pods: Sequence[CacheEntry]
 ) -> Diagnosis:
     """Report the backup that a standby holds, why it has no newer one, and its warnings."""
     standby = entry.message

@@ -11,10 +11,11 @@ from __future__ import annotations
 import difflib
 from collections.abc import Iterator
 from itertools import islice
-from typing import Any
+from typing import TYPE_CHECKING
 
 from holdfast.api.errors import invalid
 from holdfast.api.features.dependencies import dependency_states
+from holdfast.api.messages import ApiObject
 from holdfast.api.objects import dependencies, owners
 from holdfast.api.objects.dependencies import DEPENDS_ON, STATUS, DependencyNode, DependencyStatus
 from holdfast.api.objects.field_errors import FieldErrors
@@ -25,12 +26,17 @@ from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.store import formats
 
+if TYPE_CHECKING:
+    from holdfast.api.messages import UnknownObject
+
 _PREFIX = "holdfast.dev/"
 _COMPARED_MAX = 20
 """The most annotation keys in one place that are checked for a misspelling."""
 
 
-def admit(resource: str, new: Any, old: Any, context: RequestContext) -> tuple[str, ...]:
+def admit(
+    resource: str, new: UnknownObject, old: UnknownObject | None, context: RequestContext
+) -> tuple[str, ...]:
     """Set the status annotation of a defaulted object, and return warnings. Raises ApiError.
 
     `old` is None for a create.
@@ -63,7 +69,7 @@ def _annotation_path(metadata_path: str) -> str:
     return f"{metadata_path}.annotations[{DEPENDS_ON}]"
 
 
-def _validate(new: Any, old: Any, *, is_supported: bool) -> str:
+def _validate(new: ApiObject, old: ApiObject | None, *, is_supported: bool) -> str:
     """Validate the annotations that the write changes, and return the path of one, or ""."""
     before = {} if old is None else dependencies.metadata_by_path(old)
     errors, changed_path = FieldErrors(), ""
@@ -85,7 +91,7 @@ def _validate(new: Any, old: Any, *, is_supported: bool) -> str:
     return changed_path
 
 
-def _inherit(new: Any, context: RequestContext) -> DependencyStatus | None:
+def _inherit(new: ApiObject, context: RequestContext) -> DependencyStatus | None:
     """Give a CronJob's new Job the CronJob's dependencies, and return the Job's first status."""
     owner = owners.controller_of(new.metadata)
     if owner is None or (owner.kind, new.DESCRIPTOR.name) != ("CronJob", "Job"):
@@ -99,7 +105,7 @@ def _inherit(new: Any, context: RequestContext) -> DependencyStatus | None:
     return DependencyStatus(completed=status.completed)
 
 
-def _first_status(old: Any) -> DependencyStatus:
+def _first_status(old: UnknownObject | None) -> DependencyStatus:
     """Return the status of an object that gets its first dependency: what runs has started."""
     counts = ("replicas", "currentNumberScheduled", "startTime")
     if old is not None and any(
@@ -109,7 +115,9 @@ def _first_status(old: Any) -> DependencyStatus:
     return DependencyStatus()
 
 
-def _reject_cycle(resource: str, new: Any, old: Any, path: str, context: RequestContext) -> None:
+def _reject_cycle(
+    resource: str, new: ApiObject, old: ApiObject | None, path: str, context: RequestContext
+) -> None:
     """Raise ApiError if the write closes a cycle. If not, show it to the later writes."""
     namespace, node = new.metadata.namespace, DependencyNode(resource, new.metadata.name)
     if old is None and context.view.get(resource, namespace, node.name) is not None:
@@ -138,7 +146,7 @@ def _may_read(context: RequestContext, namespace: str, node: DependencyNode) -> 
     )
 
 
-def _misspellings(new: Any, old: Any) -> Iterator[str]:
+def _misspellings(new: ApiObject, old: ApiObject | None) -> Iterator[str]:
     before = {} if old is None else dependencies.metadata_by_path(old)
     for path, metadata in dependencies.metadata_by_path(new).items():
         own_keys = (key for key in metadata.annotations if key.startswith(_PREFIX))

@@ -13,13 +13,13 @@ import math
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import islice
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api import identity, kinds, multimaps
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.dependencies import dependency_states
 from holdfast.api.kinds.indexes import SERVICE_LABEL
-from holdfast.api.messages import copy_of, remove_where
+from holdfast.api.messages import ApiObject, copy_of, remove_where
 from holdfast.api.objects import dependencies, events
 from holdfast.api.objects.dependencies import (
     CONTROLLER,
@@ -46,6 +46,7 @@ from holdfast.control.features.dependencies.lookup import CachedNamespace
 from holdfast.control.registry.intents import Intent
 
 if TYPE_CHECKING:
+    from holdfast.api.core.v1.core_pb2 import Pod
     from holdfast.control.cache import CacheEntry, CacheUpdate
 
 SOURCE = events.EventSource(CONTROLLER)
@@ -88,7 +89,7 @@ class DependencyController:
             key = ReconcileKey(entry.key.namespace, service, resource=SERVICES)
             yield from self._dependants.get(key, ())
 
-    def _pod_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+    def _pod_changed(self, view: ClusterView, update: CacheUpdate[Pod]) -> Iterable[ReconcileKey]:
         entry = update.entry
         pod = entry.message
         is_gated = dependencies.is_gated(pod)
@@ -174,7 +175,7 @@ def _completed(
             yield name
 
 
-def _problem(workload: Any, unmet: list[Dependency], lookup: CachedNamespace) -> str:
+def _problem(workload: ApiObject, unmet: list[Dependency], lookup: CachedNamespace) -> str:
     for item in unmet:
         if reason := dependencies.failure_of(item, lookup.get(item.resource, item.name)):
             return f"{item.node} {reason}"
@@ -194,7 +195,7 @@ def _advance(
 
 
 def _write_status(entry: CacheEntry, old: DependencyStatus, new: DependencyStatus) -> Decision:
-    def annotate(copy: Any) -> None:
+    def annotate(copy: ApiObject) -> None:
         copy.metadata.annotations[STATUS] = new.encode()
 
     (action,) = update_object(entry, annotate, "status").actions
@@ -214,7 +215,7 @@ def _write_status(entry: CacheEntry, old: DependencyStatus, new: DependencyStatu
     return Decision([replace(action, success_event=event)])
 
 
-def _ungate(view: ClusterView, pods: Iterable[Any]) -> Decision:
+def _ungate(view: ClusterView, pods: Iterable[Pod]) -> Decision:
     actions = []
     for pod in islice(pods, WRITES_MAX):
         entry = view.get(PODS, pod.metadata.namespace, pod.metadata.name)

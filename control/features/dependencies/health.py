@@ -6,7 +6,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api.features.dependencies import dependency_states
 from holdfast.api.objects import dependencies
@@ -19,6 +19,7 @@ from holdfast.control.planning.diagnosis.result import ProblemState
 from holdfast.control.planning.diagnosis.rules import HealthRules
 
 if TYPE_CHECKING:
+    from holdfast.api.messages import ApiObject
     from holdfast.control.cache import CacheEntry
     from holdfast.control.planning.diagnosis.context import DiagnosisContext
     from holdfast.control.planning.diagnosis.result import Diagnosis
@@ -72,7 +73,7 @@ def _relate(
     diagnosis.related += [entry for entry in entries if entry is not None]
 
 
-def _unmet(workload: Any, lookup: CachedNamespace) -> list[Dependency]:
+def _unmet(workload: ApiObject, lookup: CachedNamespace) -> list[Dependency]:
     """Return the dependencies that the controller has reported, or else those that look unmet."""
     status = dependencies.status_of(workload)
     assert status is not None

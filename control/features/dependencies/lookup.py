@@ -5,9 +5,9 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 from holdfast.api.features.dependencies.dependency_states import SLICES
 from holdfast.api.objects import dependencies
@@ -15,15 +15,10 @@ from holdfast.api.objects.dependencies import INDEX, WORKLOADS, DependencyNode
 from holdfast.control.cache.indexes import OWNER, SERVICE
 
 if TYPE_CHECKING:
-    from holdfast.control.cache import CacheEntry
-
-
-class IndexedView(Protocol):
-    """The cache, or a view of it."""
-
-    def get(self, resource: str, namespace: str, name: str) -> CacheEntry | None: ...
-
-    def by_index(self, resource: str, index: str, value: str) -> Sequence[CacheEntry]: ...
+    from holdfast.api.core.v1.core_pb2 import Pod, Service
+    from holdfast.api.discovery.v1.discovery_pb2 import EndpointSlice
+    from holdfast.api.messages import ApiObject
+    from holdfast.control.controllers.reconcile import ClusterView
 
 
 class CachedNamespace:
@@ -31,7 +26,7 @@ class CachedNamespace:
 
     def __init__(
         self,
-        view: IndexedView,
+        view: ClusterView,
         namespace: str,
         drafted: Mapping[DependencyNode, Any] = MappingProxyType({}),
     ) -> None:
@@ -46,12 +41,12 @@ class CachedNamespace:
         entry = self._view.get(resource, self._namespace, name)
         return None if entry is None else entry.message
 
-    def slices(self, service: str) -> Iterator[Any]:
+    def slices(self, service: str) -> Iterator[EndpointSlice]:
         """Yield the EndpointSlices of the Service with this name."""
         for entry in self._view.by_index(SLICES, SERVICE, f"{self._namespace}/{service}"):
             yield entry.message
 
-    def pods(self, workload: Any) -> Iterator[Any]:
+    def pods(self, workload: ApiObject) -> Iterator[Pod]:
         """Yield a workload's pods, including those of its ReplicaSets."""
         uid = workload.metadata.uid
         replica_sets = self._view.by_index(dependencies.REPLICA_SETS, OWNER, uid)
@@ -60,7 +55,7 @@ class CachedNamespace:
                 if entry.key.namespace == self._namespace:
                     yield entry.message
 
-    def selected(self, service: Any) -> Iterator[Any]:
+    def selected(self, service: Service) -> Iterator[Any]:
         """Yield the workloads with dependencies that a Service selects."""
         values = [
             dependencies.label_index_value(self._namespace, *label)

@@ -18,6 +18,8 @@ from holdfast.control.planning.diagnosis.result import Diagnosis
 from holdfast.control.planning.diagnosis.rules import HealthRules, ProblemRank
 
 if TYPE_CHECKING:
+    from holdfast.api.federation.v1.federation_pb2 import FederationMember
+    from holdfast.api.peernodes.v1.peernodes_pb2 import PeerNode
     from holdfast.control.cache import CacheEntry
 _SUMMARIES: dict[str, str] = {
     PeerRouting.AUTO: "its pods are routed directly on a shared network, and otherwise tunnelled",
@@ -35,7 +37,7 @@ def register(rules: HealthRules) -> None:
 
 
 def diagnose(
-    context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
+    context: DiagnosisContext, entry: CacheEntry[FederationMember], _pods: Sequence[CacheEntry]
 ) -> Diagnosis:
     """Report why this cluster cannot work with a member, and what to do about it."""
     member, name = entry.message, entry.key.name
@@ -75,7 +77,7 @@ def diagnose(
 
 
 def diagnose_peer_node(
-    _context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
+    _context: DiagnosisContext, entry: CacheEntry[PeerNode], _pods: Sequence[CacheEntry]
 ) -> Diagnosis:
     """Examine a PeerNode."""
     spec = entry.message.spec

@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from ipaddress import IPv4Network, IPv6Network
 
     from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.api.discovery.v1.discovery_pb2 import EndpointSlice
     from holdfast.control.cache import CacheEntry, CacheUpdate
     from holdfast.control.controllers.reconcile import ClusterView
 
@@ -336,7 +337,7 @@ class BackendResolver:
                 ]
         return usable
 
-    def _slices(self, service: core.Service) -> list[tuple[Any, list[_UsableEndpoint]]]:
+    def _slices(self, service: core.Service) -> list[tuple[EndpointSlice, list[_UsableEndpoint]]]:
         """Return a Service's slices, each with its usable endpoints."""
         metadata = service.metadata
         namespace = self._namespaces[metadata.namespace]
@@ -366,7 +367,7 @@ class BackendResolver:
         return slices
 
     def _decode(
-        self, service: core.Service, entry: CacheEntry, *, hand_written: bool
+        self, service: core.Service, entry: CacheEntry[EndpointSlice], *, hand_written: bool
     ) -> list[_UsableEndpoint]:
         """Return a slice's usable endpoints. Its labels prove nothing, so each one is checked."""
         namespace = entry.key.namespace
@@ -397,7 +398,7 @@ class BackendResolver:
             self._record(_rejection_event(service, entry.key.name, rejected[0]))
         return usable
 
-    def _pod_at(self, namespace_name: str, address: str) -> CacheEntry | None:
+    def _pod_at(self, namespace_name: str, address: str) -> CacheEntry[core.Pod] | None:
         namespace = self._namespaces[namespace_name]
         if namespace.pods_by_address is None:
             namespace.pods_by_address = {}

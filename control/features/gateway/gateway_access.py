@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from holdfast.api.networking.v1.networking_pb2 import NetworkPolicy
     from holdfast.control.cache import CacheEntry, CacheUpdate
-    from holdfast.control.features.gateway.ingress_claims import IngressView
+    from holdfast.control.controllers.reconcile import ClusterView
 
 DECISIONS_MAX = 1024
 """How many decisions for different labels and ports are remembered in one namespace."""
@@ -33,7 +33,7 @@ DECISIONS_MAX = 1024
 class ClusterGateways:
     """The gateways as NetworkPolicies see them at one moment."""
 
-    def __init__(self, view: IngressView, only_node: CacheEntry | None = None) -> None:
+    def __init__(self, view: ClusterView, only_node: CacheEntry | None = None) -> None:
         nodes = [entry.message for entry in ([only_node] if only_node else view.list("nodes"))]
         system = view.get("namespaces", "", network_policy.DNS_NAMESPACE)
         self.peers: GatewayPeers = connectivity.gateway_peers(
@@ -77,7 +77,7 @@ class _CheckedNamespace:
 class GatewayAccessChecker:
     """Remembers the decisions for endpoints. Its owner reports the changes that outdate them."""
 
-    def __init__(self, view: IngressView) -> None:
+    def __init__(self, view: ClusterView) -> None:
         self._view = view
         self._gateways: ClusterGateways | None = None
         self._namespaces: dict[str, _CheckedNamespace] = {}

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 
     from holdfast.api.errors import ApiError
     from holdfast.api.identity import Identity
+    from holdfast.api.messages import UnknownObject
     from holdfast.control.cache import CacheEntry
     from holdfast.control.registry.commit_request import WriteBatch
     from holdfast.control.store.commands import Key
@@ -180,7 +181,7 @@ class GatewayWarner:
         return content_of(entry.message).get("spec", {}) if entry else {}
 
 
-def _pod_end(resource: str, message: Any) -> connectivity.ConnectionEnd:
+def _pod_end(resource: str, message: UnknownObject) -> connectivity.ConnectionEnd:
     template = references.pod_of(resource, message)
     pod = core.Pod(metadata=template.metadata, spec=template.spec)
     pod.metadata.namespace, pod.metadata.name = message.metadata.namespace, message.metadata.name

@@ -8,8 +8,8 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Protocol
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
 
 from holdfast.api.features.gateway.ingress import claims, classes
 from holdfast.api.features.gateway.ingress.annotations import parse_options
@@ -17,25 +17,15 @@ from holdfast.api.kinds.indexes import INGRESS_HOST
 from holdfast.api.objects import template_namespaces
 
 if TYPE_CHECKING:
-    from holdfast.control.cache import CacheEntry
+    from holdfast.control.controllers.reconcile import ClusterView
 
 
-class IngressView(Protocol):
-    """The part of the cache that is read here."""
-
-    def get(self, resource: str, namespace: str, name: str) -> CacheEntry | None: ...
-
-    def list(self, resource: str, namespace: str = "") -> Sequence[CacheEntry]: ...
-
-    def by_index(self, resource: str, index: str, value: str) -> Sequence[CacheEntry]: ...
-
-
-def stored_classes(view: IngressView) -> classes.ServedClasses:
+def stored_classes(view: ClusterView) -> classes.ServedClasses:
     """Return the IngressClasses that the built-in gateway serves."""
     return classes.served_classes(entry.message for entry in view.list(classes.INGRESS_CLASSES))
 
 
-def stored_claimants(view: IngressView) -> claims.ClaimantLookup:
+def stored_claimants(view: ClusterView) -> claims.ClaimantLookup:
     """Return a lookup in the view's Ingresses."""
     served = stored_classes(view)
 
@@ -52,7 +42,7 @@ def stored_claimants(view: IngressView) -> claims.ClaimantLookup:
     return lookup
 
 
-def covered_hosts(view: IngressView, wildcard: str) -> set[str]:
+def covered_hosts(view: ClusterView, wildcard: str) -> set[str]:
     """Return the exact hosts of Ingresses that a wildcard matches."""
     return {
         host

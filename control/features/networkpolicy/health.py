@@ -35,6 +35,7 @@ from holdfast.control.store.commands import Key
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.api.networking.v1.networking_pb2 import NetworkPolicy
     from holdfast.control.cache import CacheEntry
 
 COMPARED_MAX = 5000
@@ -104,7 +105,9 @@ def masquerading_services(context: DiagnosisContext, pod: core.Pod) -> list[str]
     ]
 
 
-def selected_pods(context: DiagnosisContext, entry: CacheEntry) -> Iterator[CacheEntry | None]:
+def selected_pods(
+    context: DiagnosisContext, entry: CacheEntry[NetworkPolicy]
+) -> Iterator[CacheEntry | None]:
     """Yield the active pods that a policy's selector matches, and None for every other pod.
 
     The Nones let the caller pause a long search.
@@ -115,7 +118,9 @@ def selected_pods(context: DiagnosisContext, entry: CacheEntry) -> Iterator[Cach
         yield pod if is_selected and readiness.pod_active(pod.message) else None
 
 
-def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry]) -> Diagnosis:
+def diagnose(
+    context: DiagnosisContext, entry: CacheEntry[NetworkPolicy], pods: Sequence[CacheEntry]
+) -> Diagnosis:
     """Say which pods a policy isolates, and report the parts of it that have no effect.
 
     `pods` are those that `selected_pods` yields.
@@ -183,7 +188,7 @@ def diagnose_configuration(
     return diagnosis
 
 
-def _admits_gateways(context: DiagnosisContext, entry: CacheEntry) -> bool:
+def _admits_gateways(context: DiagnosisContext, entry: CacheEntry[NetworkPolicy]) -> bool:
     labels = namespace_labels(context, network_policy.DNS_NAMESPACE)
     return INGRESS in entry.message.spec.policyTypes and any(
         network_policy.selects_gateways(peer, entry.key.namespace, labels)

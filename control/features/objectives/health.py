@@ -6,7 +6,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api import kinds
 from holdfast.api.features.objectives import slo
@@ -23,6 +23,7 @@ from holdfast.control.planning.diagnosis.result import (
 from holdfast.control.planning.diagnosis.rules import HealthRules, ProblemRank
 
 if TYPE_CHECKING:
+    from holdfast.api.slo.v1.slo_pb2 import ObjectiveWorkload, ServiceLevelObjective
     from holdfast.control.cache import CacheEntry
 
 
@@ -101,7 +102,9 @@ def diagnose(
 
 
 def diagnose_configuration(
-    _context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
+    _context: DiagnosisContext,
+    entry: CacheEntry[ServiceLevelObjective],
+    _pods: Sequence[CacheEntry],
 ) -> Diagnosis:
     """Return the problems of an objective that do not depend on requests."""
     return Diagnosis(
@@ -138,14 +141,14 @@ def add_to_workload(context: DiagnosisContext, entry: CacheEntry, diagnosis: Dia
             )
 
 
-def attainment(objective: Any) -> str:
+def attainment(objective: ServiceLevelObjective) -> str:
     """Return a clause that compares the share of good requests with an objective's target."""
     target, share = slo.format_target(objective), objective.status.attainment
     measured = f"{share} of requests are good" if share else "no requests are measured"
     return f"{measured}, for a target of {target}"
 
 
-def _name(listed: Any) -> str:
+def _name(listed: ObjectiveWorkload) -> str:
     return f"{listed.kind.lower()}/{listed.name}"
 
 

@@ -16,6 +16,7 @@ from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
 from holdfast.control.planning.diagnosis.rules import HealthRules
 
 if TYPE_CHECKING:
+    from holdfast.api.operations.v1.operations_pb2 import Operation
     from holdfast.control.cache import CacheEntry
 
 
@@ -29,7 +30,7 @@ def register(rules: HealthRules) -> None:
 
 
 def diagnose(
-    _context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
+    _context: DiagnosisContext, entry: CacheEntry[Operation], _pods: Sequence[CacheEntry]
 ) -> Diagnosis:
     """Report what an Operation waits for, or in which pods it did not succeed."""
     status, key = entry.message.status, entry.key

@@ -20,6 +20,10 @@ from holdfast.control.planning.diagnosis.context import (
 from holdfast.control.planning.diagnosis.result import Diagnosis, first_of, reason_code
 
 if TYPE_CHECKING:
+    from holdfast.api.autoscaling.v2.autoscaling_pb2 import (
+        HorizontalPodAutoscaler,
+        HorizontalPodAutoscalerSpec,
+    )
     from holdfast.control.cache import CacheEntry
 
 _TARGETS = {
@@ -29,7 +33,9 @@ AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
 
 
 def diagnose_autoscaler(
-    context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
+    context: DiagnosisContext,
+    entry: CacheEntry[HorizontalPodAutoscaler],
+    _pods: Sequence[CacheEntry],
 ) -> Diagnosis:
     """Check an autoscaler's target, its metrics and its limits."""
     spec, status = entry.message.spec, entry.message.status
@@ -72,7 +78,9 @@ def diagnose_autoscaler(
 
 
 def diagnose_configuration(
-    context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
+    context: DiagnosisContext,
+    entry: CacheEntry[HorizontalPodAutoscaler],
+    _pods: Sequence[CacheEntry],
 ) -> Diagnosis:
     """Return the problems of an autoscaler that do not depend on metric values."""
     diagnosis, spec = Diagnosis(), entry.message.spec
@@ -98,7 +106,7 @@ def diagnose_configuration(
     return diagnosis
 
 
-def _target_name(spec: Any) -> str:
+def _target_name(spec: HorizontalPodAutoscalerSpec) -> str:
     return f"{spec.scaleTargetRef.kind.lower()}/{spec.scaleTargetRef.name}"
 
 

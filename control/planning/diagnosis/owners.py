@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api import cron
 from holdfast.api.errors import ApiError
@@ -30,6 +30,7 @@ from holdfast.control.planning.diagnosis.context import (
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState, first_of
 
 if TYPE_CHECKING:
+    from holdfast.api.batch.v1.batch_pb2 import CronJob, CronJobSpec, Job
     from holdfast.control.cache import CacheEntry
 
 LATE_S = 2.0
@@ -90,7 +91,7 @@ def diagnose_replicated(
 
 
 def diagnose_job(
-    context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry]
+    context: DiagnosisContext, entry: CacheEntry[Job], pods: Sequence[CacheEntry]
 ) -> Diagnosis:
     """Examine a Job, which is ready once it is complete. Its backoff limit handles crashes."""
     diagnosis, status = Diagnosis(workloads.describe(context, entry)), entry.message.status
@@ -227,7 +228,7 @@ def _inherit_obstacle(
 
 
 def cron_job(
-    context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
+    context: DiagnosisContext, entry: CacheEntry[CronJob], _pods: Sequence[CacheEntry]
 ) -> Diagnosis:
     """Examine a CronJob, its running Jobs, and its last Job if that one failed."""
     diagnosis = Diagnosis(workloads.describe(context, entry))
@@ -268,7 +269,10 @@ def cron_job(
 
 
 def _inherit_last_run(
-    context: DiagnosisContext, entry: CacheEntry, jobs: Sequence[CacheEntry], diagnosis: Diagnosis
+    context: DiagnosisContext,
+    entry: CacheEntry[CronJob],
+    jobs: Sequence[CacheEntry],
+    diagnosis: Diagnosis,
 ) -> None:
     """Add the failure of the newest finished Job, or the own problem of a later one."""
     for job in reversed(jobs):
@@ -290,7 +294,7 @@ def _has_condition(job: CacheEntry, condition: str) -> bool:
 
 def _missed_reason(context: DiagnosisContext, entry: CacheEntry, due: float) -> str:
     """Return the end of a sentence that says why the CronJob's run at `due` has not started."""
-    spec: Any = entry.message.spec
+    spec: CronJobSpec = entry.message.spec
     active = format_names(job.name for job in entry.message.status.active)
     if spec.concurrencyPolicy == "Forbid" and active:
         return f"has not started, because {active} still runs and its concurrencyPolicy is Forbid"

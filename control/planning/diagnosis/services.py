@@ -34,7 +34,9 @@ SAMPLE_MAX = 3
 """The most pods whose ports are compared with a Service's in a brief examination."""
 
 
-def selected_pods(context: DiagnosisContext, entry: CacheEntry) -> Iterator[CacheEntry | None]:
+def selected_pods(
+    context: DiagnosisContext, entry: CacheEntry[core.Service]
+) -> Iterator[CacheEntry | None]:
     """Yield the active pods that a Service selects, and None for every other pod.
 
     The Nones let the caller pause a long search.
@@ -117,11 +119,11 @@ def _slices(context: DiagnosisContext, entry: CacheEntry) -> Sequence[CacheEntry
     return context.cluster.by_index(SLICES, SERVICE, f"{entry.key.namespace}/{entry.key.name}")
 
 
-def _has_workload(context: DiagnosisContext, entry: CacheEntry) -> bool:
+def _has_workload(context: DiagnosisContext, entry: CacheEntry[core.Service]) -> bool:
     return any(context.selected_workloads(entry.key.namespace, dict(entry.message.spec.selector)))
 
 
-def _sample_pods(context: DiagnosisContext, entry: CacheEntry) -> list[CacheEntry]:
+def _sample_pods(context: DiagnosisContext, entry: CacheEntry[core.Service]) -> list[CacheEntry]:
     """Return a few of a Service's pods. Only one without endpoints or a workload needs a search."""
     namespace, selector = entry.key.namespace, dict(entry.message.spec.selector)
     if not selector or not context.may("list", "pods", namespace):
@@ -135,7 +137,7 @@ def _sample_pods(context: DiagnosisContext, entry: CacheEntry) -> list[CacheEntr
     return [*islice(unlisted, SAMPLE_MAX)]
 
 
-def _progress(context: DiagnosisContext, entry: CacheEntry) -> str:
+def _progress(context: DiagnosisContext, entry: CacheEntry[core.Service]) -> str:
     """Return what a Service with a selector lacks for a ready endpoint that the proxies know."""
     for item in sorted(_slices(context, entry), key=lambda item: item.revision):
         if _serves(context, entry.message, item.message):
@@ -182,7 +184,7 @@ def _wants_no_pods(entry: CacheEntry) -> bool:
 
 
 def diagnose_configuration(
-    context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry]
+    context: DiagnosisContext, entry: CacheEntry[core.Service], pods: Sequence[CacheEntry]
 ) -> Diagnosis:
     """Return the problems of a Service that do not depend on whether its pods are ready."""
     diagnosis, spec = Diagnosis(), entry.message.spec
@@ -203,7 +205,7 @@ def _has_dns_address(context: DiagnosisContext, service: core.Service) -> bool:
     return allocation is not None and allocation.data.decode() == DNS_OWNER
 
 
-def ready_endpoints(context: DiagnosisContext, entry: CacheEntry) -> int:
+def ready_endpoints(context: DiagnosisContext, entry: CacheEntry[core.Service]) -> int:
     """Return the number of a Service's ready endpoints in the slices that the caller may read."""
     slices = context.by_index(SLICES, SERVICE, f"{entry.key.namespace}/{entry.key.name}")
     by_family = Counter(
@@ -215,13 +217,15 @@ def ready_endpoints(context: DiagnosisContext, entry: CacheEntry) -> int:
     return max(by_family.values(), default=0)  # A dual-stack pod is in a slice of each family.
 
 
-def describe_empty_selector(entry: CacheEntry) -> str:
+def describe_empty_selector(entry: CacheEntry[core.Service]) -> str:
     """Return the sentence for a Service whose selector matches no pod."""
     selector = format_labels(dict(entry.message.spec.selector))
     return f"it has no endpoints: its selector {selector} matches no pod in {entry.key.namespace}"
 
 
-def _no_pods(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+def _no_pods(
+    context: DiagnosisContext, entry: CacheEntry[core.Service], diagnosis: Diagnosis
+) -> None:
     """Look for the workload that should have created the pods, or for a mistake in the selector."""
     selector, namespace = dict(entry.message.spec.selector), entry.key.namespace
     diagnosis.note("SelectorMatchesNothing", describe_empty_selector(entry))
@@ -252,7 +256,10 @@ def _no_pods(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis)
 
 
 def check_target_port(
-    entry: CacheEntry, port: core.ServicePort, pods: Sequence[core.Pod], diagnosis: Diagnosis
+    entry: CacheEntry[core.Service],
+    port: core.ServicePort,
+    pods: Sequence[core.Pod],
+    diagnosis: Diagnosis,
 ) -> None:
     """Check a target port against the ports that the pods declare.
 

@@ -60,7 +60,7 @@ def unready_state(placement: Placement, template: CacheEntry) -> UnreadyTemplate
 
 
 def diagnose(
-    context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
+    context: DiagnosisContext, entry: CacheEntry[Placement], _pods: Sequence[CacheEntry]
 ) -> Diagnosis:
     """Report which templates of a Placement are not ready, and which clusters are missing."""
     status, diagnosis = entry.message.status, Diagnosis()

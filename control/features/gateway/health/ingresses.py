@@ -29,6 +29,7 @@ from holdfast.control.planning.diagnosis.rules import HealthRules, ProblemRank
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
 
+    from holdfast.api.networking.v1.networking_pb2 import Ingress
     from holdfast.control.cache import CacheEntry
 
 PROBLEMS_MAX = 20
@@ -56,7 +57,9 @@ def register(rules: HealthRules) -> None:
     rules.routes[INGRESSES] = _targets
 
 
-def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry]) -> Diagnosis:
+def diagnose(
+    context: DiagnosisContext, entry: CacheEntry[Ingress], pods: Sequence[CacheEntry]
+) -> Diagnosis:
     """Check an Ingress's class, hosts, address, certificates and backends."""
     ingress = entry.message
     if not queries.is_served(context.cluster, ingress):
@@ -91,7 +94,9 @@ def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheE
     return diagnosis
 
 
-def check_certificates(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+def check_certificates(
+    context: DiagnosisContext, entry: CacheEntry[Ingress], diagnosis: Diagnosis
+) -> None:
     """Report the certificates of a served Ingress that are expired or are for other hosts.
 
     The caller need not be allowed to read their Secrets, because every client receives them.
@@ -112,7 +117,9 @@ def backends_of(entry: CacheEntry) -> Iterator[tuple[str, str, int | str]]:
         yield entry.key.namespace, service.name, service.port.name or service.port.number
 
 
-def check_class(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+def check_class(
+    context: DiagnosisContext, entry: CacheEntry[Ingress], diagnosis: Diagnosis
+) -> None:
     """Report why the built-in gateway does not serve an Ingress of another class."""
     name, ours = class_name(entry.message), stored_classes(context.cluster).names
     if not name:
@@ -174,7 +181,7 @@ def visible_message(context: DiagnosisContext, problem: IngressProblem) -> str:
 
 
 def diagnose_ingress(
-    context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]
+    context: DiagnosisContext, entry: CacheEntry[Ingress], _pods: Sequence[CacheEntry]
 ) -> Diagnosis:
     """Check the class, backends, certificates and address of another controller's Ingress."""
     diagnosis, spec, namespace = Diagnosis(), entry.message.spec, entry.key.namespace
@@ -210,7 +217,7 @@ def diagnose_ingress(
     return diagnosis
 
 
-def _targets(entry: CacheEntry) -> tuple[set[str], list[str]]:
+def _targets(entry: CacheEntry[Ingress]) -> tuple[set[str], list[str]]:
     spec = entry.message.spec
     secure = {host for tls in spec.tls for host in tls.hosts}
     urls = [

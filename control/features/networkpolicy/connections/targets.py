@@ -157,7 +157,7 @@ class TargetResolver:
             target.members.append(self._member(entry.message))
             return
         resource, namespace, name = entry.key
-        pods: list[CacheEntry] = []
+        pods: list[CacheEntry[core.Pod]] = []
         if self._context.may("list", "pods", namespace):
             owned = workloads.pods_of(self._context.cluster, entry)
             active = (pod if readiness.pod_active(pod.message) else None for pod in owned)
@@ -192,7 +192,7 @@ class TargetResolver:
                 f"{format_names(unknown)}"
             )
 
-    async def _service_at(self, address: str) -> CacheEntry | None:
+    async def _service_at(self, address: str) -> CacheEntry[core.Service] | None:
         holders = (
             entry if address in entry.message.spec.clusterIPs else None
             for entry in self._context.list("services")
@@ -277,7 +277,7 @@ class TargetResolver:
         return None
 
     async def _add_selected_pods(
-        self, entry: CacheEntry, port: core.ServicePort, target: ResolvedTarget
+        self, entry: CacheEntry[core.Service], port: core.ServicePort, target: ResolvedTarget
     ) -> None:
         """Add a Service's ready pods. If there are none, add those that may become ready."""
         selected = await collect(services.selected_pods(self._context, entry), self._slices)
@@ -313,7 +313,7 @@ class TargetResolver:
         target.fails |= not target.members
 
     async def _add_slice_endpoints(
-        self, entry: CacheEntry, port: core.ServicePort, target: ResolvedTarget
+        self, entry: CacheEntry[core.Service], port: core.ServicePort, target: ResolvedTarget
     ) -> None:
         """Add the ready endpoints of a Service without a selector."""
         _, namespace, name = entry.key
@@ -352,7 +352,7 @@ class TargetResolver:
         return number
 
 
-def _sample(pods: list[CacheEntry], target: ResolvedTarget) -> list[CacheEntry]:
+def _sample(pods: list[CacheEntry], target: ResolvedTarget) -> list[CacheEntry[core.Pod]]:
     if len(pods) > MEMBERS_MAX:
         target.notes.append(f"only {MEMBERS_MAX} of {len(pods)} pods were examined")
     return pods[:MEMBERS_MAX]

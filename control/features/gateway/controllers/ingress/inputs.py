@@ -31,7 +31,7 @@ class IngressInputs:
         self.objects_read: set[ObjectKey] = set()
         self._owners: dict[str, claims.Claimant | None] = {}
 
-    def get(self, resource: str, namespace: str, name: str) -> Any:
+    def get(self, resource: str, namespace: str, name: str) -> Any | None:
         """Return an object, or None if it does not exist."""
         self.objects_read.add((resource, namespace, name))
         entry = self._view.get(resource, namespace, name)
@@ -50,7 +50,8 @@ class IngressInputs:
 
     def ingress_of(self, claimant: claims.Claimant) -> Ingress:
         """Return a claimant's Ingress."""
-        ingress: Ingress = self.get(INGRESSES, claimant.namespace, claimant.name)
+        ingress = self.get(INGRESSES, claimant.namespace, claimant.name)
+        assert ingress is not None
         return ingress
 
     def may_use(self, namespace: str, host: str) -> bool:

@@ -72,7 +72,8 @@ def _destinations(
     inputs: IngressInputs, server: BackendReference
 ) -> list[tuple[ConnectionEnd, int]]:
     """Return the ends and ports at which the gateway's requests to a backend would arrive."""
-    service: Service = inputs.get("services", server.namespace, server.service)
+    service = inputs.get("services", server.namespace, server.service)
+    assert service is not None
     port = next(
         item for item in service.spec.ports if (item.port, item.protocol) == (server.port, "TCP")
     )
