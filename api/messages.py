@@ -48,6 +48,7 @@ class ObjectEntry(Protocol[MessageT_co]):
 
     key: Any
     created: int
+    data: bytes
 
     @property
     def message(self) -> MessageT_co: ...

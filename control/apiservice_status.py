@@ -10,12 +10,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from holdfast.api.messages import ObjectView
 from holdfast.api.objects.conditions import condition, is_true, set_condition
 from holdfast.api.objects.rules.apiservices import RESOURCE
 
 if TYPE_CHECKING:
     from holdfast.api.apiregistration.v1.apiregistration_pb2 import APIService
-    from holdfast.control.cache.served_kinds import CrdSource
 
 AVAILABLE = "Available"
 """The condition that is True while requests are proxied to the aggregated API."""
@@ -44,14 +44,14 @@ def unavailable_reason(item: APIService) -> str:
     return f'APIService "{item.metadata.name}" is not available: {reason}'
 
 
-def list_aggregated(view: CrdSource) -> list[APIService]:
+def list_aggregated(view: ObjectView) -> list[APIService]:
     """Return the APIServices that are backed by a Service. `view` is the cache of API objects."""
     return [
         entry.message for entry in view.list(RESOURCE) if entry.message.spec.HasField("service")
     ]
 
 
-def with_content(view: CrdSource) -> list[APIService]:
+def with_content(view: ObjectView) -> list[APIService]:
     """Return the aggregated APIServices that may have namespaced objects."""
     return [
         service for service in list_aggregated(view) if is_true(service.status.conditions, CONTENT)

@@ -10,29 +10,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import cache
-from typing import Any, Protocol
 
 from holdfast.api import kinds
 from holdfast.api.crd import definitions
 from holdfast.api.crd.definitions import CRD_RESOURCE, ParsedCrd
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
+from holdfast.api.messages import ObjectView
 
 
-class CrdSource(Protocol):
-    """The cache methods that these lookups use."""
-
-    def get(self, resource: str, namespace: str, name: str) -> Any:
-        """Return the entry of one object."""
-
-    def list(self, resource: str, namespace: str = "") -> Any:
-        """Return the entries of a resource."""
-
-    def by_index(self, resource: str, index: str, value: str) -> Any:
-        """Return the entries of a resource that have `value` in an index."""
-
-
-def by_resource(view: CrdSource, resource: str, version: str = "") -> Kind:
+def by_resource(view: ObjectView, resource: str, version: str = "") -> Kind:
     """Return the kind of a resource such as "pods" or "widgets.example.com".
 
     An empty `version` means the storage version. Raises ApiError: NotFound for an unknown resource,
@@ -57,7 +44,7 @@ def _stored_builtin_kinds() -> dict[str, Kind]:
     return {kind.resource: kind for kind in kinds.all_kinds() if kind.built and "get" in kind.verbs}
 
 
-def by_kind(view: CrdSource, api_version: str, kind: str) -> Kind:
+def by_kind(view: ObjectView, api_version: str, kind: str) -> Kind:
     """Return the kind for an apiVersion and kind. Raises ApiError (BadRequest) if there is none."""
     group, slash, version = api_version.partition("/")
     if slash and not kinds.knows(api_version, kind):
@@ -68,7 +55,7 @@ def by_kind(view: CrdSource, api_version: str, kind: str) -> Kind:
     return kinds.by_kind(api_version, kind)
 
 
-def crds_of_kind(view: CrdSource, kind: str) -> Iterator[ParsedCrd]:
+def crds_of_kind(view: ObjectView, kind: str) -> Iterator[ParsedCrd]:
     """Yield the established CRDs of a kind such as "Widget", at most one per group."""
     for entry in view.by_index(CRD_RESOURCE, definitions.KIND_INDEX, kind):
         definition = definitions.read(entry.data)
@@ -76,7 +63,7 @@ def crds_of_kind(view: CrdSource, kind: str) -> Iterator[ParsedCrd]:
             yield definition
 
 
-def established_crds(view: CrdSource) -> Iterator[tuple[str, ParsedCrd]]:
+def established_crds(view: ObjectView) -> Iterator[tuple[str, ParsedCrd]]:
     """Yield the resource name and the parsed definition of each established CRD."""
     for entry in view.list(CRD_RESOURCE):
         definition = definitions.read(entry.data)
@@ -84,7 +71,7 @@ def established_crds(view: CrdSource) -> Iterator[tuple[str, ParsedCrd]]:
             yield entry.key.name, definition
 
 
-def resources(view: CrdSource, *, namespaced: bool = False) -> Iterator[str]:
+def resources(view: ObjectView, *, namespaced: bool = False) -> Iterator[str]:
     """Yield every resource that can have objects, or with `namespaced` only the namespaced ones.
 
     Built-in kinds that Holdfast knows but does not implement (`built` is false) are left out.

@@ -15,6 +15,7 @@ from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Any, Protocol
 
 from holdfast.api.feature_table import register_features
+from holdfast.api.messages import ObjectView
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Pod
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
     from holdfast.control.registry.commit_request import WriteBatch
     from holdfast.control.registry.drafts import RegistryView, RequestContext
     from holdfast.control.registry.intents import WriteResult
-    from holdfast.control.registry.reference_warnings import ReferenceView
     from holdfast.control.registry.strategies.generic import Strategy
 
 
@@ -53,7 +53,7 @@ class AdmissionPlugin:
     """Takes `new`, and returns the warnings that every writer of it gets."""
     mistakes: Callable[[Any], Iterable[str]] = lambda _: ()
     """Describes an object's mistakes. Users are warned of new ones, as of broken references."""
-    has_stand_in: Callable[[ReferenceView, str], bool] = lambda *_: False
+    has_stand_in: Callable[[ObjectView, str], bool] = lambda *_: False
     """Says whether a reference to this name works although there is no such object."""
 
 

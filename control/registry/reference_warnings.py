@@ -9,20 +9,20 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache, partial
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 import holdfast.control.registry.plugins as plugins
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.messages import ObjectView
 from holdfast.api.objects import owners, references
 from holdfast.api.objects.references import COMPARED_MAX, ObjectDependency
 from holdfast.control.access.authorization import decide
 
 if TYPE_CHECKING:
     from holdfast.api.kinds import Kind
-    from holdfast.control.cache import CacheEntry
     from holdfast.control.registry.drafts import RequestContext
 
 WARNINGS_MAX = 10
@@ -35,21 +35,13 @@ LISTED_MAX = 50_000
 """Once one commit has listed this many objects, it checks no more selectors."""
 
 
-class ReferenceView(Protocol):
-    """The part of the cache that is read here."""
-
-    def get(self, resource: str, namespace: str, name: str) -> CacheEntry | None: ...
-
-    def list(self, resource: str, namespace: str = "") -> Sequence[CacheEntry]: ...
-
-
 class ReferenceChecker:
     """Checks objects for one caller, within one budget.
 
     `may(verb, resource, namespace, name)` says whether the caller is authorized for a request.
     """
 
-    def __init__(self, view: ReferenceView, may: Callable[[str, str, str, str], bool]) -> None:
+    def __init__(self, view: ObjectView, may: Callable[[str, str, str, str], bool]) -> None:
         self._view = view
         self._may = may
         self._suggestions = self._listed = 0

@@ -12,9 +12,10 @@ from holdfast.api import codec, kinds
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, invalid
 from holdfast.api.identity import Identity
 from holdfast.api.kinds import Kind
+from holdfast.api.messages import ObjectView
 from holdfast.api.rpc.v1 import resources_pb2
 from holdfast.control.cache import Cache
-from holdfast.control.cache.served_kinds import CrdSource, by_resource
+from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.offload import run_offloaded
 from holdfast.control.registry import ApplyConfiguration, Intent, IntentVerb
 from holdfast.control.registry.metadata import revision_of
@@ -41,7 +42,7 @@ class ApplyHandler:
         return await self._writer.write(intent, identity, request.options)
 
 
-def apply_intent(request: resources_pb2.PatchRequest, view: CrdSource) -> Intent:
+def apply_intent(request: resources_pb2.PatchRequest, view: ObjectView) -> Intent:
     """Return the APPLY intent for a request.
 
     `view` provides the CRDs, for looking up a custom kind. Raises ApiError if the request has no

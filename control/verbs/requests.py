@@ -15,9 +15,10 @@ from holdfast.api.core.v1 import core_pb2
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.grpc_status import status_bytes
+from holdfast.api.messages import ObjectView
 from holdfast.api.objects.conditions import BY_EVICTION
 from holdfast.api.rpc.v1 import resources_pb2
-from holdfast.control.cache.served_kinds import CrdSource, by_resource
+from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.registry.intents import Intent, IntentVerb, Propagation
 from holdfast.control.registry.metadata import revision_of
 from holdfast.control.verbs.decoding import decode
@@ -49,7 +50,7 @@ def scoped_namespace(kind: kinds.Kind, namespace: str, message: Any) -> str:
 
 
 def create_intent(
-    request: resources_pb2.CreateRequest, view: CrdSource, decoded: Message | None = None
+    request: resources_pb2.CreateRequest, view: ObjectView, decoded: Message | None = None
 ) -> Intent:
     """Return the intent for a create. Creating a Binding updates the pod's node.
 
@@ -80,7 +81,7 @@ def create_intent(
     return Intent(IntentVerb.UPDATE, kind.resource, namespace, name, pod, "binding")
 
 
-def update_intent(request: resources_pb2.UpdateRequest, view: CrdSource) -> Intent:
+def update_intent(request: resources_pb2.UpdateRequest, view: ObjectView) -> Intent:
     """Return the intent that replaces an object or subresource."""
     kind = by_resource(view, request.resource)
     if request.subresource == "binding":
@@ -101,7 +102,7 @@ def update_intent(request: resources_pb2.UpdateRequest, view: CrdSource) -> Inte
 
 
 def delete_intent(
-    resource: str, namespace: str, name: str, options: resources_pb2.DeleteOptions, view: CrdSource
+    resource: str, namespace: str, name: str, options: resources_pb2.DeleteOptions, view: ObjectView
 ) -> Intent:
     """Return the intent for a delete, with its preconditions."""
     kind = by_resource(view, resource)
@@ -124,7 +125,7 @@ def delete_intent(
     )
 
 
-def batch_intent(write: resources_pb2.BatchWrite, view: CrdSource) -> Intent:
+def batch_intent(write: resources_pb2.BatchWrite, view: ObjectView) -> Intent:
     """Return the intent for one write of a batch."""
     if write.verb == resources_pb2.DELETE:
         name, options = write.name, write.delete_options

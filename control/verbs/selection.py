@@ -11,9 +11,10 @@ from holdfast.api import selectors
 from holdfast.api.crd.kind import CustomKind
 from holdfast.api.kinds import Kind
 from holdfast.api.kinds.kind import SELECTABLE
+from holdfast.api.messages import ObjectView
 from holdfast.api.selectors import FieldSelector
 from holdfast.control.cache.entries import CacheEntry
-from holdfast.control.cache.served_kinds import CrdSource, by_resource
+from holdfast.control.cache.served_kinds import by_resource
 
 
 class RequestSelection:
@@ -26,7 +27,7 @@ class RequestSelection:
 
     __slots__ = ("converted", "fields", "kind", "labels", "namespace")
 
-    def __init__(self, request: Any, view: CrdSource, version: str = "") -> None:
+    def __init__(self, request: Any, view: ObjectView, version: str = "") -> None:
         """`request` has `resource`, `namespace`, `label_selector` and `field_selector`.
 
         `view` supplies the CRDs. `version` is the requested API version of a custom resource, or

@@ -93,7 +93,7 @@ def pod_table(
     return header, rows
 
 
-def _usage_cells(usage: Any, *, wide: bool) -> list[str]:
+def _usage_cells(usage: wire.Used | wire.ContainerUsage, *, wide: bool) -> list[str]:
     if not usage.HasField("amounts"):
         return [UNKNOWN] * (len(_POD) - 1 + len(_POD_WIDE) * wide)
     amounts = usage.amounts

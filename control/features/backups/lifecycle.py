@@ -72,9 +72,7 @@ class BackupScheduleController:
         self._rejections: dict[str, str] = {}
         """By the schedule's name, why its last Backup could not be created."""
 
-    def _schedule_changed(
-        self, view: ClusterView, update: CacheUpdate[BackupSchedule]
-    ) -> Iterable[ReconcileKey]:
+    def _schedule_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         if update.old and (
             update.new is None or update.new.message.spec != update.old.message.spec
         ):

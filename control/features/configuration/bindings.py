@@ -30,11 +30,9 @@ if TYPE_CHECKING:
 REPLICA_SETS = "replicasets.apps"
 
 
-def desired_record(
-    view: ClusterView, entry: CacheEntry[RollingWorkload], copies: CopySet
-) -> ConfigurationRecord:
+def desired_record(view: ClusterView, entry: CacheEntry, copies: CopySet) -> ConfigurationRecord:
     """Return the record that the workload should have. It may name `copies.missing`."""
-    workload = entry.message
+    workload: RollingWorkload = entry.message
     recorded = configuration.record_of(workload)
     previous = {(binding.resource, binding.name): binding for binding in recorded.bindings}
     is_new_template = recorded.pending is PendingChange.TEMPLATE
@@ -63,11 +61,9 @@ def fallback_record(entry: CacheEntry, error: str) -> ConfigurationRecord:
     return ConfigurationRecord(bindings, changed=changed, error=error)
 
 
-def _selected(
-    entry: CacheEntry[RollingWorkload], copies: CopySet
-) -> dict[SourceKey, frozenset[str] | None]:
+def _selected(entry: CacheEntry, copies: CopySet) -> dict[SourceKey, frozenset[str] | None]:
     """Return the names in the template that the workload selects, with the keys that it reads."""
-    workload = entry.message
+    workload: RollingWorkload = entry.message
     if not configuration.is_opted_in(workload):
         return {}
     selected = [

@@ -134,9 +134,7 @@ class ConfigurationController:
         deadlines = filter(None, (pinning.requeue_at, maintenance.requeue_at))
         return replace(maintenance, requeue_at=min(deadlines, default=None))
 
-    def _workload_changed(
-        self, view: ClusterView, update: CacheUpdate[RollingWorkload]
-    ) -> Iterable[ReconcileKey]:
+    def _workload_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         entry = update.entry
         key = ReconcileKey(entry.key.namespace, entry.key.name, resource=entry.key.resource)
         workload = entry.message

@@ -59,9 +59,7 @@ class FederationMemberStrategy(Strategy):
         if errors:
             raise invalid("FederationMember", new.metadata.name, errors)
 
-    def validate_status(
-        self, _new: FederationMember, _old: FederationMember, context: RequestContext
-    ) -> list[Cause]:
+    def validate_status(self, _new: object, _old: object, context: RequestContext) -> list[Cause]:
         errors = FieldErrors()
         if not context.caller.is_controller:
             errors.forbidden("status", "only Holdfast writes the status of a FederationMember")
@@ -104,9 +102,7 @@ class ExportedServiceStrategy(Strategy):
 
     checks_permissions = True
 
-    def admit(
-        self, new: ExportedService, old: ExportedService | None, context: RequestContext
-    ) -> None:
+    def admit(self, new: ExportedService, old: object, context: RequestContext) -> None:
         if old is None and not context.caller.is_controller:
             message = "Holdfast creates ExportedServices; create a ServiceExport instead"
             raise ApiError(Reason.FORBIDDEN, message, EXPORTED_SERVICES, new.metadata.name)

@@ -19,6 +19,7 @@ from holdfast.api.features.gateway.ingress.classes import (
     served_classes,
 )
 from holdfast.api.features.gateway.rules import CLASS_ANNOTATION
+from holdfast.api.messages import ObjectView
 from holdfast.api.networking.v1.networking_pb2 import Ingress
 from holdfast.api.objects import template_namespaces
 from holdfast.control.features.gateway.gateway_warnings import GatewayWarner
@@ -29,7 +30,6 @@ from holdfast.control.features.gateway.ingress_claims import (
 )
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
-from holdfast.control.registry.reference_warnings import ReferenceView
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store.commands import StoreWrite
 
@@ -39,9 +39,7 @@ WARNINGS_MAX = 50
 class IngressStrategy(Strategy):
     """Assigns the default IngressClass. If several are marked as default, the newest wins."""
 
-    def allocate(
-        self, new: Ingress, old: Ingress | None, context: RequestContext
-    ) -> list[StoreWrite]:
+    def allocate(self, new: Ingress, old: object, context: RequestContext) -> list[StoreWrite]:
         """Set the default class on a new Ingress. No address is allocated, so return no writes."""
         has_legacy_annotation = CLASS_ANNOTATION in new.metadata.annotations
         if old is not None or has_legacy_annotation or new.spec.HasField("ingressClassName"):
@@ -111,7 +109,7 @@ def _unknown_class_warnings(new: Ingress, context: RequestContext) -> tuple[str,
     )
 
 
-def _has_stand_in(view: ReferenceView, class_name: str) -> bool:
+def _has_stand_in(view: ObjectView, class_name: str) -> bool:
     stored = (entry.message for entry in view.list(INGRESS_CLASSES))
     return class_name == NGINX_CLASS and served_classes(stored).stands_in_for_nginx
 

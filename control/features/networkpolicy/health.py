@@ -105,9 +105,7 @@ def masquerading_services(context: DiagnosisContext, pod: core.Pod) -> list[str]
     ]
 
 
-def selected_pods(
-    context: DiagnosisContext, entry: CacheEntry[NetworkPolicy]
-) -> Iterator[CacheEntry | None]:
+def selected_pods(context: DiagnosisContext, entry: CacheEntry) -> Iterator[CacheEntry | None]:
     """Yield the active pods that a policy's selector matches, and None for every other pod.
 
     The Nones let the caller pause a long search.
@@ -118,9 +116,7 @@ def selected_pods(
         yield pod if is_selected and readiness.pod_active(pod.message) else None
 
 
-def diagnose(
-    context: DiagnosisContext, entry: CacheEntry[NetworkPolicy], pods: Sequence[CacheEntry]
-) -> Diagnosis:
+def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry]) -> Diagnosis:
     """Say which pods a policy isolates, and report the parts of it that have no effect.
 
     `pods` are those that `selected_pods` yields.

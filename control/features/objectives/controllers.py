@@ -263,9 +263,7 @@ class ObjectiveController:
         targets = self._inventory.update_autoscaler(update)
         return self._invalidate(view, (view.get(*target) for target in targets))
 
-    def _objective_changed(
-        self, view: ClusterView, update: CacheUpdate[ServiceLevelObjective]
-    ) -> Iterable[ReconcileKey]:
+    def _objective_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         """Queue an objective with a new spec, and those with which it shares workloads."""
         old, new, self._is_used = update.old, update.new, True
         if old and new and _version(old.message) == _version(new.message):

@@ -34,9 +34,7 @@ SAMPLE_MAX = 3
 """The most pods whose ports are compared with a Service's in a brief examination."""
 
 
-def selected_pods(
-    context: DiagnosisContext, entry: CacheEntry[core.Service]
-) -> Iterator[CacheEntry | None]:
+def selected_pods(context: DiagnosisContext, entry: CacheEntry) -> Iterator[CacheEntry | None]:
     """Yield the active pods that a Service selects, and None for every other pod.
 
     The Nones let the caller pause a long search.
@@ -223,9 +221,7 @@ def describe_empty_selector(entry: CacheEntry[core.Service]) -> str:
     return f"it has no endpoints: its selector {selector} matches no pod in {entry.key.namespace}"
 
 
-def _no_pods(
-    context: DiagnosisContext, entry: CacheEntry[core.Service], diagnosis: Diagnosis
-) -> None:
+def _no_pods(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
     """Look for the workload that should have created the pods, or for a mistake in the selector."""
     selector, namespace = dict(entry.message.spec.selector), entry.key.namespace
     diagnosis.note("SelectorMatchesNothing", describe_empty_selector(entry))

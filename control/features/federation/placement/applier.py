@@ -358,9 +358,7 @@ def _forget(view: ClusterView, stored: CacheEntry, now: float) -> Decision:
     return Decision(actions, None if is_orphan else since + JOB_MEMORY_S)
 
 
-def _report_write(
-    name: str, stored: CacheEntry[PlacementReport] | None, report: PlacedState
-) -> list[WriteAction]:
+def _report_write(name: str, stored: CacheEntry | None, report: PlacedState) -> list[WriteAction]:
     message = PlacementReport(report=report)
     if report.availableReplicas > 0:
         message.metadata.labels[placements.AVAILABLE] = ""

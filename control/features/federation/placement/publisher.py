@@ -202,9 +202,7 @@ class PlacementPublisher:
             return []
         return [WriteAction(intent, failure_event=failure)]
 
-    def _record_changed(
-        self, _view: ClusterView, update: CacheUpdate[PlacedObject]
-    ) -> Iterable[ReconcileKey]:
+    def _record_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         """Index a record, and return its template and those that were waiting for it."""
         key = state.template_key(state.changed_entry(update).message.spec)
         before, after = _relations(update.old), _relations(update.new)

@@ -57,11 +57,9 @@ def register(rules: HealthRules) -> None:
     rules.routes[INGRESSES] = _targets
 
 
-def diagnose(
-    context: DiagnosisContext, entry: CacheEntry[Ingress], pods: Sequence[CacheEntry]
-) -> Diagnosis:
+def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry]) -> Diagnosis:
     """Check an Ingress's class, hosts, address, certificates and backends."""
-    ingress = entry.message
+    ingress: Ingress = entry.message
     if not queries.is_served(context.cluster, ingress):
         diagnosis = diagnose_ingress(context, entry, pods)
         if not ingress.status.loadBalancer.ingress:
@@ -94,9 +92,7 @@ def diagnose(
     return diagnosis
 
 
-def check_certificates(
-    context: DiagnosisContext, entry: CacheEntry[Ingress], diagnosis: Diagnosis
-) -> None:
+def check_certificates(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
     """Report the certificates of a served Ingress that are expired or are for other hosts.
 
     The caller need not be allowed to read their Secrets, because every client receives them.
@@ -117,9 +113,7 @@ def backends_of(entry: CacheEntry) -> Iterator[tuple[str, str, int | str]]:
         yield entry.key.namespace, service.name, service.port.name or service.port.number
 
 
-def check_class(
-    context: DiagnosisContext, entry: CacheEntry[Ingress], diagnosis: Diagnosis
-) -> None:
+def check_class(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
     """Report why the built-in gateway does not serve an Ingress of another class."""
     name, ours = class_name(entry.message), stored_classes(context.cluster).names
     if not name:

@@ -116,9 +116,7 @@ class VolumeMoveController:
         entry, keys = update.entry, self._moves_in_namespace(view, update)
         return keys if keys and any(claims.used_by(entry.message)) else ()
 
-    def _volume_changed(
-        self, _: ClusterView, update: CacheUpdate[core.PersistentVolume]
-    ) -> Iterable[ReconcileKey]:
+    def _volume_changed(self, _: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         entry = update.entry
         if claims.holding_move(entry.message):
             yield _volume_key(entry.key.name)

@@ -78,9 +78,7 @@ class VolumePopulator:
             return updates.event_decision(claim, FAILED, str(error), warning=True)
 
 
-def _claim_of(
-    view: ClusterView, volume: CacheEntry[PersistentVolume]
-) -> CacheEntry[PersistentVolumeClaim] | None:
+def _claim_of(view: ClusterView, volume: CacheEntry) -> CacheEntry[PersistentVolumeClaim] | None:
     reference = volume.message.spec.claimRef
     claim = view.get(CLAIMS, reference.namespace, reference.name)
     return claim if claim and claim.message.metadata.uid == reference.uid else None

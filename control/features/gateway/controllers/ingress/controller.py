@@ -207,9 +207,7 @@ class IngressController:
         ]
 
 
-def _has_same_content(
-    old: CacheEntry[networking.Ingress], new: CacheEntry[networking.Ingress]
-) -> bool:
+def _has_same_content(old: CacheEntry, new: CacheEntry) -> bool:
     before, after = old.message, new.message
     return bool(
         before.spec == after.spec and before.metadata.annotations == after.metadata.annotations
