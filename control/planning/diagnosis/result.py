@@ -108,8 +108,8 @@ class HealthProblem(str):
             cause=self.cause,
             detail=self.detail or self.cause,
             since_time=self.since,
-            origins=[key._asdict() for key in self.origins],
-            object=self.subject._asdict() if self.subject else None,
+            origins=[wire.ProblemObject(**key._asdict()) for key in self.origins],
+            object=wire.ProblemObject(**self.subject._asdict()) if self.subject else None,
         )
         if self.step:
             message.step.text = self.step.text
