@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api import codec
-from holdfast.api.bulk import batching, calls, crd_wait
+from holdfast.api.bulk import batching, calls, object_watch
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.client.events import Write, WriteVerb
 from holdfast.api.errors import ApiError
@@ -72,7 +72,7 @@ async def create_and_print(
                     name = result.metadata.name or result.metadata.generateName
                     progress.echo(write_results.format_line(new.kind, name, success_text, dry_run))
             if client is not None and dry_run == "none":
-                await crd_wait.wait_until_established(client, list(map(key_of, chunk)))
+                await object_watch.wait_until_established(client, list(map(key_of, chunk)))
     write_results.show(created, output_format)
     failures.exit_if_failed()
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import Any
 
 from holdfast.api import names
-from holdfast.api.kinds.columns import admission, apiservices, certificates, cluster, rbac
+from holdfast.api.kinds.columns import cluster, security
 from holdfast.api.kinds.declaration import BuiltinKind, CacheIndexes, KindRules
 from holdfast.api.objects import rules
 
@@ -70,7 +70,7 @@ KINDS = (
     ),
     BuiltinKind(
         _RBAC_GROUP, "v1", "RoleBinding", "rolebindings", _RBAC,
-        columns=rbac.BINDINGS,
+        columns=security.ROLE_BINDINGS,
         rules=lambda: KindRules(
             rules.rbac.default_binding,
             rules.rbac.validate_binding,
@@ -93,7 +93,7 @@ KINDS = (
     BuiltinKind(
         _RBAC_GROUP, "v1", "ClusterRoleBinding", "clusterrolebindings", _RBAC,
         namespaced=False,
-        columns=rbac.BINDINGS,
+        columns=security.ROLE_BINDINGS,
         rules=lambda: KindRules(
             rules.rbac.default_binding,
             rules.rbac.validate_cluster_binding,
@@ -120,7 +120,7 @@ KINDS = (
         "certificates.v1.certificates_pb2", ("csr",),
         namespaced=False,
         subresources=("approval", "status"),
-        columns=certificates.REQUESTS,
+        columns=security.CERTIFICATE_REQUESTS,
         selectable={"spec.signerName": lambda request: request.spec.signerName},
         rules=lambda: KindRules(
             validate=rules.certificate_requests.validate, name_rule=names.path_segment
@@ -145,7 +145,7 @@ KINDS = (
         namespaced=False,
         categories=("api-extensions",),
         subresources=("status",),
-        columns=apiservices.COLUMNS,
+        columns=cluster.API_SERVICES,
         rules=lambda: KindRules(
             rules.apiservices.default, rules.apiservices.validate, name_rule=names.path_segment
         ),
@@ -156,7 +156,7 @@ KINDS = (
         "validatingwebhookconfigurations", _ADMISSION,
         namespaced=False,
         categories=("api-extensions",),
-        columns=admission.WEBHOOKS,
+        columns=security.WEBHOOKS,
         validated_with_cel=True,
         built=True,
     ),
@@ -165,7 +165,7 @@ KINDS = (
         "mutatingwebhookconfigurations", _ADMISSION,
         namespaced=False,
         categories=("api-extensions",),
-        columns=admission.WEBHOOKS,
+        columns=security.WEBHOOKS,
         validated_with_cel=True,
         built=True,
     ),
@@ -175,7 +175,7 @@ KINDS = (
         namespaced=False,
         categories=("api-extensions",),
         subresources=("status",),
-        columns=admission.VALIDATING,
+        columns=security.VALIDATING,
         validated_with_cel=True,
         status_ignores_metadata=True,
         built=True,
@@ -185,7 +185,7 @@ KINDS = (
         "validatingadmissionpolicybindings", _ADMISSION,
         namespaced=False,
         categories=("api-extensions",),
-        columns=admission.BINDINGS,
+        columns=security.POLICY_BINDINGS,
         validated_with_cel=True,
         built=True,
     ),
@@ -194,7 +194,7 @@ KINDS = (
         "mutatingadmissionpolicies", _ADMISSION,
         namespaced=False,
         categories=("api-extensions",),
-        columns=admission.MUTATING,
+        columns=security.MUTATING,
         validated_with_cel=True,
         built=True,
     ),
@@ -203,7 +203,7 @@ KINDS = (
         "mutatingadmissionpolicybindings", _ADMISSION,
         namespaced=False,
         categories=("api-extensions",),
-        columns=admission.BINDINGS,
+        columns=security.POLICY_BINDINGS,
         validated_with_cel=True,
         built=True,
     ),

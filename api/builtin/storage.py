@@ -7,7 +7,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from holdfast.api.kinds.columns import classes, csi, storage
+from holdfast.api.kinds.columns import cluster, storage
 from holdfast.api.kinds.declaration import (
     READ_VERBS,
     BuiltinKind,
@@ -65,7 +65,7 @@ KINDS = (
         _GROUP, "v1", "VolumeAttachment", "volumeattachments", _MODULE,
         namespaced=False,
         subresources=("status",),
-        columns=csi.ATTACHMENTS,
+        columns=storage.ATTACHMENTS,
         selectable={"spec.nodeName": lambda found: str(found.spec.nodeName)},
         rules=lambda: KindRules(
             validate=rules.csi.validate_attachment,
@@ -90,7 +90,7 @@ KINDS = (
     BuiltinKind(
         _GROUP, "v1", "CSIDriver", "csidrivers", _MODULE,
         namespaced=False,
-        columns=csi.DRIVERS,
+        columns=storage.CSI_DRIVERS,
         rules=lambda: KindRules(
             rules.csi.default_driver, rules.csi.validate_driver, rules.csi.validate_driver_update
         ),
@@ -102,14 +102,14 @@ KINDS = (
     BuiltinKind(
         _GROUP, "v1", "CSINode", "csinodes", _MODULE,
         namespaced=False,
-        columns=csi.NODES,
+        columns=storage.CSI_NODES,
         rules=lambda: KindRules(validate=rules.csi.validate_node),
         returns_deleted_object=True,
         built=True,
     ),
     BuiltinKind(
         _GROUP, "v1", "CSIStorageCapacity", "csistoragecapacities", _MODULE,
-        columns=csi.CAPACITIES,
+        columns=storage.CAPACITIES,
         rules=lambda: KindRules(
             validate=rules.csi.validate_capacity, validate_update=rules.csi.validate_capacity_update
         ),
@@ -118,7 +118,7 @@ KINDS = (
     BuiltinKind(
         "node.k8s.io", "v1", "RuntimeClass", "runtimeclasses", "node.v1.node_pb2",
         namespaced=False,
-        columns=classes.RUNTIME_CLASSES,
+        columns=cluster.RUNTIME_CLASSES,
         rules=lambda: KindRules(
             validate=rules.classes.validate_runtime_class,
             validate_update=rules.classes.validate_runtime_class_update,

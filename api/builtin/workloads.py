@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import Any
 
 from holdfast.api import names
-from holdfast.api.kinds.columns import classes, hpa, workloads
+from holdfast.api.kinds.columns import cluster, hpa, workloads
 from holdfast.api.kinds.declaration import (
     BuiltinKind,
     CacheIndexes,
@@ -189,7 +189,7 @@ KINDS = (
         "scheduling.k8s.io", "v1", "PriorityClass", "priorityclasses",
         "scheduling.v1.scheduling_pb2", ("pc",),
         namespaced=False,
-        columns=classes.PRIORITY_CLASSES,
+        columns=cluster.PRIORITY_CLASSES,
         rules=lambda: KindRules(
             rules.classes.default_priority_class,
             rules.classes.validate_priority_class,

@@ -8,7 +8,7 @@ from contextlib import aclosing
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api.bulk import batching
-from holdfast.api.bulk.batching import BulkKey
+from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.client.events import EventType
 from holdfast.api.errors import ApiError, Reason
 
@@ -23,6 +23,13 @@ TRANSIENT_REASONS = (Reason.UNAVAILABLE, Reason.EXPIRED, Reason.TIMEOUT)
 """The errors after which a watch is reopened."""
 FEW = 10
 """If at most this many objects of a kind are watched, each gets its own watch."""
+
+ESTABLISHED_TIMEOUT_S = 10.0
+"""The timeout for CRDs to be established, which usually takes milliseconds.
+
+A CRD with conflicting names is never established, and creating its objects then fails with an
+error.
+"""
 
 
 def group_by_watch(keys: Iterable[BulkKey]) -> list[list[BulkKey]]:
@@ -106,3 +113,27 @@ async def watch_objects(
             if error.reason not in TRANSIENT_REASONS or failures > RETRIES_MAX:
                 raise
         await asyncio.sleep(RETRY_S)
+
+
+async def wait_until_established(client: Client, applied: Iterable[BulkKey]) -> None:
+    """Wait until the CRDs among these objects have an Established condition, or time runs out.
+
+    The objects that follow a CRD in the same manifests may be of the kind that it defines.
+    """
+    keys = [key for key in applied if key.resource == CRD_RESOURCE]
+    if not keys:
+        return
+    pending = dict.fromkeys(keys)
+    try:
+        async with asyncio.timeout(ESTABLISHED_TIMEOUT_S):
+            async for key, message in watch_objects(client, keys):
+                if message is None or _has_established_condition(message):
+                    pending.pop(key, None)
+                if not pending:
+                    return
+    except TimeoutError:
+        return
+
+
+def _has_established_condition(definition: Any) -> bool:
+    return any(condition.type == "Established" for condition in definition.status.conditions)

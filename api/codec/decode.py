@@ -13,6 +13,8 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import base64
+import binascii
 from collections.abc import Callable
 from functools import cache
 from typing import Any, TypeVar, cast
@@ -20,7 +22,7 @@ from typing import Any, TypeVar, cast
 from google.protobuf.descriptor import Descriptor
 from google.protobuf.message import Message
 
-from holdfast.api.codec import decode_errors, map_entries
+from holdfast.api.codec import decode_errors
 from holdfast.api.codec.decode_errors import Location
 from holdfast.api.codec.fields import (
     ALTERNATIVES,
@@ -48,6 +50,59 @@ Row = tuple[str, type | None, bool, Setter | None]
 
 _TYPES: dict[JsonForm, type] = {JsonForm.STRING: str, JsonForm.BOOLEAN: bool, JsonForm.INTEGER: int}
 _FORMS_BY_TYPE: dict[type | None, JsonForm] = {kind: form for form, kind in _TYPES.items()}
+
+
+def map_entry_setter(
+    special: SpecialForm | None, form: JsonForm
+) -> Callable[[Any, Any, object], None]:
+    """Return a function that sets one entry of a protobuf map from a JSON value.
+
+    `form` is the JSON type of the map's values. If the values are messages with a JSON form of
+    their own, such as Quantity, `special` describes that form and `form` is ignored. As in Go,
+    null is the zero value.
+    """
+    if special is None:
+        read = _MAP_VALUE_READERS.get(form, _read_text)
+
+        def put_scalar(target: Any, key: Any, item: object) -> None:
+            target[key] = read(item)
+
+        return put_scalar
+    fill = special.read
+
+    def put_message(target: Any, key: Any, item: object) -> None:
+        child = target[key]  # indexing creates the entry in a map of messages
+        if item is not None:
+            fill(child, item)
+
+    return put_message
+
+
+def _read_text(value: object) -> str:
+    if value is None:
+        return ""
+    if type(value) is not str:
+        raise WrongTypeError(JsonForm.STRING, value)
+    return value
+
+
+def read_bytes(value: object) -> bytes:
+    """Decode a base64 string. Raises ValueError."""
+    if value is None:
+        return b""
+    if type(value) is not str:
+        raise WrongTypeError(JsonForm.BYTES, value)
+    try:
+        text = value.replace("\n", "").replace("\r", "").encode("ascii")
+        return base64.b64decode(text, validate=True)
+    except (binascii.Error, UnicodeEncodeError):
+        raise ValueError("expected base64 text, got something else") from None
+
+
+_MAP_VALUE_READERS: dict[JsonForm, Callable[[object], Any]] = {
+    JsonForm.STRING: _read_text,
+    JsonForm.BYTES: read_bytes,
+}
 
 
 def from_json(
@@ -373,7 +428,7 @@ def _list_of_scalars(field: FieldRules) -> Setter:
 
 def _map(field: FieldRules, form: SpecialForm | None) -> Setter:
     """Return the setter for a map. As in Go, a null entry becomes the type's zero value."""
-    name, put_entry = field.name, map_entries.setter(form, field.form)
+    name, put_entry = field.name, map_entry_setter(form, field.form)
 
     def put(message: Any, value: Any, location: Location, causes: list[Cause]) -> None:
         if type(value) is not dict:
@@ -394,7 +449,7 @@ def _bytes(field: FieldRules) -> Setter:
 
     def put(message: Any, value: Any, location: Location, causes: list[Cause]) -> None:
         def assign(target: Any, value: Any) -> None:
-            data = map_entries.read_bytes(value)
+            data = read_bytes(value)
             if data or pointer:
                 setattr(target, name, data)
 

@@ -5,18 +5,20 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import json
+import re
 from collections.abc import Mapping
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import escapes
+from holdfast.api import codec, escapes
 from holdfast.api.describe import (
     autoscalers,
     configs,
-    generic,
     layout,
     network_policies,
     nodes,
+    parts,
     pods,
     quotas,
     services,
@@ -24,6 +26,7 @@ from holdfast.api.describe import (
     workloads,
 )
 from holdfast.api.describe.hooks import Page, describers
+from holdfast.api.describe.layout import DescribeBlock, Fields, Value
 from holdfast.api.describe.related import RelatedObjects
 
 if TYPE_CHECKING:
@@ -55,9 +58,41 @@ CORE_PAGES: Mapping[str, Page] = MappingProxyType(
 )
 """The core's pages. A kind that has none here or in a feature gets the generic page."""
 
+_WORD_BOUNDARY = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
+_SHOWN_ABOVE = ("metadata", "apiVersion", "kind")  # top-level fields that are not listed in full
+
 
 def describe(kind: Kind, message: Any, related: RelatedObjects, now: float) -> str:
     """Return the description of an object as text. `now` is in Unix seconds."""
     page = CORE_PAGES.get(kind.resource) or describers().pages.get(kind.resource)
-    fields = (page or generic.describe_object)(message, related, now)
+    fields = (page or describe_object)(message, related, now)
     return escapes.escape("\n".join(layout.render(fields)))
+
+
+def describe_object(message: Any, related: RelatedObjects, now: float) -> Fields:
+    """Describe any object by its metadata, its other fields and its events."""
+    tree = codec.to_json(message)
+    return [
+        *parts.metadata_fields(message),
+        ("CreationTimestamp", parts.format_time(message.metadata.creationTimestamp)),
+        *workloads.configuration_fields(message),
+        *((_label(k), _value(v)) for k, v in tree.items() if k not in _SHOWN_ABOVE),
+        *workloads.rollout_fields(message),
+        ("Events", parts.events_table(related.events, now)),
+    ]
+
+
+def _label(key: str) -> str:
+    """Turn "leaseDurationSeconds" into "Lease Duration Seconds"."""
+    words = _WORD_BOUNDARY.sub(" ", key)
+    return words[:1].upper() + words[1:]
+
+
+def _value(value: Any) -> Value:
+    if isinstance(value, dict):
+        return DescribeBlock([(_label(key), _value(item)) for key, item in value.items()])
+    if isinstance(value, list):
+        if any(isinstance(item, dict | list) for item in value):
+            return DescribeBlock([(str(number), _value(item)) for number, item in enumerate(value)])
+        return [str(item) for item in value]
+    return value if isinstance(value, str) else json.dumps(value)

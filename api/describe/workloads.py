@@ -11,15 +11,15 @@ from collections import Counter
 from typing import Any
 
 from holdfast.api.describe import parts, pods
-from holdfast.api.describe.configuration import configuration_fields
 from holdfast.api.describe.layout import Fields
 from holdfast.api.describe.related import RelatedObjects
-from holdfast.api.describe.rollouts import rollout_fields
 from holdfast.api.kinds import cells
-from holdfast.api.objects import intorstring
+from holdfast.api.objects import configuration, intorstring, reloader, rollouts
 from holdfast.api.rollout import status
 
 PHASES = ("Running", "Pending", "Succeeded", "Failed")
+
+_ROLLOUT_KINDS = ("DaemonSet", "Deployment", "StatefulSet")
 
 
 def deployment(found: Any, related: RelatedObjects, now: float) -> Fields:
@@ -156,3 +156,45 @@ def describe_job(found: Any, related: RelatedObjects, now: float) -> Fields:
 def _phases(related: RelatedObjects) -> str:
     phases = Counter(pod.status.phase for pod in related.pods)
     return " / ".join(f"{phases[phase]} {phase}" for phase in PHASES)
+
+
+def rollout_fields(message: Any) -> Fields:
+    """Return the policy and the state of a supervised workload, and nothing for other objects."""
+    policy = rollouts.policy_of(message) if message.DESCRIPTOR.name in _ROLLOUT_KINDS else None
+    if policy is None:
+        return []
+    deadline, window = map(rollouts.format_duration, (policy.deadline_s, policy.window_s))
+    fields: Fields = [("Auto Rollback", f"{deadline} progress deadline, {window} rollback window")]
+    if policy.steps:
+        fields.append(("Canary Steps", ", ".join(map(str, policy.steps))))
+    fields += [
+        ("Rollout", condition.message)
+        for condition in message.status.conditions
+        if condition.type in (rollouts.ROLLED_BACK, rollouts.ANALYSIS)
+    ]
+    return fields
+
+
+def configuration_fields(workload: Any) -> Fields:
+    """Return the field "Configuration", or nothing for any object that has not opted in."""
+    if workload.DESCRIPTOR.name not in ("Deployment", "StatefulSet", "DaemonSet"):
+        return []
+    record = configuration.record_of(workload)
+    lines = [_describe_binding(binding) for binding in record.bindings]
+    if record.changed:
+        lines.append(f"last rolled out because {record.cause}")
+    if record.error:
+        lines.append(record.error)
+    is_explicit = configuration.ROLL_ON_CHANGE in workload.metadata.annotations
+    if not is_explicit and reloader.is_annotated(workload) and reloader.has_patched(workload):
+        lines.append("left to Reloader, which has patched the pod template")
+    return [("Configuration", lines)] if lines else []
+
+
+def _describe_binding(binding: configuration.SourceBinding) -> str:
+    source = configuration.label(binding.resource, binding.source)
+    if binding.used == binding.source:
+        state = "read directly until the next rollout" if binding.seen else "does not exist"
+        return f"{source} ({state})"
+    state = "" if binding.used == binding.seen else ", rolled back to an earlier version"
+    return f"{source} (copy {binding.used}{state})"

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any, Protocol
 from holdfast.api import selectors
 from holdfast.api.bulk import object_watch
 from holdfast.api.bulk.batching import BulkKey
-from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import owners, readiness
+from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.objects import configuration, owners, readiness
 from holdfast.api.rollout import status
-from holdfast.api.rollout.configuration import confirm
+from holdfast.api.rollout.status import RolloutStatus
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -73,7 +73,7 @@ async def watch_rollout(
                 raise ApiError(Reason.NOT_FOUND, f'{kind.singular} "{name}" was deleted')
             pods.track_revision(workload)
             try:
-                status = await confirm(client, workload, evaluate(workload))
+                status = await confirm_configuration(client, workload, evaluate(workload))
             except ApiError as error:
                 if error.reason is Reason.TIMEOUT:
                     await observer.stalled()
@@ -181,3 +181,29 @@ class _NewPods:
 
 def _revision_hash(message: Any) -> str:
     return str(message.metadata.labels.get("controller-revision-hash", ""))
+
+
+async def confirm_configuration(
+    client: Client, workload: Any, status: RolloutStatus
+) -> RolloutStatus:
+    """Return `status`, unless it reports success although a ConfigMap or Secret has changed since.
+
+    The workload is about to be updated in that case. Objects that the caller may not read count as
+    unchanged. Raises ApiError if the change cannot be rolled out.
+    """
+    if not status.done:
+        return status
+
+    async def fetch(resource: str, name: str) -> Any:
+        with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN):
+            return await client.get(resource, name, workload.metadata.namespace)
+        return None
+
+    keys = configuration.compared_objects(workload)
+    objects = dict(zip(keys, await asyncio.gather(*(fetch(*key) for key in keys)), strict=True))
+    outdated = configuration.outdated_sources(workload, lambda *key: objects.get(key))
+    if not outdated:
+        return status
+    if error := configuration.record_of(workload).error:
+        raise ApiError(Reason.FORBIDDEN, error)
+    return RolloutStatus(f"Waiting for the change of {outdated[0]} to be rolled out...", False)

@@ -8,7 +8,7 @@ client or server can be at the other end.
 - `messages` and `metadata` implement gRPC's framing and headers, and are also pure.
 - `link` connects an HTTP/2 connection to an asyncio transport.
 - `stream` is the receiving half of a call.
-- `server` and `servercall` are the server. `channel`, `clientcall` and `unary` are the client.
+- `server` and `servercall` are the server. `channel` and `clientcall` are the client.
 - `dialer`, `race`, `tls_contexts` and `failures` open connections and describe their errors.
 
 `spdy` (for exec and port forwarding) and `arp` (for floating addresses) are not part of gRPC.

@@ -31,6 +31,7 @@ from holdfast.api.transport.clientcall import (
     ClientStreamingCall,
     RpcMethod,
     ServerStreamingCall,
+    UnaryUnary,
     rpc_error,
 )
 from holdfast.api.transport.dialer import CONNECT_TIMEOUT_S, dial
@@ -39,7 +40,6 @@ from holdfast.api.transport.http2.connection import Http2Connection
 from holdfast.api.transport.http2.events import DataReceived, HeadersReceived, StreamEvent
 from holdfast.api.transport.link import PING_THIRD_PARTY_AFTER_S, PROBE_AFTER_S, Http2Link
 from holdfast.api.transport.messages import MessageError
-from holdfast.api.transport.unary import UnaryUnary
 
 BACKOFF_FIRST_S = 0.05
 BACKOFF_MAX_S = 0.2

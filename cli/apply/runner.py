@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.api import kinds
-from holdfast.api.bulk import batching, crd_wait, lookups
+from holdfast.api.bulk import batching, lookups, object_watch
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.client.events import Write, WriteVerb
 from holdfast.api.errors import ApiError, Reason
@@ -199,7 +199,7 @@ class _ApplyRun:
                     line = (manifest.kind, manifest.name, result.verb, options.dry_run)
                     progress.echo(write_results.format_line(*line))
             if options.dry_run == "none":
-                await crd_wait.wait_until_established(self._client, [m.key for m in chunk])
+                await object_watch.wait_until_established(self._client, [m.key for m in chunk])
 
     async def _wait_until_ready(self) -> None:
         objects = [AwaitedObject(change.kind, change.key) for change in self._changes]

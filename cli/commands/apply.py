@@ -3,30 +3,85 @@
 Client-side apply is kubectl's three-way merge of the last applied configuration, the manifest and
 the live object. A field removed from the manifest is removed, and one that a controller set is
 kept. All files are read before the first write, and a rejected object does not stop the others.
-With --server-side, the server does the merge.
+
+With --server-side, the server merges, and keeps a removed field that another manager owns. Changing
+such a field is a conflict, unless --force-conflicts takes it over.
 """
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from holdfast.cli import session, waits
 from holdfast.cli.apply import applyset
 from holdfast.cli.apply.runner import ApplyOptions, run_apply
+from holdfast.cli.apply.writes import ADVICE as ADVICE
 from holdfast.cli.apply.writes import ATTEMPTS_MAX as ATTEMPTS_MAX
 from holdfast.cli.apply.writes import Applied as Applied
-from holdfast.cli.commands import apply_server_side
-from holdfast.cli.commands.apply_server_side import FIELD_MANAGER
 from holdfast.cli.failures import ErrorCollector, print_error
 from holdfast.cli.input import manifests
 from holdfast.cli.input.manifests import ObjectManifest
 from holdfast.cli.output import write_results
 from holdfast.cli.session import ClusterTarget
 
+if TYPE_CHECKING:
+    from holdfast.api.client import Client
+
 MANAGER = "kubectl-client-side-apply"
 """The field manager for client-side apply, which is the same as kubectl's."""
+
+SERVER_SIDE_MANAGER = "kubectl"
+"""The field manager. It is the same as kubectl's, so both tools can apply the same object."""
+
+
+def server_side_flags(function: Callable[..., None]) -> Callable[..., None]:
+    """Add --server-side, --force-conflicts and --field-manager to a command."""
+    server_side = click.option(
+        "--server-side",
+        is_flag=True,
+        help="Apply on the server, which tracks field ownership, instead of in the client.",
+    )
+    force = click.option(
+        "--force-conflicts",
+        is_flag=True,
+        help="With --server-side, take ownership of fields that other managers own.",
+    )
+    manager = click.option(
+        "--field-manager",
+        default="",
+        help="Name of the manager used to track field ownership. Defaults to the same as in"
+        " kubectl.",
+    )
+    return server_side(force(manager(function)))
+
+
+def check_server_side(opts: dict[str, Any]) -> None:
+    """Raise click.UsageError for an invalid combination of flags."""
+    if not opts["server_side"]:
+        if opts["force_conflicts"]:
+            raise click.UsageError("--force-conflicts needs --server-side")
+        return
+    if opts["dry_run"] == "client":
+        raise click.UsageError("--server-side needs --dry-run=server instead of --dry-run=client")
+    if opts["prune"] and not opts.get("applyset"):
+        raise click.UsageError("--prune with --server-side needs --applyset NAME")
+
+
+async def apply_server_side(
+    client: Client,
+    object_manifests: list[ObjectManifest],
+    opts: dict[str, Any],
+    failures: ErrorCollector,
+) -> None:
+    """Apply `object_manifests`, the manifests that were read, concurrently and in batches.
+
+    A rejected object does not stop the others.
+    """
+    options = ApplyOptions(True, opts["force_conflicts"], opts["dry_run"], opts["output"])
+    await run_apply(client, object_manifests, options, failures)
 
 
 @click.command("apply")
@@ -68,7 +123,7 @@ MANAGER = "kubectl-client-side-apply"
     metavar="DURATION",
     help="How long --wait and --atomic wait, such as 90s. The default is 5m, and 0 means no limit.",
 )
-@apply_server_side.flags
+@server_side_flags
 def command(target: ClusterTarget, **opts: Any) -> None:
     """Apply a configuration from files to resources, creating those that do not exist."""
     _check(opts)
@@ -95,7 +150,7 @@ def command(target: ClusterTarget, **opts: Any) -> None:
         selector=opts["selector"],
         prune_data=opts["prune_data"],
     )
-    manager = opts["field_manager"] or (FIELD_MANAGER if opts["server_side"] else MANAGER)
+    manager = opts["field_manager"] or (SERVER_SIDE_MANAGER if opts["server_side"] else MANAGER)
     session.run(target, lambda client: run_apply(client, selected, options, failures), manager)
     failures.exit_if_failed()
 
@@ -113,7 +168,7 @@ def _check(opts: dict[str, Any]) -> None:
     if opts["timeout"] is not None and not (opts["wait"] or opts["atomic"]):
         raise click.UsageError("--timeout needs --wait or --atomic")
     applyset.check_data_flag(opts)
-    apply_server_side.check(opts)
+    check_server_side(opts)
 
 
 def _filter_by_labels(objects: list[ObjectManifest], selector: str) -> list[ObjectManifest]:

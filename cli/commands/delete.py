@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api.bulk import deletion_wait, deletions
+from holdfast.api.bulk import deletions
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.bulk.deletions import BulkDeleteOptions, DeleteTarget
 from holdfast.api.errors import ApiError, Reason
@@ -227,7 +227,7 @@ async def _await_gone(
 
     try:
         async with asyncio.timeout(timeout_s or None):
-            await deletion_wait.wait_until_deleted(client, terminating, on_deleted)
+            await deletions.wait_until_deleted(client, terminating, on_deleted)
     except TimeoutError:
         names = ", ".join(f"{object_key.resource}/{object_key.name}" for object_key in remaining)
         message = f"timed out after {timeout_s:g} s: not deleted yet: {names}"

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.api.bulk import batching, deletion_wait, lookups
+from holdfast.api.bulk import batching, deletions, lookups
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.bulk.deletions import BulkDeleteOptions, DeleteTarget
 from holdfast.api.client.events import Write, WriteVerb
@@ -127,7 +127,7 @@ class ForcedReplacement:
         show_progress()
         try:
             async with asyncio.timeout(self.timeout_s or None):
-                await deletion_wait.wait_until_deleted(self.client, terminating, on_deleted)
+                await deletions.wait_until_deleted(self.client, terminating, on_deleted)
         except TimeoutError:
             names = ", ".join(_full_name(self.pending[object_key]) for object_key in waiting)
             message = f"timed out after {self.timeout_s:g} s: not deleted yet: {names}"

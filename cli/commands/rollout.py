@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
@@ -24,16 +25,53 @@ from holdfast.api.rollout.history import (
     restart_patch,
     roll_back,
 )
+from holdfast.api.rollout.status import RolloutStatus
+from holdfast.api.rollout.watcher import watch_rollout
 from holdfast.cli import mutation, session, shared_flags
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import selection
 from holdfast.cli.input.selection import ObjectSelection, SelectedObject
-from holdfast.cli.output import diagnosis, rollout_progress, write_results
+from holdfast.cli.output import diagnosis, write_results
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+
+
+async def print_rollout(client: Client, item: SelectedObject, *, stay: bool) -> None:
+    """Print each step until the rollout is complete. If `stay` is false, print its status once.
+
+    Raises ApiError if the workload does not exist or exceeds its progress deadline.
+    """
+    printer = _RolloutPrinter(client, item)
+    await watch_rollout(client, item.kind, item.namespace, item.name, printer, wait=stay)
+
+
+async def explain(client: Client, item: SelectedObject) -> None:
+    """Print what `holdfast why` says about a workload, if it has a problem."""
+    if explanation := await diagnosis.explain(client, item.kind, item.namespace, item.name):
+        click.echo("\n".join(("", *explanation)))
+
+
+@dataclass(frozen=True, slots=True)
+class _RolloutPrinter:
+    """A `RolloutObserver` that prints to standard output."""
+
+    client: Client
+    item: SelectedObject
+
+    def status_changed(self, status: RolloutStatus) -> None:
+        click.echo(status.text)
+
+    def pods_rejected(self, message: str) -> None:
+        click.echo(f"  its pods cannot be created: {diagnosis.sanitize_line(message)}")
+
+    def pod_blocked(self, pod: str, problem: str) -> None:
+        click.echo(f"  pod/{pod}: {problem}")
+
+    async def stalled(self) -> None:
+        await explain(self.client, self.item)
 
 
 @click.group("rollout")
@@ -88,9 +126,9 @@ def status(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
         try:
             async with asyncio.timeout(timeout or None):
                 for item in workloads:
-                    await rollout_progress.print_rollout(client, item, stay=opts["watch"])
+                    await print_rollout(client, item, stay=opts["watch"])
         except TimeoutError:
-            await rollout_progress.explain(client, item)
+            await explain(client, item)
             message = f'{item.kind.singular} "{item.name}" did not roll out within {timeout:g} s'
             raise ApiError(Reason.TIMEOUT, message) from None
 

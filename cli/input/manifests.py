@@ -8,9 +8,13 @@ is reported but does not stop the others.
 from __future__ import annotations
 
 import re
+import shutil
+import subprocess
+import sys
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
-from typing import Any
+from pathlib import Path
+from typing import Any, NamedTuple
 
 import click
 
@@ -20,8 +24,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
 from holdfast.api.messages import copy_of
 from holdfast.cli.failures import ErrorCollector
-from holdfast.cli.input import discovery, manifest_files
-from holdfast.cli.input.manifest_files import ManifestText
+from holdfast.cli.input import discovery, web
 from holdfast.cli.input.resource_args import ResourceArgument
 from holdfast.cli.session import ClusterTarget
 
@@ -32,6 +35,15 @@ SHOWN_MAX = 20
 ERRORS_MAX = 1000
 """Reading stops after this many invalid objects."""
 _LINE = re.compile(r"line (\d+): (.*)", re.DOTALL)
+
+SUFFIXES = (".yaml", ".yml", ".json")
+BYTES_MAX = 64 << 20
+"""The size limit for one file, one download or the output of kustomize."""
+STDIN = "standard input"
+KUSTOMIZERS = (("kustomize", "build"), ("kubectl", "kustomize"))
+"""The commands that can build a kustomization. The first one that is installed is used."""
+KUSTOMIZE_S = 120.0
+"""The timeout for kustomize, which may have to download remote bases."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,10 +151,10 @@ def _texts(
 ) -> Iterator[ManifestText | ApiError]:
     """Yield the contents of each source, or an ApiError for one that cannot be read."""
     if directory:
-        yield manifest_files.build_kustomization(directory)
+        yield build_kustomization(directory)
     for filename in filenames:
         try:
-            yield from manifest_files.read_files(filename, recursive=recursive)
+            yield from read_files(filename, recursive=recursive)
         except ApiError as error:
             yield error
 
@@ -326,3 +338,69 @@ def _with_location(location: str, error: ApiError) -> ApiError:
 
 def _invalid(message: str) -> ApiError:
     return ApiError(Reason.BAD_REQUEST, message)
+
+
+class ManifestText(NamedTuple):
+    """The contents of one file."""
+
+    source: str
+    """The name to use in error messages."""
+    data: bytes
+
+
+def read_files(filename: str, *, recursive: bool = False) -> Iterator[ManifestText]:
+    """Yield the files that one -f value refers to.
+
+    Raises ApiError if one is unreadable or too big.
+    """
+    if filename == "-":
+        yield _check_size(STDIN, sys.stdin.buffer.read(BYTES_MAX + 1))
+    elif filename.startswith(("http://", "https://")):
+        yield _check_size(filename, web.get(filename, BYTES_MAX + 1))
+    else:
+        try:
+            for path in _paths(filename, recursive):
+                with path.open("rb") as file:
+                    yield _check_size(str(path), file.read(BYTES_MAX + 1))
+        except OSError as error:
+            message = f"cannot read {error.filename or filename}: {error.strerror}"
+            raise ApiError(Reason.BAD_REQUEST, message) from None
+
+
+def build_kustomization(directory: str) -> ManifestText:
+    """Build a kustomization. Raises ApiError if kustomize is not installed or fails."""
+    command = next((words for words in KUSTOMIZERS if shutil.which(words[0])), None)
+    if command is None:
+        message = "-k needs the program kustomize or kubectl, and neither is installed here"
+        raise ApiError(Reason.BAD_REQUEST, message)
+    try:
+        result = subprocess.run(
+            [*command, directory],
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=KUSTOMIZE_S,
+            check=False,
+        )
+    except subprocess.TimeoutExpired:
+        message = f"{' '.join(command)} {directory} did not finish within {KUSTOMIZE_S:g} s"
+        raise ApiError(Reason.BAD_REQUEST, message) from None
+    if result.returncode:
+        stderr = result.stderr.decode(errors="replace").strip().removeprefix("error: ")
+        raise ApiError(Reason.BAD_REQUEST, f"{' '.join(command)} {directory}: {stderr}")
+    return _check_size(directory, result.stdout)
+
+
+def _paths(filename: str, recursive: bool) -> list[Path]:
+    path = Path(filename)
+    if path.is_dir():
+        entries = path.rglob("*") if recursive else path.iterdir()
+        return sorted(file for file in entries if file.suffix in SUFFIXES and file.is_file())
+    if not path.exists():  # It may be a glob that the shell did not expand.
+        return sorted(Path(path.anchor).glob(str(path.relative_to(path.anchor)))) or [path]
+    return [path]
+
+
+def _check_size(source: str, data: bytes) -> ManifestText:
+    if len(data) > BYTES_MAX:
+        raise ApiError(Reason.TOO_LARGE, f"{source} is larger than {BYTES_MAX >> 20} MiB")
+    return ManifestText(source, data)

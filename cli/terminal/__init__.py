@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from holdfast.cli.terminal.input import frames, size
 from holdfast.cli.terminal.modes import raw
-from holdfast.cli.terminal.output import LogWriter, ThreadedWriter
-from holdfast.cli.terminal.relay import relay_output
+from holdfast.cli.terminal.output import LogWriter, ThreadedWriter, relay_output
 
 __all__ = ["LogWriter", "ThreadedWriter", "frames", "raw", "relay_output", "size"]

@@ -7,10 +7,15 @@ import contextlib
 import queue
 import re
 import select
+import sys
 import threading
+from collections.abc import AsyncIterator
 from typing import IO, Any
 
 from holdfast.api import escapes
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.rpc.v1 import sessions_pb2
+from holdfast.cli.terminal.modes import raw
 
 _INCOMPLETE = re.compile(
     rb"(\r|\x1b(\[[0-9;]{0,64})?|[\xc2-\xdf]|[\xe0-\xef][\x80-\xbf]?|[\xf0-\xf4][\x80-\xbf]{0,2})\Z"
@@ -92,3 +97,26 @@ def _settle(write_future: asyncio.Future[None], error: OSError | None) -> None:
         write_future.set_result(None)
     else:
         write_future.set_exception(error)
+
+
+async def relay_output(frames: AsyncIterator[sessions_pb2.Frame], *, stdin: bool, tty: bool) -> int:
+    """Write the process's output and return its exit code.
+
+    `tty` says that the process has a terminal, and `stdin` that it receives the local keystrokes.
+    Raises ApiError if the connection breaks first.
+    """
+    outputs = {sessions_pb2.STDERR: ThreadedWriter(sys.stderr)}
+    stdout = ThreadedWriter(sys.stdout)
+    code = None
+    with raw(keys=stdin) if tty else contextlib.nullcontext() as raw_terminal:
+        async for frame in frames:
+            if raw_terminal is not None:
+                raw_terminal.process_started()
+                raw_terminal.track_output(frame.data)
+            if frame.data:
+                await outputs.get(frame.channel, stdout).write(frame.data)
+            if frame.HasField("exit_code"):
+                code = frame.exit_code
+    if code is None:
+        raise ApiError(Reason.UNAVAILABLE, "the connection to the container was lost")
+    return code

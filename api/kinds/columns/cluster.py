@@ -1,4 +1,4 @@
-"""Printer columns of Nodes, Namespaces, ConfigMaps, Secrets, Events and other core kinds.
+"""Printer columns of Nodes, Namespaces, ConfigMaps, Secrets, Events and the cluster's other kinds.
 
 A `Column` takes a name, a type, a priority (0 to show it always, 1 only with `-o wide`) and the
 function that returns a cell's text.
@@ -159,4 +159,38 @@ COMPONENT_STATUSES = (
     Column("Status", "string", 0, _component_health),
     Column("Message", "string", 0, lambda status, _: "".join(c.message for c in status.conditions)),
     Column("Error", "string", 0, lambda status, _: "".join(c.error for c in status.conditions)),
+)
+
+
+PRIORITY_CLASSES = (
+    NAME,
+    Column("Value", "integer", 0, lambda item, _now: str(item.value)),
+    Column("Global-Default", "string", 0, lambda item, _now: str(item.globalDefault).lower()),
+    AGE,
+    Column("PreemptionPolicy", "string", 0, lambda item, _now: item.preemptionPolicy),
+)
+
+RUNTIME_CLASSES = (NAME, Column("Handler", "string", 0, lambda item, _now: item.handler), AGE)
+
+
+def _service(item: Any, _now: float) -> str:
+    service = item.spec.service
+    return f"{service.namespace}/{service.name}" if item.spec.HasField("service") else "Local"
+
+
+def _available(item: Any, _now: float) -> str:
+    for condition in item.status.conditions:
+        if condition.type == "Available":
+            suffix = (
+                f" ({condition.reason})" if condition.reason and condition.status != "True" else ""
+            )
+            return f"{condition.status}{suffix}"
+    return "Unknown"
+
+
+API_SERVICES = (
+    NAME,
+    Column("Service", "string", 0, _service),
+    Column("Available", "string", 0, _available),
+    AGE,
 )

@@ -1,4 +1,4 @@
-"""Printer columns of PersistentVolumes, their claims and classes, and accessors for their fields.
+"""Printer columns of the storage kinds, including those of CSI, and accessors for their fields.
 
 A column's getter receives the object and the current time, which explains the unused `_now`
 parameters. The number in a `Column` is its priority: 1 shows it only with `-o wide`.
@@ -9,9 +9,9 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from holdfast.api.kinds.kind import AGE, NAME, Column
+from holdfast.api.kinds.kind import AGE, NAME, Column, field_column
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -162,3 +162,53 @@ CLASSES = (
 
 ATTRIBUTES = (NAME, Column("DriverName", "string", 0, lambda found, _now: found.driverName), AGE)
 """The columns of VolumeAttributesClasses."""
+
+
+def _bool_column(name: str, title: str, *, unset: bool = False) -> Column:
+    """Return a column for the boolean spec field `name`. `unset` is the field's default."""
+
+    def text(driver: Any, _now: float) -> str:
+        return str(getattr(driver.spec, name) if driver.spec.HasField(name) else unset).lower()
+
+    return Column(title, "boolean", 0, text)
+
+
+def _audiences(driver: storage.CSIDriver, _now: float) -> str:
+    return ",".join(request.audience for request in driver.spec.tokenRequests) or "<unset>"
+
+
+def _lifecycle_modes(driver: storage.CSIDriver, _now: float) -> str:
+    return ",".join(driver.spec.volumeLifecycleModes) or "<none>"
+
+
+CSI_DRIVERS = (
+    NAME,
+    _bool_column("attachRequired", "AttachRequired", unset=True),
+    _bool_column("podInfoOnMount", "PodInfoOnMount"),
+    _bool_column("storageCapacity", "StorageCapacity"),
+    Column("TokenRequests", "string", 0, _audiences),
+    _bool_column("requiresRepublish", "RequiresRepublish"),
+    Column("Modes", "string", 0, _lifecycle_modes),
+    AGE,
+)
+
+CSI_NODES = (
+    NAME,
+    Column("Drivers", "integer", 0, lambda found, _now: str(len(found.spec.drivers))),
+    AGE,
+)
+
+ATTACHMENTS = (
+    NAME,
+    Column("Attacher", "string", 0, lambda found, _now: found.spec.attacher),
+    Column("PV", "string", 0, lambda found, _now: found.spec.source.persistentVolumeName),
+    Column("Node", "string", 0, lambda found, _now: found.spec.nodeName),
+    Column("Attached", "boolean", 0, lambda found, _now: str(found.status.attached).lower()),
+    AGE,
+)
+
+CAPACITIES = (
+    NAME,
+    field_column("StorageClassName", "storageClassName"),
+    field_column("Capacity", "capacity.string"),
+)

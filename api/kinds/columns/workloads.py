@@ -5,10 +5,10 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from holdfast.api.kinds import cells
-from holdfast.api.kinds.columns import rollouts, waiting
+from holdfast.api.kinds.columns import waiting
 from holdfast.api.kinds.kind import AGE, NAME, Column
 
 if TYPE_CHECKING:
@@ -17,6 +17,21 @@ if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.api.policy.v1 import policy_pb2 as policy
     from holdfast.api.scheduling.v1alpha2 import scheduling_pb2 as scheduling
+
+_ROLLOUT_NOTES = {
+    "RevisionFailed": " (rolled back)",
+    "CanaryStarting": " (canary)",
+    "CanaryStep": " (canary)",
+    "CanaryPaused": " (canary paused)",
+}
+"""By the reason of the condition RolledBack or RolloutAnalysis."""
+
+
+def rollout_note(workload: Any) -> str:
+    """Return the text to append to the cell that counts the workload's updated pods."""
+    return "".join(
+        _ROLLOUT_NOTES.get(condition.reason, "") for condition in workload.status.conditions
+    )
 
 
 def _ready(workload: apps.Deployment | apps.StatefulSet, _now: float) -> str:
@@ -104,7 +119,7 @@ DEPLOYMENTS = (
     NAME,
     Column("Ready", "string", 0, _ready),
     Column(
-        "Up-to-date", "integer", 0, lambda o, _now: f"{o.status.updatedReplicas}{rollouts.note(o)}"
+        "Up-to-date", "integer", 0, lambda o, _now: f"{o.status.updatedReplicas}{rollout_note(o)}"
     ),
     Column("Available", "integer", 0, lambda o, _now: str(o.status.availableReplicas)),
     AGE,
@@ -129,7 +144,7 @@ DAEMON_SETS = (
         "Up-to-date",
         "integer",
         0,
-        lambda o, _now: f"{o.status.updatedNumberScheduled}{rollouts.note(o)}",
+        lambda o, _now: f"{o.status.updatedNumberScheduled}{rollout_note(o)}",
     ),
     Column("Available", "integer", 0, lambda o, _now: str(o.status.numberAvailable)),
     Column("Node Selector", "string", 0, _node_selector),
@@ -162,7 +177,7 @@ JOBS = (
 
 STATEFUL_SETS = (
     NAME,
-    Column("Ready", "string", 0, lambda o, now: _ready(o, now) + rollouts.note(o)),
+    Column("Ready", "string", 0, lambda o, now: _ready(o, now) + rollout_note(o)),
     AGE,
     *_TEMPLATE[:2],
 )

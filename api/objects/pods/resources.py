@@ -8,6 +8,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     from fractions import Fraction
 
     from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.api.meta.v1 import meta_pb2 as meta
     from holdfast.api.objects.field_errors import FieldErrors
 
 STANDARD = ("cpu", "memory", "ephemeral-storage")
@@ -212,3 +214,12 @@ def validate_resource_field_ref(
     ):
         detail = f"only the divisors {', '.join(divisors)} are supported for this resource"
         errors.invalid(f"{path}.divisor", item.resource, detail)
+
+
+def validate_overhead(
+    overhead: Mapping[str, meta.Quantity], path: str, errors: FieldErrors
+) -> None:
+    """Validate each resource name and quantity. As in Kubernetes, error paths end in `limits`."""
+    for name, value in overhead.items():
+        errors.rule(f"{path}.limits", name, names.qualified(name))
+        parse_quantity(value.string, f"{path}.limits[{name}]", errors)

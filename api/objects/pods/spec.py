@@ -16,7 +16,6 @@ from holdfast.api import names
 from holdfast.api.objects.pods import (
     containers,
     ephemeral,
-    overheads,
     placement,
     probes,
     resize,
@@ -59,7 +58,7 @@ def validate(spec: core.PodSpec, path: str, errors: FieldErrors) -> None:
     _dns(spec, path, errors)
     security.validate_pod(spec, path, errors)
     if spec.overhead:
-        overheads.validate(spec.overhead, f"{path}.overhead", errors)
+        resources.validate_overhead(spec.overhead, f"{path}.overhead", errors)
     if spec.HasField("resources"):
         resources.validate_pod_level(spec, f"{path}.resources", errors)
     for index, gate in enumerate(spec.readinessGates):

@@ -17,7 +17,7 @@ from holdfast.api import names
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import set_defaults
 from holdfast.api.objects.field_errors import IMMUTABLE
-from holdfast.api.objects.pods import overheads, placement
+from holdfast.api.objects.pods import placement, resources
 
 if TYPE_CHECKING:
     from holdfast.api.node.v1 import node_pb2 as node
@@ -96,7 +96,7 @@ def validate_pod_group_update(
 def validate_runtime_class(item: node.RuntimeClass, errors: FieldErrors) -> None:
     """Validate the handler, overhead and scheduling constraints of a RuntimeClass."""
     errors.name("handler", item.handler, names.label(item.handler))
-    overheads.validate(item.overhead.podFixed, "overhead", errors)
+    resources.validate_overhead(item.overhead.podFixed, "overhead", errors)
     scheduling = item.scheduling
     spec = core.PodSpec(nodeSelector=scheduling.nodeSelector, tolerations=scheduling.tolerations)
     placement.validate(spec, "scheduling", errors)

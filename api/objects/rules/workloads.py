@@ -10,15 +10,15 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeAlias
 
-from holdfast.api import names
+from holdfast.api import names, selectors
 from holdfast.api.messages import copy_of, set_defaults
-from holdfast.api.objects import intorstring, metadata
+from holdfast.api.objects import intorstring, labels, metadata
 from holdfast.api.objects.field_errors import IMMUTABLE
 from holdfast.api.objects.pods import defaults
 from holdfast.api.objects.pods import spec as pod_spec
-from holdfast.api.objects.rules import storage, templates
+from holdfast.api.objects.rules import storage
 from holdfast.api.objects.storage import claim_spec as claim_rules
 
 if TYPE_CHECKING:
@@ -26,6 +26,10 @@ if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.api.meta.v1 import meta_pb2 as meta
     from holdfast.api.objects.field_errors import FieldErrors
+
+    WorkloadSpec: TypeAlias = (
+        apps.DaemonSetSpec | apps.DeploymentSpec | apps.ReplicaSetSpec | apps.StatefulSetSpec
+    )
 
 DEFAULT_ROLLING_PERCENT = "25%"
 HISTORY = 10
@@ -52,6 +56,55 @@ DAEMON_STRATEGIES = ("RollingUpdate", "OnDelete")
 _PERCENT_RULE = (
     "a valid percent string must be a numeric string followed by an ending '%' (e.g. '10%')"
 )
+
+
+def validate_template(template: core.PodTemplateSpec, errors: FieldErrors) -> None:
+    """Validate a workload's `spec.template`."""
+    metadata.validate_template(template.metadata, "spec.template.metadata", errors)
+    pod_spec.validate(template.spec, "spec.template.spec", errors)
+    _validate_long_running(template.spec, errors)
+
+
+def validate_selector(spec: WorkloadSpec, word: str, errors: FieldErrors) -> None:
+    """Validate a workload's `spec.selector`, and check that it matches the template's labels.
+
+    `word` is the name by which error messages call the workload's kind, such as "deployment".
+    """
+    selector = spec.selector
+    if not spec.HasField("selector"):
+        errors.required("spec.selector")
+        report_selector_mismatch(spec, errors)  # a missing selector matches no template
+        return
+    if not selector.matchLabels and not selector.matchExpressions:
+        errors.invalid("spec.selector", "{}", f"empty selector is invalid for {word}")
+        return
+    error_count = len(errors)
+    labels.validate_selector(selector, "spec.selector", errors)
+    pod_labels = spec.template.metadata.labels
+    if len(errors) == error_count and not selectors.from_message(selector).matches(pod_labels):
+        report_selector_mismatch(spec, errors)
+
+
+def report_selector_mismatch(
+    spec: WorkloadSpec | core.ReplicationControllerSpec, errors: FieldErrors
+) -> None:
+    """Report that the selector does not match the template's labels."""
+    pod_labels = spec.template.metadata.labels
+    text = ", ".join(f"{key}={value}" for key, value in sorted(pod_labels.items()))
+    detail = "`selector` does not match template `labels`"
+    errors.invalid("spec.template.metadata.labels", text, detail)
+
+
+def _validate_long_running(spec: core.PodSpec, errors: FieldErrors) -> None:
+    """Reject ephemeral containers, a restartPolicy other than Always, and a deadline."""
+    if spec.ephemeralContainers:
+        detail = "ephemeral containers not allowed in pod template"
+        errors.forbidden("spec.template.spec.ephemeralContainers", detail)
+    if spec.restartPolicy in ("OnFailure", "Never"):
+        errors.unsupported("spec.template.spec.restartPolicy", spec.restartPolicy, ("Always",))
+    if spec.HasField("activeDeadlineSeconds"):
+        detail = "activeDeadlineSeconds in ReplicaSet is not supported"
+        errors.forbidden("spec.template.spec.activeDeadlineSeconds", detail)
 
 
 def default_deployment(deployment: apps.Deployment) -> None:
@@ -171,8 +224,8 @@ def validate_replication_controller(
         return
     labels = spec.template.metadata.labels
     if any(labels.get(key) != value for key, value in spec.selector.items()):
-        templates.report_selector_mismatch(spec, errors)
-    templates.validate(spec.template, errors)
+        report_selector_mismatch(spec, errors)
+    validate_template(spec.template, errors)
 
 
 def validate_daemon_set(daemon_set: apps.DaemonSet, errors: FieldErrors) -> None:
@@ -180,8 +233,8 @@ def validate_daemon_set(daemon_set: apps.DaemonSet, errors: FieldErrors) -> None
     spec = daemon_set.spec
     errors.not_negative("spec.minReadySeconds", spec.minReadySeconds)
     errors.not_negative("spec.revisionHistoryLimit", spec.revisionHistoryLimit)
-    templates.validate_selector(spec, "daemonset", errors)
-    templates.validate(spec.template, errors)
+    validate_selector(spec, "daemonset", errors)
+    validate_template(spec.template, errors)
     strategy, path = spec.updateStrategy, "spec.updateStrategy"
     errors.among(path, strategy.type, DAEMON_STRATEGIES)
     if strategy.type != "RollingUpdate":
@@ -228,7 +281,7 @@ def validate_stateful_set(stateful_set: apps.StatefulSet, errors: FieldErrors) -
     errors.not_negative("spec.ordinals.start", spec.ordinals.start)
     if spec.serviceName:
         errors.rule("spec.serviceName", spec.serviceName, names.label(spec.serviceName))
-    templates.validate_selector(spec, "statefulset", errors)
+    validate_selector(spec, "statefulset", errors)
     # Validate the template as the controller will use it: the controller sets the hostname and
     # the subdomain, and adds one volume per claim template.
     template = copy_of(spec.template)
@@ -241,7 +294,7 @@ def validate_stateful_set(stateful_set: apps.StatefulSet, errors: FieldErrors) -
         volume = template.spec.volumes.add(name=name)
         volume.volumeSource.persistentVolumeClaim.claimName = name
     template.spec.volumes.extend(other_volumes)
-    templates.validate(template, errors)
+    validate_template(template, errors)
 
 
 def _validate_stateful_set_strategy(
@@ -333,8 +386,8 @@ def _validate_workload(
     """Validate the fields that Deployments and ReplicaSets have in common."""
     errors.not_negative("spec.replicas", spec.replicas)
     errors.not_negative("spec.minReadySeconds", spec.minReadySeconds)
-    templates.validate_selector(spec, kind_name, errors)
-    templates.validate(spec.template, errors)
+    validate_selector(spec, kind_name, errors)
+    validate_template(spec.template, errors)
 
 
 def _validate_deployment_strategy(strategy: apps.DeploymentStrategy, errors: FieldErrors) -> None:

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.api import kinds, kubeconfig
-from holdfast.api.bulk import deletion_wait, deletions
+from holdfast.api.bulk import deletions
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.bulk.deletions import BulkDeleteOptions, DeleteTarget
 from holdfast.api.client import Client, Event
@@ -83,6 +83,6 @@ async def _delete_pods(cluster: Cluster, names: list[str]) -> None:
             async for deletion in deletions.delete(client, targets, BulkDeleteOptions(grace_s=1))
         ]
         pending = {target.key: outcome.revision for target, outcome in outcomes}
-        await deletion_wait.wait_until_deleted(client, pending, deleted.append)
+        await deletions.wait_until_deleted(client, pending, deleted.append)
         assert client.watches == 1
     assert sorted(deleted) == sorted(pending)

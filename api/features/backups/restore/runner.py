@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import codec, kinds
-from holdfast.api.bulk import batching, calls, crd_wait, object_watch
+from holdfast.api.bulk import batching, calls, object_watch
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups.restore import exclusions, rewriting
@@ -85,7 +85,7 @@ class RestoreRunner:
         for resource, group in itertools.groupby(writes, lambda item: item.key.resource):
             items = list(group)
             await self._for_each(items, self._write)
-            await crd_wait.wait_until_established(
+            await object_watch.wait_until_established(
                 self._client, (item.key for item in items if item.key not in outcome.failures)
             )
             if resource == claims.CLAIMS:
