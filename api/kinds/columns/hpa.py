@@ -33,21 +33,16 @@ def current_and_target(
     target: Any = getattr(spec, field).target
     has_status = status is not None and status.HasField(field)  # type: ignore[arg-type]
     current: Any = getattr(status, field).current if has_status else None
-    for value_field in ("averageValue", "value", "averageUtilization"):
-        if target.HasField(value_field):
-            current_value = (
-                getattr(current, value_field)
-                if current is not None and current.HasField(value_field)
-                else None
-            )
-            if value_field == "averageUtilization":
-                return (
-                    cells.UNKNOWN if current_value is None else f"{current_value}%",
-                    f"{target.averageUtilization}%",
-                )
-            return cells.UNKNOWN if current_value is None else current_value.string, getattr(
-                target, value_field
-            ).string
+
+    def text(values: Any, name: str) -> str:
+        if values is None or not values.HasField(name):
+            return cells.UNKNOWN
+        value = getattr(values, name)
+        return f"{value}%" if name == "averageUtilization" else str(value.string)
+
+    for name in ("averageValue", "value", "averageUtilization"):
+        if target.HasField(name):
+            return text(current, name), text(target, name)
     return cells.UNKNOWN, cells.UNKNOWN
 
 

@@ -13,14 +13,6 @@ from holdfast.api.kinds.kind import AGE, NAME, Column
 _UNSET = "<unset>"
 
 
-def _validations(item: Any, _now: float) -> str:
-    return str(len(item.spec.validations))
-
-
-def _mutations(item: Any, _now: float) -> str:
-    return str(len(item.spec.mutations))
-
-
 def _webhooks(item: Any, _now: float) -> str:
     return str(len(item.Webhooks))
 
@@ -28,10 +20,6 @@ def _webhooks(item: Any, _now: float) -> str:
 def _param_kind(item: Any, _now: float) -> str:
     kind = item.spec.paramKind
     return f"{kind.apiVersion}/{kind.kind}" if item.spec.HasField("paramKind") else _UNSET
-
-
-def _policy(item: Any, _now: float) -> str:
-    return str(item.spec.policyName)
 
 
 def _params(item: Any, _now: float) -> str:
@@ -46,27 +34,23 @@ def _params(item: Any, _now: float) -> str:
 
 VALIDATING = (
     NAME,
-    Column("Validations", "integer", 0, _validations),
+    Column("Validations", "integer", 0, lambda item, _now: str(len(item.spec.validations))),
     Column("ParamKind", "string", 0, _param_kind),
     AGE,
 )
 MUTATING = (
     NAME,
-    Column("Mutations", "integer", 0, _mutations),
+    Column("Mutations", "integer", 0, lambda item, _now: str(len(item.spec.mutations))),
     Column("ParamKind", "string", 0, _param_kind),
     AGE,
 )
 WEBHOOKS = (NAME, Column("Webhooks", "integer", 0, _webhooks), AGE)
 POLICY_BINDINGS = (
     NAME,
-    Column("PolicyName", "string", 0, _policy),
+    Column("PolicyName", "string", 0, lambda item, _now: item.spec.policyName),
     Column("ParamRef", "string", 0, _params),
     AGE,
 )
-
-
-def _role(item: Any, _now: float) -> str:
-    return f"{item.roleRef.kind}/{item.roleRef.name}"
 
 
 def _subjects_cell(kind: str, *, namespaced: bool = False) -> Any:
@@ -82,20 +66,12 @@ def _subjects_cell(kind: str, *, namespaced: bool = False) -> Any:
 
 ROLE_BINDINGS = (
     NAME,
-    Column("Role", "string", 0, _role),
+    Column("Role", "string", 0, lambda item, _now: f"{item.roleRef.kind}/{item.roleRef.name}"),
     AGE,
     Column("Users", "string", 1, _subjects_cell("User")),
     Column("Groups", "string", 1, _subjects_cell("Group")),
     Column("ServiceAccounts", "string", 1, _subjects_cell("ServiceAccount", namespaced=True)),
 )
-
-
-def _signer(item: Any, _now: float) -> str:
-    return str(item.spec.signerName) or cells.NONE
-
-
-def _requestor(item: Any, _now: float) -> str:
-    return str(item.spec.username)
 
 
 def _duration(item: Any, _now: float) -> str:
@@ -115,8 +91,8 @@ def _condition(item: Any, _now: float) -> str:
 CERTIFICATE_REQUESTS = (
     NAME,
     AGE,
-    Column("SignerName", "string", 0, _signer),
-    Column("Requestor", "string", 0, _requestor),
+    Column("SignerName", "string", 0, lambda item, _now: item.spec.signerName or cells.NONE),
+    Column("Requestor", "string", 0, lambda item, _now: item.spec.username),
     Column("RequestedDuration", "string", 0, _duration),
     Column("Condition", "string", 0, _condition),
 )

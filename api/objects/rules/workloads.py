@@ -222,8 +222,8 @@ def validate_replication_controller(
     if not spec.HasField("template"):
         errors.required("spec.template")
         return
-    labels = spec.template.metadata.labels
-    if any(labels.get(key) != value for key, value in spec.selector.items()):
+    pod_labels = spec.template.metadata.labels
+    if any(pod_labels.get(key) != value for key, value in spec.selector.items()):
         report_selector_mismatch(spec, errors)
     validate_template(spec.template, errors)
 
@@ -242,15 +242,10 @@ def validate_daemon_set(daemon_set: apps.DaemonSet, errors: FieldErrors) -> None
     rolling, rolling_path = strategy.rollingUpdate, f"{path}.rollingUpdate"
     for field in ("maxUnavailable", "maxSurge"):
         limit = getattr(rolling, field)
-        if (
-            validate_int_or_percent(limit, f"{rolling_path}.{field}", errors)
-            and (intorstring.percent(limit) or 0) > 100
-        ):
-            errors.invalid(f"{rolling_path}.{field}", limit.strVal, "must not be greater than 100%")
-    unavailable_is_zero, surge_is_zero = (
-        _is_zero(rolling.maxUnavailable),
-        _is_zero(rolling.maxSurge),
-    )
+        if validate_int_or_percent(limit, f"{rolling_path}.{field}", errors):
+            _validate_at_most_100_percent(limit, f"{rolling_path}.{field}", errors)
+    unavailable_is_zero = _is_zero(rolling.maxUnavailable)
+    surge_is_zero = _is_zero(rolling.maxSurge)
     if unavailable_is_zero and surge_is_zero:
         errors.required(f"{rolling_path}.maxUnavailable", "cannot be 0 when maxSurge is 0")
     elif not unavailable_is_zero and not surge_is_zero:
@@ -267,13 +262,9 @@ def validate_stateful_set(stateful_set: apps.StatefulSet, errors: FieldErrors) -
         detail = "must be 'OrderedReady' or 'Parallel'"
         errors.invalid("spec.podManagementPolicy", spec.podManagementPolicy, detail)
     _validate_stateful_set_strategy(spec.updateStrategy, errors)
-    policy, policy_field = (
-        spec.persistentVolumeClaimRetentionPolicy,
-        "persistentVolumeClaimRetentionPolicy",
-    )
     for field in ("whenDeleted", "whenScaled"):
-        if getattr(policy, field) not in RETENTION:
-            errors.unsupported(f"spec.{policy_field}.{field}", getattr(policy, field), RETENTION)
+        value = getattr(spec.persistentVolumeClaimRetentionPolicy, field)
+        errors.among(f"spec.persistentVolumeClaimRetentionPolicy.{field}", value, RETENTION)
     for index, claim in enumerate(spec.volumeClaimTemplates):
         claim_rules.validate(claim.spec, f"spec.volumeClaimTemplates[{index}].spec", errors)
     for field in ("replicas", "minReadySeconds", "revisionHistoryLimit"):
@@ -307,43 +298,24 @@ def _validate_stateful_set_strategy(
     elif strategy.type not in DAEMON_STRATEGIES:
         errors.invalid(path, strategy.type, "must be 'RollingUpdate' or 'OnDelete'")
     elif strategy.HasField("rollingUpdate"):
-        rolling, rolling_path = strategy.rollingUpdate, f"{path}.rollingUpdate"
-        errors.not_negative(f"{rolling_path}.partition", rolling.partition)
-        max_unavailable = rolling.maxUnavailable
-        if not validate_int_or_percent(max_unavailable, f"{rolling_path}.maxUnavailable", errors):
-            return
-        if _is_zero(max_unavailable):
-            errors.invalid(
-                f"{rolling_path}.maxUnavailable",
-                intorstring.to_text(max_unavailable),
-                "cannot be 0",
-            )
-        elif (intorstring.percent(max_unavailable) or 0) > 100:
-            errors.invalid(
-                f"{rolling_path}.maxUnavailable",
-                max_unavailable.strVal,
-                "must not be greater than 100%",
-            )
+        rolling = strategy.rollingUpdate
+        errors.not_negative(f"{path}.rollingUpdate.partition", rolling.partition)
+        limit, limit_path = rolling.maxUnavailable, f"{path}.rollingUpdate.maxUnavailable"
+        if validate_int_or_percent(limit, limit_path, errors):
+            if _is_zero(limit):
+                errors.invalid(limit_path, intorstring.to_text(limit), "cannot be 0")
+            _validate_at_most_100_percent(limit, limit_path, errors)
 
 
 def validate_stateful_set_update(
     old: apps.StatefulSet, new: apps.StatefulSet, errors: FieldErrors
 ) -> None:
     """Reject changes to a StatefulSet's spec outside `MUTABLE_STATEFUL_SET_FIELDS`."""
-    # Give the mutable fields their old values, so that any remaining difference is forbidden.
-    masked_spec = copy_of(new.spec)
+    old_rest, new_rest = copy_of(old.spec), copy_of(new.spec)
     for field in MUTABLE_STATEFUL_SET_FIELDS:
-        masked_spec.ClearField(field)  # type: ignore[arg-type]
-        old_field_only = type(new.spec)()
-        old_field_only.CopyFrom(old.spec)
-        for other in [
-            descriptor.name
-            for descriptor, _ in old_field_only.ListFields()
-            if descriptor.name != field
-        ]:
-            old_field_only.ClearField(other)  # type: ignore[arg-type]
-        masked_spec.MergeFrom(old_field_only)
-    if masked_spec != old.spec:
+        old_rest.ClearField(field)  # type: ignore[arg-type]
+        new_rest.ClearField(field)  # type: ignore[arg-type]
+    if old_rest != new_rest:
         detail = (
             "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template',"
             " 'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and"
@@ -404,9 +376,7 @@ def _validate_deployment_strategy(strategy: apps.DeploymentStrategy, errors: Fie
     valid = validate_int_or_percent(surge, f"{rolling_path}.maxSurge", errors) and valid
     if not valid:
         return
-    if (intorstring.percent(unavailable) or 0) > 100:
-        detail = "must not be greater than 100%"
-        errors.invalid(f"{rolling_path}.maxUnavailable", unavailable.strVal, detail)
+    _validate_at_most_100_percent(unavailable, f"{rolling_path}.maxUnavailable", errors)
     if _is_zero(unavailable) and _is_zero(surge):
         text = intorstring.to_text(unavailable)
         errors.invalid(f"{rolling_path}.maxUnavailable", text, "may not be 0 when `maxSurge` is 0")
@@ -421,6 +391,11 @@ def validate_int_or_percent(value: meta.IntOrString, path: str, errors: FieldErr
         return True
     errors.not_negative(path, value.intVal)
     return value.intVal >= 0
+
+
+def _validate_at_most_100_percent(value: meta.IntOrString, path: str, errors: FieldErrors) -> None:
+    if (intorstring.percent(value) or 0) > 100:
+        errors.invalid(path, value.strVal, "must not be greater than 100%")
 
 
 def _is_zero(value: meta.IntOrString) -> bool:
