@@ -20,13 +20,9 @@ def describe_autoscaler(autoscaler: Any, related: RelatedObjects, now: float) ->
     metrics = [_metric(*pair) for pair in zip(spec.metrics, statuses, strict=False)]
     behavior: Fields = []
     if spec.HasField("behavior"):
-        scale_up, scale_down = (
-            _scaling_rules(spec.behavior.scaleUp),
-            _scaling_rules(spec.behavior.scaleDown),
-        )
-        behavior = [
-            ("Behavior", layout.block([("Scale Up", scale_up), ("Scale Down", scale_down)]))
-        ]
+        directions = (("Scale Up", spec.behavior.scaleUp), ("Scale Down", spec.behavior.scaleDown))
+        block = layout.block((label, _scaling_rules(rules)) for label, rules in directions)
+        behavior = [("Behavior", block)]
     return [
         *parts.metadata_fields(autoscaler),
         ("CreationTimestamp", parts.format_time(autoscaler.metadata.creationTimestamp)),

@@ -177,7 +177,7 @@ def rollout_fields(message: Any) -> Fields:
 
 def configuration_fields(workload: Any) -> Fields:
     """Return the field "Configuration", or nothing for any object that has not opted in."""
-    if workload.DESCRIPTOR.name not in ("Deployment", "StatefulSet", "DaemonSet"):
+    if workload.DESCRIPTOR.name not in _ROLLOUT_KINDS:
         return []
     record = configuration.record_of(workload)
     lines = [_describe_binding(binding) for binding in record.bindings]

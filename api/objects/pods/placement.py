@@ -56,9 +56,7 @@ def validate(spec: core.PodSpec, path: str, errors: FieldErrors) -> None:
     for index, gate in enumerate(spec.schedulingGates):
         field_path = f"{path}.schedulingGates[{index}]"
         errors.name(field_path, gate.name, names.qualified(gate.name))
-        if gate.name in gate_names:
-            errors.duplicate(field_path, gate.name)
-        gate_names.add(gate.name)
+        errors.unique(field_path, gate.name, gate_names)
 
 
 def validate_gated(old: core.PodSpec, new: core.PodSpec, errors: FieldErrors) -> None:
@@ -197,10 +195,7 @@ def _topology_spread_constraints(
             errors.invalid(f"{item_path}.maxSkew", constraint.maxSkew, "must be greater than zero")
         if not constraint.topologyKey:
             errors.required(f"{item_path}.topologyKey", "can not be empty")
-        if constraint.whenUnsatisfiable not in ACTIONS:
-            errors.unsupported(
-                f"{item_path}.whenUnsatisfiable", constraint.whenUnsatisfiable, ACTIONS
-            )
+        errors.among(f"{item_path}.whenUnsatisfiable", constraint.whenUnsatisfiable, ACTIONS)
         pair = (constraint.topologyKey, constraint.whenUnsatisfiable)
         if pair in [
             (later.topologyKey, later.whenUnsatisfiable) for later in constraints[index + 1 :]
@@ -211,9 +206,7 @@ def _topology_spread_constraints(
             _min_domains(constraint, f"{item_path}.minDomains", errors)
         for field in ("nodeAffinityPolicy", "nodeTaintsPolicy"):
             if constraint.HasField(field):
-                policy = getattr(constraint, field)
-                if policy not in POLICIES:
-                    errors.unsupported(f"{item_path}.{field}", policy, POLICIES)
+                errors.among(f"{item_path}.{field}", getattr(constraint, field), POLICIES)
         _label_keys(constraint, item_path, (), errors)
         labels.validate_selector(constraint.labelSelector, f"{item_path}.labelSelector", errors)
 

@@ -131,10 +131,7 @@ def _downward(source: core.DownwardAPIVolumeSource, path: str, errors: FieldErro
 
 def host_path(source: core.HostPathVolumeSource, path: str, errors: FieldErrors) -> None:
     """Validate a hostPath volume source."""
-    if not source.path:
-        errors.required(f"{path}.path")
-    else:
-        errors.rule(f"{path}.path", source.path, names.no_upward(source.path))
+    errors.name(f"{path}.path", source.path, names.no_upward(source.path))
     if source.type not in HOST_PATH_TYPES:
         errors.unsupported(f"{path}.type", source.type, HOST_PATH_TYPES[1:])
 

@@ -82,20 +82,19 @@ def validate(autoscaler: autoscaling.HorizontalPodAutoscaler, errors: FieldError
     if spec.maxReplicas < spec.minReplicas:
         message = "must be greater than or equal to `minReplicas`"
         errors.invalid("spec.maxReplicas", spec.maxReplicas, message)
-    _reference(spec.scaleTargetRef, "spec.scaleTargetRef", errors)
-    if "/" not in spec.scaleTargetRef.apiVersion:
-        _require_api_group(spec.scaleTargetRef, "spec.scaleTargetRef.apiVersion", errors)
+    target = spec.scaleTargetRef
+    _reference(target, "spec.scaleTargetRef", errors)
+    if "/" not in target.apiVersion and target.kind != "ReplicationController":
+        message = "apiVersion must specify API group"
+        errors.invalid("spec.scaleTargetRef.apiVersion", target.apiVersion, message)
     for index, metric in enumerate(spec.metrics):
         _metric(metric, f"spec.metrics[{index}]", errors)
     if not spec.minReplicas and not any(m.type in ("Object", "External") for m in spec.metrics):
         message = "must specify at least one Object or External metric to support scaling to zero"
         errors.forbidden("spec.metrics", f"{message} replicas")
-    for field, rules in (
-        ("scaleUp", spec.behavior.scaleUp),
-        ("scaleDown", spec.behavior.scaleDown),
-    ):
-        if spec.behavior.HasField(field):  # type: ignore[arg-type]
-            _scaling_rules(rules, f"spec.behavior.{field}", errors)
+    for field in ("scaleUp", "scaleDown"):
+        if spec.behavior.HasField(field):
+            _scaling_rules(getattr(spec.behavior, field), f"spec.behavior.{field}", errors)
 
 
 def _reference(
@@ -106,14 +105,6 @@ def _reference(
     if reference.apiVersion.count("/") > 1:
         message = f"unexpected GroupVersion string: {reference.apiVersion}"
         errors.invalid(f"{path}.apiVersion", reference.apiVersion, message)
-
-
-def _require_api_group(
-    reference: autoscaling.CrossVersionObjectReference, path: str, errors: FieldErrors
-) -> None:
-    """Report a reference without an API group, which only a ReplicationController may have."""
-    if reference.kind != "ReplicationController":
-        errors.invalid(path, reference.apiVersion, "apiVersion must specify API group")
 
 
 def _scaling_rules(rules: autoscaling.HPAScalingRules, path: str, errors: FieldErrors) -> None:

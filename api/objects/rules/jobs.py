@@ -80,16 +80,12 @@ def _default_spec(spec: batch.JobSpec) -> None:
     defaults.default_spec(spec.template.spec)
     if not spec.HasField("completions") and not spec.HasField("parallelism"):
         spec.completions = 1
-    set_defaults(spec, parallelism=1)
-    if not spec.HasField("backoffLimit"):
-        spec.backoffLimit = NUMBER_MAX if spec.HasField("backoffLimitPerIndex") else BACKOFF_LIMIT
-    set_defaults(spec, completionMode="NonIndexed")
-    for field in ("suspend", "manualSelector"):
-        if not spec.HasField(field):
-            setattr(spec, field, False)
-    if not spec.HasField("podReplacementPolicy"):
-        has_failure_policy = spec.HasField("podFailurePolicy")
-        spec.podReplacementPolicy = "Failed" if has_failure_policy else "TerminatingOrFailed"
+    set_defaults(
+        spec, parallelism=1, completionMode="NonIndexed", suspend=False, manualSelector=False
+    )
+    limit = NUMBER_MAX if spec.HasField("backoffLimitPerIndex") else BACKOFF_LIMIT
+    replacement = "Failed" if spec.HasField("podFailurePolicy") else "TerminatingOrFailed"
+    set_defaults(spec, backoffLimit=limit, podReplacementPolicy=replacement)
     for rule in spec.podFailurePolicy.rules:
         for pattern in rule.onPodConditions:
             pattern.status = pattern.status or "True"
@@ -176,7 +172,8 @@ def _validate_spec(spec: batch.JobSpec, errors: FieldErrors) -> None:
         _failure_policy(spec, errors)
     if spec.HasField("successPolicy"):
         _success_policy(spec, errors)
-    _replacement(spec, errors)
+    allowed = REPLACEMENTS[:1] if spec.HasField("podFailurePolicy") else REPLACEMENTS
+    errors.among("spec.podReplacementPolicy", spec.podReplacementPolicy, allowed)
     if spec.HasField("managedBy"):
         errors.rule("spec.managedBy", spec.managedBy, names.domain_path(spec.managedBy))
         if len(spec.managedBy) > MANAGER_MAX:
@@ -342,11 +339,6 @@ def _ranges_error(text: str, completions: int) -> str:
             return f"error parsing succeededIndexes: {last} is not below completions"
         previous_last = last
     return ""
-
-
-def _replacement(spec: batch.JobSpec, errors: FieldErrors) -> None:
-    allowed = REPLACEMENTS[:1] if spec.HasField("podFailurePolicy") else REPLACEMENTS
-    errors.among("spec.podReplacementPolicy", spec.podReplacementPolicy, allowed)
 
 
 def _restarts(spec: batch.JobSpec, errors: FieldErrors) -> None:

@@ -229,7 +229,7 @@ def _copy_field(target: Any, old: Any, field: str) -> None:
 
 def validate_class(item: storage.StorageClass, errors: FieldErrors) -> None:
     """Validate a StorageClass's provisioner, parameters, policies and allowed topologies."""
-    _provisioner(item.provisioner, "provisioner", errors)
+    errors.name("provisioner", item.provisioner, names.qualified(item.provisioner.lower()))
     _parameters(item.parameters, errors)
     if item.provisioner == claims.LOCAL:
         for field in ("mountOptions", "parameters"):
@@ -261,7 +261,7 @@ def validate_class_update(
 
 def validate_attributes(item: storage.VolumeAttributesClass, errors: FieldErrors) -> None:
     """Validate a VolumeAttributesClass's driver name and parameters."""
-    _provisioner(item.driverName, "driverName", errors)
+    errors.name("driverName", item.driverName, names.qualified(item.driverName.lower()))
     if not item.parameters:
         errors.required("parameters", "must contain at least one key/value pair")
     _parameters(item.parameters, errors)
@@ -274,13 +274,6 @@ def validate_attributes_update(
     for field in ("driverName", "parameters"):
         if getattr(old, field) != getattr(new, field):
             errors.forbidden(field, f"updates to {field} are forbidden.")
-
-
-def _provisioner(name: str, path: str, errors: FieldErrors) -> None:
-    if not name:
-        errors.required(path)
-    else:
-        errors.rule(path, name, names.qualified(name.lower()))
 
 
 def _parameters(parameters: Mapping[str, str], errors: FieldErrors) -> None:
