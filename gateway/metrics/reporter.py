@@ -7,7 +7,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 import time
+from collections.abc import Iterable
+from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 import grpc.aio
@@ -17,7 +20,6 @@ from holdfast.api.rpc.v1 import traffic_pb2_grpc
 from holdfast.api.rpc.v1.traffic_pb2 import TrafficMessage, TrafficReport
 from holdfast.gateway.metrics.access_log import AccessLog
 from holdfast.gateway.metrics.aggregator import RequestAggregator
-from holdfast.gateway.metrics.reachability import find_reachable
 from holdfast.gateway.metrics.receiver import LineReceiver, receive_lines
 from holdfast.gateway.metrics.spans import RequestSpans
 
@@ -31,6 +33,9 @@ INTERVAL_S = 1.0
 INTERVAL_MIN_S = 0.02
 """The least time between two reports, however many backends begin to hold requests."""
 OUTBOX_MESSAGES_MAX = 8
+PROBES_MAX = 64
+"""The most endpoints that are tried for one report."""
+PROBE_TIMEOUT_S = 0.25
 
 
 class TrafficReporter:
@@ -116,3 +121,24 @@ async def _send(outbox: asyncio.Queue[TrafficMessage], stream: Any) -> None:
         # from it by a full outbox.
         with contextlib.suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):
             await stream.write(message)
+
+
+async def find_reachable(endpoints: Iterable[tuple[str, int]]) -> set[tuple[str, int]]:
+    """Return the addresses and ports that accept or refuse a connection. No data is sent.
+
+    This shows whether the network or the pod is the reason why HAProxy could not connect.
+    """
+    tried = list(islice(endpoints, PROBES_MAX))
+    results = await asyncio.gather(*(_is_reachable(*endpoint) for endpoint in tried))
+    return {endpoint for endpoint, is_reachable in zip(tried, results, strict=True) if is_reachable}
+
+
+async def _is_reachable(address: str, port: int) -> bool:
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    try:
+        with socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as probe:
+            async with asyncio.timeout(PROBE_TIMEOUT_S):
+                await asyncio.get_running_loop().sock_connect(probe, (address, port))
+    except OSError as error:
+        return isinstance(error, ConnectionError)
+    return True

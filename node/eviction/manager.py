@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -17,13 +18,14 @@ import structlog
 
 from holdfast.api.objects.pods import mirrors
 from holdfast.node.dependencies import NodeDependencies
-from holdfast.node.eviction import pressure, ranking, signals
+from holdfast.node.eviction import pressure, ranking
 from holdfast.node.eviction.pressure import DISK, PressureState, SignalObservation
 from holdfast.node.eviction.thresholds import EvictionSettings, EvictionSignal, EvictionThreshold
 from holdfast.node.machine.events import Event, PodEvicted
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle
-from holdfast.node.stats.cgroup_stats import CgroupReader
+from holdfast.node.stats import kernel
+from holdfast.node.stats.cgroup_stats import CgroupReader, read
 from holdfast.node.stats.collector import IMMEDIATE_GRACE_S, StatsCollector
 from holdfast.runtime.interface import ContainerRuntimeError
 
@@ -33,6 +35,7 @@ RETRY_S = 10.0
 """The delay after an attempt to reclaim resources that evicted no pod."""
 POD_CLEANUP_S = 30.0
 """The longest wait for an evicted pod's cleanup before the next pod is evicted."""
+_PROCESSES_MAX = ("/proc/sys/kernel/pid_max", "/proc/sys/kernel/threads-max")
 
 log = structlog.get_logger()
 
@@ -112,10 +115,10 @@ class EvictionManager:
                 now + DISK_AND_PID_POLL_S,
             )
             self._disk_and_pid_signals = await asyncio.to_thread(
-                signals.disks_and_pids, data, self._image_directory
+                disks_and_pids, data, self._image_directory
             )
         return {
-            **await asyncio.to_thread(signals.observe_memory, cgroup_reader, cgroups.top),
+            **await asyncio.to_thread(observe_memory, cgroup_reader, cgroups.top),
             **self._disk_and_pid_signals,
         }
 
@@ -202,3 +205,52 @@ class EvictionManager:
             if max_grace_s < 0
             else max(IMMEDIATE_GRACE_S, min(max_grace_s, pod_grace_s))
         )
+
+
+def observe_memory(groups: CgroupReader, pods: str) -> dict[EvictionSignal, SignalObservation]:
+    """Read the memory signals, omitting unreadable ones.
+
+    `pods` is the path of the cgroup that contains all pods.
+    """
+    observations = {}
+    with contextlib.suppress(OSError):
+        observations[EvictionSignal.MEMORY] = SignalObservation(
+            *kernel.memory_available(read("/proc/meminfo"))
+        )
+    if (headroom := groups.headroom(pods)) is not None:
+        observations[EvictionSignal.PODS_MEMORY] = SignalObservation(*headroom)
+    return observations
+
+
+def disks_and_pids(data: Path, images: Path | None) -> dict[EvictionSignal, SignalObservation]:
+    """Read the disk and PID signals, omitting unreadable ones.
+
+    `data` is the agent's directory. `images` is the runtime's image directory, or None if it is not
+    known yet.
+    """
+    observations: dict[EvictionSignal, SignalObservation] = {}
+    with contextlib.suppress(OSError, ValueError):
+        pid_limit = min(int(read(path)) for path in _PROCESSES_MAX)
+        observations[EvictionSignal.PROCESSES] = SignalObservation(
+            pid_limit - kernel.parse_task_count(read("/proc/loadavg")), pid_limit
+        )
+    _disk(observations, data, EvictionSignal.NODE_DISK, EvictionSignal.NODE_INODES)
+    if images is not None:
+        _disk(observations, images, EvictionSignal.IMAGE_DISK, EvictionSignal.IMAGE_INODES)
+    return observations
+
+
+def _disk(
+    observations: dict[EvictionSignal, SignalObservation],
+    path: Path,
+    space_signal: EvictionSignal,
+    inode_signal: EvictionSignal,
+) -> None:
+    """Add one disk's signals. File systems that allocate inodes on demand have no inode signal."""
+    with contextlib.suppress(OSError):
+        disk = os.statvfs(path)
+        observations[space_signal] = SignalObservation(
+            disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize
+        )
+        if disk.f_files:
+            observations[inode_signal] = SignalObservation(disk.f_ffree, disk.f_files)

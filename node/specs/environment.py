@@ -17,7 +17,6 @@ from fractions import Fraction
 
 from holdfast.api import ip_families, quantity
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.node.specs import envfiles
 
 _REFERENCE = re.compile(r"\$(\$|\(([^$)]+)\))")
 _SUBSCRIPT = re.compile(r"metadata\.(labels|annotations)\['([^']+)'\]\Z")
@@ -172,7 +171,7 @@ def _from_file(selector: core.FileKeySelector, env_sources: EnvSources) -> str |
     location = f'the file "{selector.path}" of the volume "{selector.volumeName}"'
     text = env_sources.files.get((selector.volumeName, selector.path))
     try:
-        value = envfiles.find_variable(text or "", selector.key)
+        value = find_variable(text or "", selector.key)
     except ValueError as error:
         raise ContainerConfigError(f"{location}: {error}") from None
     if value or selector.optional:
@@ -300,3 +299,38 @@ def _links(service: core.Service) -> dict[str, str]:
         variables[f"{link}_PORT"] = str(port.port)
         variables[f"{link}_ADDR"] = address
     return variables
+
+
+def find_variable(text: str, name: str) -> str:
+    """Return a variable's value in the env file of a `fileKeyRef`, or "" if it is not set.
+
+    The format is the kubelet's subset of shell syntax: NAME='value', where the value is literal and
+    may span lines. A # starts a comment.
+
+    Raises ValueError with the line number if a line up to the variable's definition is malformed.
+    """
+    lines = iter(enumerate((line.removesuffix("\r") for line in text.split("\n")), 1))
+    for number, line in lines:
+        line = line.lstrip(" \t")
+        if not line or line.startswith("#"):
+            continue
+        key, separator, value = line.partition("=")
+        if not separator or not key or key != key.rstrip(" \t"):
+            raise ValueError(f"line {number} does not begin with NAME=")
+        if value.startswith((" ", "\t")):
+            value = "''"  # As in a shell, text after the space is not the value.
+        if not value.startswith("'"):
+            raise ValueError(f"line {number} has a value without single quotes")
+        value = value[1:]
+        while "'" not in value:
+            _, next_line = next(lines, (0, None))
+            if next_line is None:
+                raise ValueError(f"line {number} has an unterminated quote")
+            value += f"\n{next_line}"
+        value, _, rest = value.partition("'")
+        rest = rest.lstrip(" \t")
+        if rest and not rest.startswith("#"):
+            raise ValueError(f"line {number} has extra text after its value")
+        if key == name:
+            return value
+    return ""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from holdfast.node.__main__ import parse_config
-from holdfast.node.eviction import pressure, signals, thresholds
+from holdfast.node.eviction import manager, pressure, thresholds
 from holdfast.node.eviction.pressure import (
     DISK,
     MEMORY,
@@ -132,8 +132,8 @@ def test_signals_are_read_from_the_host(tmp_path):
     groups = CgroupReader(tmp_path, 1)
     assert groups.headroom("pods") == MemoryHeadroom(400, 1000)
     observations = {
-        **signals.observe_memory(groups, "pods"),
-        **signals.disks_and_pids(tmp_path, None),
+        **manager.observe_memory(groups, "pods"),
+        **manager.disks_and_pids(tmp_path, None),
     }
     assert observations[EvictionSignal.PODS_MEMORY] == (400, 1000)
     assert observations.keys() >= {
