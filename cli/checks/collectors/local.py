@@ -15,7 +15,7 @@ from urllib.parse import parse_qs
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli.checks import facts
-from holdfast.cli.checks.collectors.commands import run_command
+from holdfast.cli.checks.collectors.runner import run_command
 from holdfast.cli.checks.collectors.scope import CheckScope, LocalProgram
 from holdfast.cli.cluster import processes
 from holdfast.cli.cluster.settings import ETCD

@@ -23,8 +23,7 @@ from typing import NamedTuple
 
 from holdfast.api import gateway_files
 from holdfast.cli.checks import facts
-from holdfast.cli.checks.collectors.commands import run_command
-from holdfast.cli.checks.collectors.runner import in_daemon_thread
+from holdfast.cli.checks.collectors.runner import in_daemon_thread, run_command
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.program_table import GATEWAY, MachineRole
 

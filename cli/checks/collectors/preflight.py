@@ -13,7 +13,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from holdfast.cli.checks import facts
-from holdfast.cli.checks.collectors.commands import run_command
+from holdfast.cli.checks.collectors.runner import run_command
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.cluster import conflicts, host_state, processes
 from holdfast.cli.program_table import MachineRole

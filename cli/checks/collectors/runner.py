@@ -7,6 +7,7 @@ yields a placeholder with the reason, and does not affect the others.
 from __future__ import annotations
 
 import asyncio
+import subprocess
 import threading
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, TypeVar
@@ -19,6 +20,10 @@ LIMIT_S = 20.0
 """The time limit of a collector. A busy machine can take seconds to start a Holdfast program."""
 Collector = Callable[[CheckScope], Awaitable[Any]]
 _Result = TypeVar("_Result")
+
+
+COMMAND_S = LIMIT_S * 0.8
+"""The time after which a command is killed. It is shorter than the collector's own limit."""
 
 
 async def run_collectors(
@@ -76,3 +81,27 @@ async def in_daemon_thread(work: Callable[[], _Result]) -> _Result:
 
     threading.Thread(target=run, daemon=True).start()
     return await future
+
+
+async def run_command(argv: list[str]) -> tuple[int, str]:
+    """Run a command and return its exit code and combined output.
+
+    Raises OSError if the command does not exist, and TimeoutError if it does not finish.
+    """
+    # Use a thread: asyncio waits forever for a subprocess that is cancelled while it starts.
+    return await in_daemon_thread(lambda: _run_blocking(argv))
+
+
+def _run_blocking(argv: list[str]) -> tuple[int, str]:
+    try:
+        result = subprocess.run(
+            argv,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            timeout=COMMAND_S,
+            check=False,
+        )
+    except subprocess.TimeoutExpired:
+        raise TimeoutError from None
+    return result.returncode, result.stdout.decode(errors="replace").strip()

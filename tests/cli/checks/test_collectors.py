@@ -10,7 +10,7 @@ import pytest
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors import cluster, files, local, preflight, runner, scope
-from holdfast.cli.checks.collectors.commands import run_command
+from holdfast.cli.checks.collectors.runner import run_command
 from holdfast.cli.checks.collectors.scope import CheckScope, LocalProgram
 from holdfast.cli.checks.results import UnknownFact
 from holdfast.cli.cluster.settings import LocalClusterSettings
