@@ -17,11 +17,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
+import holdfast.control.cache.served_kinds as served_kinds
 from holdfast.api import kinds
+from holdfast.api.errors import ApiError
 from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.objects import events, eviction, intorstring, readiness
-from holdfast.control.controllers.disruption import expected_scale
-from holdfast.control.controllers.disruption.expected_scale import UnknownScaleError
+from holdfast.api.objects import events, eviction, intorstring, owners, readiness
 from holdfast.control.controllers.pod_tally import PodTally, ReplicaState, TallySlot
 from holdfast.control.controllers.reconcile import (
     NOTHING,
@@ -35,6 +35,7 @@ from holdfast.control.controllers.reconcile import (
 )
 from holdfast.control.controllers.registration import ControllerRegistration, registered
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.registry.subresources import scale_of
 
 if TYPE_CHECKING:
     from holdfast.api.policy.v1 import policy_pb2 as policy
@@ -45,6 +46,16 @@ UNMANAGED = (
     "some of its pods have no controller with a replica count and are not counted; "
     "set minAvailable to a number"
 )
+REPLICATED = {
+    "ReplicaSet": "replicasets.apps",
+    "ReplicationController": "replicationcontrollers",
+    "StatefulSet": "statefulsets.apps",
+}
+DEPLOYMENTS = "deployments.apps"
+
+
+class UnknownScaleError(Exception):
+    """The desired replica count of an owner cannot be determined."""
 
 
 class CoveredPods(NamedTuple):
@@ -72,9 +83,7 @@ class DisruptionController:
         self.event_handlers: Mapping[str, EventHandler] = {
             eviction.RESOURCE: own_key,
             "pods": self._pod_changed,
-            **dict.fromkeys(
-                (expected_scale.DEPLOYMENTS, *expected_scale.REPLICATED.values()), _on_scale_change
-            ),
+            **dict.fromkeys((DEPLOYMENTS, *REPLICATED.values()), _on_scale_change),
             **dict.fromkeys(registered().disruptions, _disruption_changed),
             kinds.CUSTOM: _custom_changed,
         }
@@ -174,10 +183,58 @@ def _expected_and_desired(
         return covered.pods, spec.minAvailable.intVal
     if not _depends_on_scale(spec):
         return 0, 0
-    total = expected_scale.count_pods(view, budget.metadata.namespace, covered.owners)
+    total = count_pods(view, budget.metadata.namespace, covered.owners)
     if spec.HasField("maxUnavailable"):
         return total, max(0, total - intorstring.resolve(spec.maxUnavailable, total, round_up=True))
     return total, intorstring.resolve(spec.minAvailable, total, round_up=True)
+
+
+def count_pods(view: ClusterView, namespace: str, owner_slots: Iterable[TallySlot]) -> int:
+    """Return how many pods the owners in `owner_slots` should have. Raises UnknownScaleError."""
+    scales: dict[str, int] = {}
+    for slot in owner_slots:
+        if (replicas := _custom_replicas(view, namespace, slot)) is not None:
+            scales[slot.owner] = replicas
+            continue
+        owner = _scale_owner(view, namespace, slot)
+        scales[owner.message.metadata.uid] = owner.message.spec.replicas
+    return sum(scales.values())
+
+
+def _custom_replicas(view: ClusterView, namespace: str, slot: TallySlot) -> int | None:
+    """Return the desired replicas of an owner that is a custom resource with a scale subresource.
+
+    Return None for any other owner. Raises UnknownScaleError.
+    """
+    for definition in served_kinds.crds_of_kind(view, slot.kind):
+        kind = definition.storage
+        entry = view.get(kind.resource, namespace, slot.name)
+        if kind.scale is None or entry is None or entry.message.metadata.uid != slot.owner:
+            continue
+        try:
+            return int(scale_of(kind, entry.message).spec.replicas)
+        except ApiError as error:
+            raise UnknownScaleError(f"{slot.kind} {slot.name}: {error.message}") from None
+    return None
+
+
+def _scale_owner(view: ClusterView, namespace: str, slot: TallySlot) -> CacheEntry:
+    """Return the object that holds the replica count: the pods' owner, or its Deployment."""
+    resource = REPLICATED.get(slot.kind)
+    if resource is None:
+        raise UnknownScaleError(
+            f"the {slot.kind} {slot.name} has no replica count; set minAvailable to a number"
+        )
+    entry = view.get(resource, namespace, slot.name)
+    if entry is None or entry.message.metadata.uid != slot.owner:
+        raise UnknownScaleError(f"the {slot.kind} {slot.name} of some pods is gone")
+    parent = owners.controller_of(entry.message.metadata)
+    if parent is not None and parent.kind == "Deployment":
+        deployment = view.get(DEPLOYMENTS, namespace, parent.name)
+        if deployment is None or deployment.message.metadata.uid != parent.uid:
+            raise UnknownScaleError(f"the Deployment {parent.name} of some pods is gone")
+        return deployment
+    return entry
 
 
 def _depends_on_scale(spec: policy.PodDisruptionBudgetSpec) -> bool:

@@ -14,7 +14,7 @@ import pytest
 
 from holdfast.api import kinds
 from holdfast.api.errors import ApiError, Reason
-from holdfast.control.validation.kind_rules import RULES
+from holdfast.control.validation.objects import RULES
 
 PROTO = Path(__file__).parents[3] / "proto" / "holdfast" / "api"
 # Messages that have metadata but are not resources: parts of other objects, or subresource bodies.

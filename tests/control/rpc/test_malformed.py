@@ -14,7 +14,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.grpc_status import from_rpc_error
 from holdfast.api.rpc.v1 import resources_pb2
-from holdfast.control.verbs import decode_errors, decoding
+from holdfast.control.verbs import decoding
 from tests.control.registry.world import config_map, pod
 from tests.control.rpc.server import Site
 
@@ -49,10 +49,10 @@ def test_nested_decode_error_has_the_field_path() -> None:
     sent = pod("p")
     sent.spec.containers[0].image = "imagename"
     data = sent.SerializeToString().replace(b"imagename", b"image\xfe\xffme")
-    assert decode_errors.describe_first(core.Pod.DESCRIPTOR, data).startswith(
+    assert decoding.describe_first(core.Pod.DESCRIPTOR, data).startswith(
         "spec.containers.image: invalid UTF-8"
     )
-    assert decode_errors.describe_first(core.Pod.DESCRIPTOR, sent.SerializeToString()) == ""
+    assert decoding.describe_first(core.Pod.DESCRIPTOR, sent.SerializeToString()) == ""
 
 
 @pytest.fixture
