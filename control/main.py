@@ -343,6 +343,7 @@ class ControlNode:
             event_budget=event_budget,
             new_recorder=lambda: EventRecorder(event_budget, registry, time.time, self._ids),
             group=group,
+            peers=self._store.replicates,
             member_list=member_list,
             leadership=leadership,
             ca=ca,
@@ -407,7 +408,6 @@ class ControlNode:
             kubelet_access=KubeletAccess(kubelets, readiness.authenticate, self._auditor),
             dashboard=self._dashboard.access(self._authenticator),
             waiter=_new_waiter(manager, verbs),
-            peers=self._store.replicates,
         )
         names = services.service_names(handlers)
         # Each listener has its own TLS context, which gets the newest certificate per handshake.

@@ -142,7 +142,7 @@ def build_handlers(parts: Any, clock: Callable[[], float], rng: Any) -> list[Any
         networkpolicy.add(manager, parts.policies)
     if parts.routing:
         gateway.add(manager, parts.routing, parts.traffic)
-    names = ("revocations", "kubelet_access", "dashboard", "waiter", "peers")
+    names = ("revocations", "kubelet_access", "dashboard", "waiter")
     built: list[Any] = create_handlers(
         manager, rpc, parts.verbs, **{name: getattr(parts, name) for name in names}
     )

@@ -21,7 +21,7 @@ from typing import Any
 
 import structlog
 
-from holdfast.api import heap, ip_families, quantity, ready, release
+from holdfast.api import build_info, heap, ip_families, quantity, ready
 from holdfast.api.client import Client, Endpoint, Event
 from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.client.endpoint import token_listener
@@ -61,7 +61,7 @@ log = structlog.get_logger()
 
 def version() -> str:
     """Return the agent's version as Node.status shows it."""
-    return f"v{release.version()}"
+    return f"v{build_info.version()}"
 
 
 async def run(config: NodeConfig) -> None:

@@ -13,7 +13,7 @@ from typing import Any, BinaryIO, NamedTuple
 
 from google.protobuf.message import DecodeError
 
-from holdfast.api import release
+from holdfast.api import build_info, release
 from holdfast.api.backup.format import (
     DIGEST_BYTES,
     FRAME_BYTES_MAX,
@@ -87,7 +87,7 @@ class BackupReader:
             raise self._cut_off()
         (version,) = VERSION.unpack(start[len(MAGIC) :])
         if not release.FIRST <= version <= release.KNOWN:
-            current = release.current()
+            current = build_info.current()
             raise CorruptBackupError(
                 f"is a backup of format {version}, and this program (holdfast {current.version}) "
                 f"knows formats {release.FIRST} to {current.format}: use the program that wrote it"

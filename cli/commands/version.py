@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.api import release
+from holdfast.api import build_info, release
 from holdfast.cli import session
 from holdfast.cli.session import ClusterTarget
 
@@ -24,14 +24,14 @@ if TYPE_CHECKING:
 )
 def command(target: ClusterTarget, only_client: bool) -> None:
     """Print the client and server versions."""
-    click.echo(f"Client Version: {release.version()}")
+    click.echo(f"Client Version: {build_info.version()}")
     if only_client:
         return
 
     async def work(client: Client) -> None:
         server_version = (await client.status()).version
         click.echo(f"Server Version: {server_version}")
-        if release.exceeds_skew(release.version(), server_version):
+        if release.exceeds_skew(build_info.version(), server_version):
             text = "warning: the client supports only servers of the same or an adjacent release"
             click.echo(text, err=True)
 

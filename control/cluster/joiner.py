@@ -20,7 +20,7 @@ from typing import NamedTuple
 import orjson
 import structlog
 
-from holdfast.api import ip_families, release
+from holdfast.api import build_info, ip_families
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.errors import ApiError, Reason
@@ -56,7 +56,7 @@ async def join(config: ControlConfig, randomness: Callable[[int], int]) -> JoinR
     """
     target = tokens.parse_target(config.join)
     member = _load_or_create_member_id(config.data_dir, randomness)
-    local_release = release.current()
+    local_release = build_info.current()
     request = wire.JoinControlRequest(
         token_id=target.token.id,
         token_secret=target.token.secret,

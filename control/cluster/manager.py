@@ -149,6 +149,8 @@ class ControlManager:
     """The rate limit on writing Events."""
     new_recorder: Callable[[], EventRecorder]
     group: RaftEngine | EtcdBackend
+    peers: bool
+    """Whether control nodes replicate the state to each other, rather than using etcd."""
     member_list: MemberList
     """The control nodes and their addresses."""
     leadership: LeaderGate

@@ -8,7 +8,7 @@ from typing import Any
 
 import orjson
 
-from holdfast.api import release
+from holdfast.api import build_info
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import dashboard_pb2 as wire
 from holdfast.control.access import RequestCredentials
@@ -62,7 +62,7 @@ class DashboardRoutes:
         if path == "api/socket":
             return self._sockets.upgrade(request.credentials.address)
         if path == "api/config":
-            return _json({"version": release.version(), "oidc": self._oidc.providers()})
+            return _json({"version": build_info.version(), "oidc": self._oidc.providers()})
         if (post := self._posts.get(path)) is not None:
             return _json(await post(request, await _posted_fields(request, read)))
         if self._files is None:

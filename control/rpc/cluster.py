@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import grpc
 
-from holdfast.api import release
+from holdfast.api import build_info
 from holdfast.api.identity import Identity
 from holdfast.api.objects import conditions
 from holdfast.api.rpc.v1 import cluster_pb2
@@ -51,7 +51,7 @@ class ClusterService:
         self._authenticate = authenticate
         self._group = group
         self._require = require
-        self._version = release.version()
+        self._version = build_info.version()
         # Every agent asks for the status once a minute, so a call must not read every Node.
         self._ready_nodes = sum(map(_is_ready, cache.list("nodes")))
         cache.subscribe("nodes", self._nodes_changed)

@@ -41,13 +41,8 @@ def create_handlers(
     kubelet_access: KubeletAccess,
     dashboard: DashboardAccess | None,
     waiter: ReadinessWaiter | None,
-    peers: bool,
 ) -> list[grpc.GenericRpcHandler]:
-    """Return the handlers of all services.
-
-    `dashboard` is None if the dashboard is disabled. `peers` says whether control nodes replicate
-    the state to each other, rather than using etcd.
-    """
+    """Return the handlers of all services. `dashboard` is None if that is disabled."""
     authenticate, require, flow_control = guards
     cache, clock = manager.cache, manager.clock
     sessions, planner = manager.sessions, manager.planner
@@ -65,7 +60,7 @@ def create_handlers(
         cluster.ClusterService(
             manager.engine, cache, authenticate, manager.group, clock, require, flow_control
         ).handler(),
-        _access_service(manager, guards, revocations, peers).handler(),
+        _access_service(manager, guards, revocations).handler(),
         DashboardService(dashboard, *guards).handler(),
         SessionsService(
             sessions, manager.streams, authenticate, verbs.batch, require, check_start
@@ -89,7 +84,7 @@ def service_names(handlers: Iterable[Any]) -> list[str]:
 
 
 def _access_service(
-    manager: ControlManager, guards: RpcGuards, revocations: Revocations, peers: bool
+    manager: ControlManager, guards: RpcGuards, revocations: Revocations
 ) -> access.AccessService:
     engine, cache = manager.engine, manager.cache
     dependencies = access.AccessDependencies(
@@ -106,7 +101,7 @@ def _access_service(
             manager.registry.ranges,
             lambda: engine.status().cluster_id,
             lambda: formats.current(engine.row),
-            peers=peers,
+            peers=manager.peers,
         ),
         require=guards.require,
         rotate=manager.encryption.rotate,

@@ -78,8 +78,7 @@ def check(name: str, number: int) -> None:
     `name` identifies the database or other source of that format in the error message.
     """
     if not release.FIRST <= number <= release.KNOWN:
-        own_release = release.current()
         raise FatalStoreError(
-            f"{name} has format {number}, and this program (holdfast {own_release.version}) "
-            f"supports formats {release.FIRST} to {own_release.format}: use a newer release"
+            f"{name} has format {number}, and this program (holdfast {release.BASE_VERSION}) "
+            f"supports formats {release.FIRST} to {release.KNOWN}: use a newer release"
         )

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.api import release
+from holdfast.api import build_info, release
 from holdfast.api.release import UNREPORTED, Release
 
 
@@ -45,9 +45,9 @@ def test_a_release_from_a_bundle_has_the_bundles_name(
 ) -> None:
     monkeypatch.setattr(sys, "prefix", str(tmp_path))
     (tmp_path / "manifest.json").write_text('{"release": "0.2.0-3f2a1b0c9d8e", "packages": []}')
-    assert release.version.__wrapped__() == "0.2.0-3f2a1b0c9d8e"
+    assert build_info.version.__wrapped__() == "0.2.0-3f2a1b0c9d8e"
     (tmp_path / "manifest.json").write_text("{}")
-    assert release.version.__wrapped__().startswith(f"{release.BASE_VERSION}+")
+    assert build_info.version.__wrapped__().startswith(f"{release.BASE_VERSION}+")
 
 
 def _git(folder: Path, *arguments: str | Path) -> str:
@@ -63,7 +63,7 @@ def clone(tmp_path: Path) -> Path:
     """Return a repository with two commits and no tags."""
     root = tmp_path / "clone"
     (root / "ansible").mkdir(parents=True)
-    shutil.copy(release.SOURCE_ROOT / ".gitattributes", root)
+    shutil.copy(build_info.SOURCE_ROOT / ".gitattributes", root)
     (root / ".git-commit").write_text("$Format:%H$\n")
     _git(root, "init")
     for name in ("program.py", "ansible/inventory.yaml"):
@@ -83,7 +83,7 @@ def test_all_copies_of_a_commit_have_one_version(clone: Path, tmp_path: Path) ->
     _git(clone, "archive", "--output", tmp_path / "archive.zip", "HEAD")
     shutil.unpack_archive(tmp_path / "archive.zip", tmp_path / "archive")
     for name in ("clone", "shallow", "worktree", "archive"):
-        assert release.source_version(tmp_path / name) == _clean_version(clone), name
+        assert build_info.source_version(tmp_path / name) == _clean_version(clone), name
 
 
 @pytest.mark.parametrize(
@@ -91,19 +91,19 @@ def test_all_copies_of_a_commit_have_one_version(clone: Path, tmp_path: Path) ->
 )
 def test_only_a_change_to_the_product_is_dirty(clone: Path, name: str, suffix: str) -> None:
     (clone / name).write_text("changed")
-    assert release.source_version(clone) == _clean_version(clone) + suffix
+    assert build_info.source_version(clone) == _clean_version(clone) + suffix
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="changing a file's owner needs root")
 def test_another_users_clone_is_read_and_not_written(clone: Path) -> None:
     expected = _clean_version(clone)
     subprocess.run(["chown", "-R", "65534", clone], check=True)
-    assert release.source_version(clone) == expected
+    assert build_info.source_version(clone) == expected
     assert {path.stat().st_uid for path in clone.rglob("*")} == {65534}
 
 
 def test_an_enclosing_repository_is_ignored(clone: Path) -> None:
-    assert release.source_version(clone / "ansible") == f"{release.BASE_VERSION}+unknown"
+    assert build_info.source_version(clone / "ansible") == f"{release.BASE_VERSION}+unknown"
 
 
 @pytest.mark.skipif(not shutil.which("git", path=os.defpath), reason="Git is not in /usr/bin")
@@ -111,4 +111,4 @@ def test_the_environment_has_no_effect(clone: Path, monkeypatch: pytest.MonkeyPa
     expected = _clean_version(clone)
     monkeypatch.setenv("PATH", str(clone))
     monkeypatch.setenv("GIT_INDEX_FILE", str(clone / "other"))
-    assert release.source_version(clone) == expected
+    assert build_info.source_version(clone) == expected

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from holdfast.api import release
+from holdfast.api import build_info
 from holdfast.api.client import Client
 from holdfast.api.client.endpoint import Endpoint, token_listener
 from holdfast.api.core.v1 import core_pb2 as core
@@ -44,7 +44,7 @@ async def collect_cluster(scope: CheckScope) -> facts.ClusterFact | None:
     endpoint = scope.endpoint or _node_endpoint(scope)
     if endpoint is None:
         return None
-    local_version = release.version()
+    local_version = build_info.version()
     async with Client.connect(endpoint, others=scope.impersonation) as client:
         try:
             status = await client.status(STATUS_TIMEOUT_S)

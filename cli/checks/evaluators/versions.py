@@ -26,6 +26,10 @@ def parse_version(version: str) -> tuple[int, ...]:
     return tuple(map(int, match[0].split("."))) if match else ()
 
 
+_FIRST_RELEASE = parse_version(release.UNREPORTED.version)
+_RELEASE = parse_version(release.BASE_VERSION)
+
+
 def is_old_containerd(version: str) -> bool:
     """Return whether this version of containerd is too old for the node agent."""
     return () < parse_version(version) < CONTAINERD_MIN
@@ -34,7 +38,8 @@ def is_old_containerd(version: str) -> bool:
 def versions(fact: facts.ClusterFact) -> list[CheckResult]:
     """Check the versions of control nodes, agents and containerd.
 
-    Holdfast versions that are one minor release apart cause a warning, and larger gaps a failure.
+    Different versions cause a warning if they are known to work together, as all up to this
+    release and any two adjacent minor releases are. Otherwise they cause a failure.
     """
     control_versions = Counter(
         _strip_v_prefix(member.version) for member in fact.members if member.version
@@ -61,7 +66,8 @@ def _version_problems(fact: facts.ClusterFact, newest: str) -> Iterator[CheckRes
         if _strip_v_prefix(version) == newest:
             continue
         message = f"{name} has {_strip_v_prefix(version)}, not {newest} as the newest control nodes"
-        if release.exceeds_skew(_strip_v_prefix(version), newest):
+        is_supported = _FIRST_RELEASE <= parse_version(version) <= parse_version(newest) <= _RELEASE
+        if not is_supported and release.exceeds_skew(_strip_v_prefix(version), newest):
             yield failure(f"{message}: too far apart", f"upgrade {name} one release at a time")
         else:
             yield warning(message, f"finish the upgrade: bring {name} to {newest}")

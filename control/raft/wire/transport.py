@@ -16,7 +16,7 @@ from typing import Any
 import grpc
 import structlog
 
-from holdfast.api import release
+from holdfast.api import build_info, release
 from holdfast.api.concurrency import TaskSet
 from holdfast.api.release import Release
 from holdfast.control.raft.messages import MessageType, RaftMessage
@@ -60,7 +60,7 @@ class GrpcRaftTransport:
         self._address = address
         self._credentials = credentials
         self._identify = identify
-        self._release = release.current()
+        self._release = build_info.current()
         self._local_member: LocalMember | None = None
         self._configured_addresses: Mapping[int, str] = {}  # the addresses that `peers` set
         self._advertised_addresses: dict[int, str] = {}  # the addresses that callers advertised

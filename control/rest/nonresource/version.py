@@ -1,14 +1,11 @@
-"""The Kubernetes version that the API reports, by which clients and Helm charts choose features.
-
-Pure module: no I/O, clock or randomness.
-"""
+"""The Kubernetes version that the API reports, by which clients and Helm charts choose features."""
 
 from __future__ import annotations
 
 import platform
 import re
 
-from holdfast.api import release
+from holdfast.api import build_info
 
 MINOR = 36
 """The minor version of the Kubernetes API that Holdfast implements."""
@@ -20,7 +17,7 @@ def version_info() -> dict[str, str]:
     In `gitVersion`, Holdfast's own version comes after a plus sign, because a hyphen would mark a
     pre-release in SemVer.
     """
-    build = re.sub(r"[^0-9A-Za-z.]+", ".", release.version())
+    build = re.sub(r"[^0-9A-Za-z.]+", ".", build_info.version())
     return {
         "major": "1",
         "minor": str(MINOR),

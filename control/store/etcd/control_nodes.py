@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 import structlog
 
-from holdfast.api import release
+from holdfast.api import build_info
 from holdfast.api.etcd.v1 import etcd_pb2 as etcd
 from holdfast.api.release import Release
 from holdfast.control.store import formats
@@ -172,7 +172,7 @@ class ControlNodeRegistration:
 
     async def put(self, control: ControlNodeRecord) -> int:
         """Add a control node to the list, and return the etcd revision. Raises StoreError."""
-        node_release = release.current() if control == self._mine else None
+        node_release = build_info.current() if control == self._mine else None
         return await self._write(control, node_release)
 
     def check(self) -> None:
@@ -198,7 +198,7 @@ class ControlNodeRegistration:
             self._outdated.clear()
             assert self._mine
             try:
-                await self._write(self._mine, release.current())
+                await self._write(self._mine, build_info.current())
             except FatalStoreError:
                 raise
             except StoreError as error:

@@ -240,10 +240,9 @@ def decode_controls(raw: bytes) -> ControlNodeList:
     if not (isinstance(storage_format, int) and isinstance(ca_fingerprint, str)):
         raise ValueError("is malformed")
     if not release.FIRST <= storage_format <= release.KNOWN:
-        own_release = release.current()
         raise ValueError(
-            f"has format {storage_format}, and this program (holdfast {own_release.version}) "
-            f"supports formats {release.FIRST} to {own_release.format}: use a newer release"
+            f"has format {storage_format}, and this program (holdfast {release.BASE_VERSION}) "
+            f"supports formats {release.FIRST} to {release.KNOWN}: use a newer release"
         )
     if not (isinstance(records, list) and isinstance(releases, list)):
         raise ValueError("is malformed")

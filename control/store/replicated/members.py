@@ -17,7 +17,7 @@ from functools import lru_cache
 
 import orjson
 
-from holdfast.api import release
+from holdfast.api import build_info, release
 from holdfast.api.release import Release
 from holdfast.control.raft.errors import ProposalDroppedError
 from holdfast.control.raft.messages import ConfChange, ConfChangeType, ConfState
@@ -107,7 +107,7 @@ class RaftMembership:
         self._removed_by_peers = False
         self._decoded: dict[int, tuple[bytes, RaftMember]] = {}  # by ID: raw and decoded row
         self._ids: tuple[ConfState | None, tuple[int, ...]] = (None, ())  # cached per configuration
-        self._releases = {store.member: release.current()}  # of the members that have connected
+        self._releases = {store.member: build_info.current()}  # of the members that have connected
 
     def known(self, member: int) -> RaftMember:
         """Return a member by ID. If it has no row, its name is the ID in hex and it has no address.

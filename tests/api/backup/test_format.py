@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holdfast.api import release
+from holdfast.api import build_info, release
 from holdfast.api.backup.format import FRAME_BYTES, MAGIC, BackupEncoder
 from holdfast.api.backup.reader import BackupReader, CorruptBackupError, summarize
 from holdfast.api.backup.v1.backup_pb2 import Authority, Header, Object
@@ -126,8 +126,8 @@ def test_reordered_or_missing_frames_are_detected() -> None:
 def test_newer_data_format_is_rejected() -> None:
     data = MAGIC + struct.pack("<H", 9) + FILE[10:]
     assert corruption_message(data) == (
-        f"is a backup of format 9, and this program (holdfast {release.version()}) knows formats 1 "
-        f"to {release.KNOWN}: use the program that wrote it"
+        f"is a backup of format 9, and this program (holdfast {build_info.version()}) "
+        f"knows formats 1 to {release.KNOWN}: use the program that wrote it"
     )
 
 

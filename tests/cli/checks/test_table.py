@@ -7,9 +7,11 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from holdfast.api.release import BASE_VERSION
 from holdfast.api.rpc.v1.overview_pb2 import ObjectProblem
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors import sources
+from holdfast.cli.checks.evaluators.versions import versions
 from holdfast.cli.checks.facts import CertificateSubject
 from holdfast.cli.checks.objects import ObjectsFact
 from holdfast.cli.checks.results import CheckResult, CheckStatus, UnknownFact, evaluate_checks
@@ -526,3 +528,9 @@ def test_cni_plugins_that_containerd_will_not_find(
     assert [
         outcome.status for outcome in check_results("containerd", facts.RuntimesFact((runtime,)))
     ] == [result]
+
+
+def test_the_first_release_beside_this_one_is_only_a_warning():
+    members = replace(MEMBERS[0], version=BASE_VERSION), replace(MEMBERS[1], version="0.1.0")
+    results = versions(replace(CLUSTER, members=members))
+    assert {result.status for result in results} == {WARNING}

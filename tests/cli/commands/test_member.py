@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from holdfast.api import release
+from holdfast.api import build_info
 from holdfast.api.tls import tokens
 from tests.cli.harness import Cluster
 
@@ -20,7 +20,7 @@ def test_the_only_member_is_the_leader(shared_cluster: Cluster) -> None:
     name, identifier, role, *_ = row.split()
     assert (name, len(identifier), role) == ("control-1", 16, "leader")
     assert f"127.0.0.1:{shared_cluster.port + 3}" in row  # the Raft peer address
-    assert row.split()[-2:] == [f"127.0.0.1:{shared_cluster.port}", release.version()]
+    assert row.split()[-2:] == [f"127.0.0.1:{shared_cluster.port}", build_info.version()]
     assert "control-1" in shared_cluster.run("cluster", "status")
 
 

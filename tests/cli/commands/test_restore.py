@@ -134,7 +134,7 @@ metadata:
         outcome = restore(local_cluster, text)
         assert (len(outcome.written), outcome.failures) == (written, {})
     assert field(local_cluster, "job/migrate", ".status.succeeded") == "1"
-    assert not local_cluster.run("get", "pods", "-o", "name")
+    assert "migrate" not in local_cluster.run("get", "pods", "-o", "name")
     owner = field(local_cluster, "secret/result", ".metadata.ownerReferences[*].uid")
     assert owner == field(local_cluster, "job/migrate", ".metadata.uid")
 

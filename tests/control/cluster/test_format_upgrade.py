@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.api import release
+from holdfast.api import build_info, release
 from holdfast.api.release import UNREPORTED, Release
 from holdfast.control.cluster import format_upgrade
 from holdfast.control.cluster.format_upgrade import FormatUpgrader
@@ -24,7 +24,7 @@ from tests.control.registry.world import World, world
 from tests.control.store.replicated.group import within
 
 NEXT = Release("next", release.KNOWN + 1)
-THIS = release.current()
+THIS = build_info.current()
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from holdfast.api import release
+from holdfast.api import build_info, release
 from holdfast.control.store import formats
 from holdfast.control.store.commands import ANY, Commit, StoreWrite
 from holdfast.control.store.engine import FatalStoreError, StoreError
@@ -89,7 +89,7 @@ async def wait_for_condition(engine: EtcdEngine, condition: Callable[[], bool]) 
 
 async def test_list_changes_reach_every_control_node(address: str) -> None:
     async with start_engine(address, B) as second:
-        assert second.controls == ControlNodeList("ours", (B,), ((B.id, release.current()),))
+        assert second.controls == ControlNodeList("ours", (B,), ((B.id, build_info.current()),))
         async with start_engine(address, A) as first:
             assert first.controls.known == (A, B)
             await wait_for_records(second, (A, B))
@@ -116,7 +116,7 @@ async def test_fields_dropped_by_the_first_release_are_rewritten(address: str) -
             )
         finally:
             await connection.close()
-        versions = ((A.id, release.current()), (B.id, release.current()))
+        versions = ((A.id, build_info.current()), (B.id, build_info.current()))
         await wait_for_condition(second, lambda: second.controls.releases == versions)
         assert second.controls.format == release.FIRST
         await first.commit(Commit(b"", (StoreWrite(formats.KEY, b"%d" % release.KNOWN, ANY),)))

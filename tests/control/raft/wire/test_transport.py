@@ -16,7 +16,7 @@ import grpc
 import pytest
 from structlog.testing import capture_logs
 
-from holdfast.api import identity, release
+from holdfast.api import build_info, identity, release
 from holdfast.api.tls import certificates, keys
 from holdfast.api.transport import tls_contexts
 from holdfast.api.transport.channel import GrpcChannel
@@ -115,7 +115,7 @@ async def test_members_learn_each_others_release(
 ) -> None:
     await put(group.engines[1], "a")
     await within(lambda: all(member.release for member in group.engines[1].members()))
-    assert {member.release for member in group.engines[1].members()} == {release.current()}
+    assert {member.release for member in group.engines[1].members()} == {build_info.current()}
 
 
 async def test_a_member_that_does_not_know_the_format_is_refused(
@@ -123,7 +123,7 @@ async def test_a_member_that_does_not_know_the_format_is_refused(
 ) -> None:
     first, newer_format = group.engines[1], release.KNOWN + 1
     await group.kill(3)
-    known_format, old_release = release.KNOWN, release.current()
+    known_format, old_release = release.KNOWN, build_info.current()
     monkeypatch.setattr(release, "KNOWN", newer_format)
     await first.commit(Commit(b"", (StoreWrite(formats.KEY, b"%d" % newer_format, ANY),)))
     monkeypatch.setattr(release, "KNOWN", known_format)
