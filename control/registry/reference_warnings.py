@@ -47,9 +47,15 @@ class ReferenceChecker:
         self._suggestions = self._listed = 0
         self._results: dict[tuple[str, ObjectDependency], str] = {}
 
-    def problems(self, resource: str, namespace: str, new: Any, old: Any = None) -> list[str]:
-        """Return a sentence for each broken reference of `new` that `old` does not have too."""
+    def problems(
+        self, resource: str, namespace: str, new: Any, old: Any = None, *, ignored: str = ""
+    ) -> list[str]:
+        """Return a sentence for each broken reference of `new` that `old` does not have too.
+
+        References to the resource `ignored` are not checked.
+        """
         wanted = references.dependencies(resource, new)[:REFERENCES_MAX]
+        wanted = [item for item in wanted if item.resource != ignored]
         known = set() if old is None else set(references.dependencies(resource, old))
         problems = self.check(namespace, (item for item in wanted if item not in known))
         if resource in references.POD_SOURCES:

@@ -51,6 +51,8 @@ RECONCILING, COMPLETE, FAILED, STALLED = "Reconciling", "Complete", "Failed", "S
 """The condition types for a backup's progress, which are those of an Operation."""
 RETRYING = "Retrying"
 """The reason of the condition Reconciling while a backup repeats a step that failed."""
+DELETED, IN_USE, DELETION_FAILED = "Deleted", "InUse", "DeletionFailed"
+"""The condition that is False while a backup's deletion is held up, and its two reasons."""
 
 
 class BackupPhase(StrEnum):

@@ -15,7 +15,6 @@ if TYPE_CHECKING:
     from holdfast.api.client import Client
 
 POLL_S = 0.2
-_UNDELETABLE = "cannot delete its data"
 
 
 async def until_finished(client: Client, backup: Backup) -> Backup:
@@ -30,12 +29,14 @@ async def until_finished(client: Client, backup: Backup) -> Backup:
 
 async def until_gone(client: Client, backup: Backup) -> None:
     """Wait for the end of a deletion. Raises ApiError if an attempt has failed."""
-    latest = await _follow(
-        client, backup, lambda item: item.status.message.startswith(_UNDELETABLE)
-    )
+    latest = await _follow(client, backup, lambda item: _has_reason(item, backups.DELETION_FAILED))
     if latest is not None:
         message = f'backup "{backup.metadata.name}": {latest.status.message}'
         raise ApiError(Reason.UNAVAILABLE, f"{message}; the cluster keeps trying")
+
+
+def _has_reason(backup: Backup, *reasons: str) -> bool:
+    return any(condition.reason in reasons for condition in backup.status.conditions)
 
 
 async def _follow(
@@ -58,6 +59,7 @@ async def _follow(
             if (message := latest.status.message) != shown:
                 shown = message
                 line.text(f"backup {name}: {message}")
-                if message.startswith(("waiting", "retrying")):  # A script's log shows these too.
-                    line.echo(message)
+                is_queued = latest.status.phase == backups.BackupPhase.PENDING
+                if message and (is_queued or _has_reason(latest, backups.RETRYING, backups.IN_USE)):
+                    line.echo(message)  # A script's log shows these too.
             await asyncio.sleep(POLL_S)

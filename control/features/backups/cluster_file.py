@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 
-from holdfast.api import release
+from holdfast.api import build_info
 from holdfast.api.backup.format import BackupEncoder
 from holdfast.api.backup.v1 import backup_pb2
 from holdfast.api.errors import ApiError, Reason
@@ -59,7 +59,7 @@ class ClusterFile:
             cluster_id=self._engine.status().cluster_id,
             revision=revision,
             created_at_ms=int(self._clock() * 1000),
-            version=release.version(),
+            version=build_info.version(),
             authority=backup_pb2.Authority(certificate_pem=ca.pem, key_pem=key_pem),
         )
 

@@ -206,7 +206,8 @@ class RepositoryWorker:
         in_use = backup_retention.in_use(term.cache)
         for backup in deleted:
             if claim := in_use.get(backup.metadata.name):
-                await self._describe([backup], f"waiting until claim {claim} has been restored")
+                message = f"waiting until claim {claim} has been restored"
+                await self._describe([backup], backups.IN_USE, message)
         unused = [backup for backup in deleted if backup.metadata.name not in in_use]
         self._announce_deletion(is_due=bool(unused))
         if unused and term.queue.is_idle(self._name):
@@ -243,16 +244,19 @@ class RepositoryWorker:
         except (ResticError, ApiError) as error:
             self._delete_at = term.clock() + self._delete_retry_s
             self._delete_retry_s = min(2 * self._delete_retry_s, RETRY_S_MAX)
-            await self._describe(deleted, f"cannot delete its data: {error.message}")
+            message = f"cannot delete its data: {error.message}"
+            await self._describe(deleted, backups.DELETION_FAILED, message)
         else:
             self._delete_retry_s = RETRY_S_MIN
         await self._set_pruning_host("")
 
-    async def _describe(self, deleted: Sequence[Backup], message: str) -> None:
+    async def _describe(self, deleted: Sequence[Backup], reason: str, message: str) -> None:
+        def change(copy: Backup) -> None:
+            copy.status.message, now = message, self._term.clock()
+            conditions.set_condition(copy.status.conditions, backups.DELETED, "False", now, reason)
+
         for backup in deleted:
-            await self._term.update_status(
-                backups.BACKUPS, backup, lambda copy: setattr(copy.status, "message", message)
-            )
+            await self._term.update_status(backups.BACKUPS, backup, change)
 
     def _announce_deletion(self, *, is_due: bool) -> None:
         deleting = self._term.queue.deleting

@@ -37,9 +37,8 @@ async def find_mistakes(
         await slices.pause()
         problems = []
         if entry.key.resource in references.POD_SOURCES:  # their simulated pods start regardless
-            problems = checker.problems(entry.key.resource, entry.key.namespace, entry.message)
             # A StatefulSet's claims get a diagnosis of their own.
-            problems = [text for text in problems if not text.startswith(references.CLAIMS_PENDING)]
+            problems = checker.problems(*entry.key[:2], entry.message, ignored=claims.CLASSES)
         examination = table.examination_of(context, entry)
         if examination.configuration is not None:
             pods = await collect(examination.pods(context, entry), slices)
