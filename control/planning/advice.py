@@ -107,10 +107,8 @@ class SmallestChangeAdvisor:
         # or volumes, only changes to the pod can be tested cheaply.
         if any(step.command for step in suggestion.candidate.steps):
             return False
-        return (
-            NodeRanking(suggestion.shape, table, self._rng, ranking.volume_constraints).best(traits)
-            >= 0
-        )
+        changed = NodeRanking(suggestion.shape, table, self._rng, ranking.volume_constraints)
+        return changed.best(traits) >= 0
 
 
 def format_steps(candidate: CandidateFix) -> str:

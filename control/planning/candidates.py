@@ -247,13 +247,9 @@ def _shortages(
     if available and not ports_taken and PODS not in available:
         requested = shape.requests
         fitting = {resource: _round(resource, free) for resource, free in available.items()}
-        reduction = sum(
-            1 - fitting[short_resource] / requested[short_resource] for short_resource in available
-        )
+        reduction = sum(1 - fitting[resource] / requested[resource] for resource in available)
         if all(fitting.values()) and reduction <= LOWER_MAX:
-            wanted = tuple(
-                (short_resource, requested[short_resource]) for short_resource in available
-            )
+            wanted = tuple((resource, requested[resource]) for resource in available)
             options.append(
                 steps.LowerRequests(1.0 + 4 * reduction, "", wanted, tuple(fitting.items()))
             )
@@ -297,12 +293,10 @@ def _victims(table: NodeTable, shape: PodShape, slot: int, name: str) -> tuple[P
 
     def frees_enough(chosen: Sequence[PodKey]) -> bool:
         evicted = [deletable[pod] for pod in chosen]
-        remaining = {
-            pod: ports for pod, ports in table.ports.get(slot, {}).items() if pod not in chosen
-        }
         clash = any(
             wanted.clashes(port)
-            for ports in remaining.values()
+            for pod, ports in table.ports.get(slot, {}).items()
+            if pod not in chosen
             for port in ports
             for wanted in shape.ports
         )

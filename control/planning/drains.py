@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.messages import remove_where
 from holdfast.api.objects import readiness
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.control.planning import snippets
@@ -76,9 +77,5 @@ def _is_replaced(entry: CacheEntry) -> bool:
 def _replacement(view: PlacementView, entry: CacheEntry) -> PendingPod:
     """Return the pod's replacement. It gets new ephemeral volumes, so they do not constrain it."""
     pod = core.Pod(metadata=entry.message.metadata, spec=entry.message.spec)
-    volumes = [
-        volume for volume in pod.spec.volumes if not volume.volumeSource.HasField("ephemeral")
-    ]
-    del pod.spec.volumes[:]
-    pod.spec.volumes.extend(volumes)
+    remove_where(pod.spec.volumes, lambda volume: volume.volumeSource.HasField("ephemeral"))
     return PendingPod(entry.key[1:], "", view.shapes.of(pod, entry.owner), traits_of(pod))

@@ -14,6 +14,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
@@ -100,13 +101,8 @@ def _candidates(
 
     sized = [item for item in table.on(node).items() if size(item) > 0]
     ordered = sorted(sized, key=size, reverse=True)
-    chosen: list[PodKey] = []
-    for pod, shape in ordered:
-        if not pod[1].endswith(MOVED) and movable(pod, shape):
-            chosen.append(pod)
-            if len(chosen) == PODS_TRIED:
-                break
-    return chosen
+    allowed = (pod for pod, shape in ordered if not pod[1].endswith(MOVED) and movable(pod, shape))
+    return list(islice(allowed, PODS_TRIED))
 
 
 def _try_move(

@@ -36,6 +36,7 @@ KILLED = 128
 """An exit code above this is 128 plus the number of the signal that killed the process."""
 PROBE_RECENT_S = 60.0
 """A failed liveness probe of a running container is mentioned for this long."""
+_STARTING = ("ContainerCreating", "PodInitializing", readiness.NODE_STOPPED, "")
 _PULL_PREFIX = re.compile(
     r'(Back-off pulling image "[^"]*": ErrImagePull: )?'
     r'([Ff]ailed to (pull image|pull and unpack image|resolve reference) "[^"]*": )*'
@@ -89,12 +90,8 @@ def _exit_problems(pod: core.Pod) -> list[HealthProblem]:
             HealthProblem("Completed", "it has completed: every container ended with exit code 0")
         ]
     if status.reason:
-        return [
-            HealthProblem(
-                reason_code(status.reason, "PodFailed"),
-                f"it ended as {status.reason}{status.message and f': {status.message}'}",
-            )
-        ]
+        text = f"it ended as {status.reason}{status.message and f': {status.message}'}"
+        return [HealthProblem(reason_code(status.reason, "PodFailed"), text)]
     statuses = (*status.initContainerStatuses, *status.containerStatuses)
     failed = [container for container in statuses if container.state.terminated.exitCode]
     return [_describe_exit(container.name, container.state.terminated) for container in failed] or [
@@ -119,10 +116,7 @@ def _is_running(pod: core.Pod) -> bool:
 def _all_container_problems(
     pod: core.Pod, warnings: Warnings, events: Sequence[core.Event], now: float
 ) -> Iterator[HealthProblem]:
-    inits = {
-        container_status.name: container_status
-        for container_status in pod.status.initContainerStatuses
-    }
+    inits = {item.name: item for item in pod.status.initContainerStatuses}
     for container in pod.spec.initContainers:
         status = inits.get(container.name)
         if status is None:
@@ -133,9 +127,7 @@ def _all_container_problems(
             yield from _container_problems(status, container, warnings, role, events, now)
             if not (sidecar and (status.started or status.ready)):
                 return
-    mains = {
-        container_status.name: container_status for container_status in pod.status.containerStatuses
-    }
+    mains = {item.name: item for item in pod.status.containerStatuses}
     for container in pod.spec.containers:
         if (status := mains.get(container.name)) is not None:
             yield from _container_problems(status, container, warnings, "container", events, now)
@@ -187,13 +179,9 @@ def _container_problems(
             )
         elif fatal is None or fatal.reason != f"{probe_type.title()}ProbeFailed":
             action = _describe_action(getattr(container, f"{probe_type}Probe"))
-            yield (
-                HealthProblem(
-                    "ProbeNotPassed",
-                    f"{name} runs, but its {probe_type} "
-                    f"probe{action}{probe_message[len(f'{probe_type} probe') :]}",
-                )
-            )
+            outcome = probe_message[len(f"{probe_type} probe") :]
+            text = f"{name} runs, but its {probe_type} probe{action}{outcome}"
+            yield HealthProblem("ProbeNotPassed", text)
 
 
 def was_stopped(termination: core.ContainerStateTerminated) -> bool:
@@ -229,10 +217,7 @@ def _probe_failure(
 def _fatal_probes(
     pod: core.Pod, events: Sequence[core.Event], now: float
 ) -> Iterator[HealthProblem]:
-    specs = {
-        container_spec.name: container_spec
-        for container_spec in (*pod.spec.initContainers, *pod.spec.containers)
-    }
+    specs = {item.name: item for item in (*pod.spec.initContainers, *pod.spec.containers)}
     for status in (*pod.status.initContainerStatuses, *pod.status.containerStatuses):
         container = specs.get(status.name)
         if container is not None and (text := find_fatal_probe(status, container, events, now)):
@@ -307,12 +292,7 @@ def _waiting_problems(
     name: str, status: core.ContainerStatus, container: core.Container, warnings: Warnings
 ) -> Iterator[HealthProblem]:
     waiting = status.state.waiting
-    is_starting = waiting.reason in (
-        "ContainerCreating",
-        "PodInitializing",
-        readiness.NODE_STOPPED,
-        "",
-    )
+    is_starting = waiting.reason in _STARTING
     if waiting.reason in IMAGES:
         reason = pull_error(waiting) or _PULL_PREFIX.sub("", warnings.get("Failed", ""), count=1)
         yield HealthProblem(

@@ -71,10 +71,8 @@ async def plan_moves(
     after = moves.loads(view.table)
     for name, slot in sorted(view.table.slots.items()):
         if before[slot] != after[slot]:
-            percent_before, percent_after = (
-                round(100 * float(before[slot])),
-                round(100 * float(after[slot])),
-            )
+            percent_before = round(100 * float(before[slot]))
+            percent_after = round(100 * float(after[slot]))
             reply.nodes.add(name=name, before=percent_before, after=percent_after)
     return reply
 

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api import codec, kinds, patches
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import owners
 from holdfast.control.planning.workloads import JOBS
 
@@ -39,14 +40,7 @@ def top_owner(view: ClusterView, pod: core.Pod) -> TopOwner:
     owner_kind, meta = kinds.by_resource("pods"), pod.metadata
     while (owner := owners.controller_of(meta)) is not None:
         owner_type = (owner.apiVersion, owner.kind)
-        kind = next(
-            (
-                candidate
-                for candidate in kinds.all_kinds()
-                if (candidate.api_version, candidate.kind) == owner_type
-            ),
-            None,
-        )
+        kind = next((k for k in kinds.all_kinds() if (k.api_version, k.kind) == owner_type), None)
         entry = view.get(kind.resource, meta.namespace, owner.name) if kind is not None else None
         if kind is None or entry is None or entry.message.metadata.uid != owner.uid:
             break
@@ -57,8 +51,7 @@ def top_owner(view: ClusterView, pod: core.Pod) -> TopOwner:
 def render_lines(pod: core.Pod, owner: TopOwner, steps: tuple[FixStep, ...]) -> list[str]:
     """Return the commands that apply the steps, or manifest lines if the owner is unpatchable."""
     lines = [step.command for step in steps if step.command]
-    spec = core.PodSpec()
-    spec.CopyFrom(pod.spec)
+    spec = copy_of(pod.spec)
     for step in steps:
         step.change_pod(spec)
     before, after = codec.to_json(pod.spec), codec.to_json(spec)
@@ -67,10 +60,9 @@ def render_lines(pod: core.Pod, owner: TopOwner, steps: tuple[FixStep, ...]) -> 
         return lines
     if owner.kind.resource in UNPATCHABLE:
         manifest_fields = _strip_directives(patch, keep_nulls=False)
-        return [
-            *lines,
-            *(codec.dump_yaml({"spec": manifest_fields}).splitlines() if manifest_fields else ()),
-        ]
+        if manifest_fields:
+            lines += codec.dump_yaml({"spec": manifest_fields}).splitlines()
+        return lines
     full_patch = {"spec": {"template": {"spec": _strip_directives(patch, keep_nulls=True)}}}
     text = json.dumps(full_patch, separators=(",", ":"))
     target = f"{owner.kind.singular}/{owner.name} -n {pod.metadata.namespace}"

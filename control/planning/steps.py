@@ -12,6 +12,7 @@ import shlex
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from holdfast.api.messages import remove_where
 from holdfast.api.objects import requests, taints
 
 if TYPE_CHECKING:
@@ -86,16 +87,11 @@ class LowerRequests(FixStep):
 
 
 def _containers_by_largest_request(spec: core.PodSpec, name: str) -> list[core.Container]:
-    requesting = [
-        candidate for candidate in spec.containers if name in candidate.resources.requests
-    ]
-
     def requested(container: core.Container) -> int:
         return requests.amount(name, container.resources.requests.get_or_create(name).string)
 
-    return sorted(
-        (candidate for candidate in requesting if requested(candidate)), key=requested, reverse=True
-    )
+    requesting = [item for item in spec.containers if name in item.resources.requests]
+    return sorted(filter(requested, requesting), key=requested, reverse=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,9 +134,7 @@ class RemoveTaint(FixStep):
         return f"holdfast taint nodes {self.node} {shlex.quote(f'{self.key}:{self.effect}-')}"
 
     def change_node(self, node: core.Node) -> None:
-        remaining = [t for t in node.spec.taints if (t.key, t.effect) != (self.key, self.effect)]
-        del node.spec.taints[:]
-        node.spec.taints.extend(remaining)
+        remove_where(node.spec.taints, lambda t: (t.key, t.effect) == (self.key, self.effect))
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,9 +152,7 @@ class UncordonNode(FixStep):
     def change_node(self, node: core.Node) -> None:
         """Clear `unschedulable`, and remove the taint that mirrors it."""
         node.spec.unschedulable = False
-        remaining = [taint for taint in node.spec.taints if taint.key != taints.UNSCHEDULABLE]
-        del node.spec.taints[:]
-        node.spec.taints.extend(remaining)
+        remove_where(node.spec.taints, lambda taint: taint.key == taints.UNSCHEDULABLE)
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,6 +18,7 @@ from itertools import islice
 from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.objects import requests
 from holdfast.control.planning import candidates
 from holdfast.control.planning.steps import AddNode, DeletePods, FixStep, RelaxRule
@@ -57,8 +58,7 @@ def copy_table(source: NodeTable, target: NodeTable) -> Iterator[None]:
 def shape_after(shape: PodShape, steps: Iterable[FixStep]) -> PodShape:
     """Return a pod's shape after the steps."""
     base_shape = shape.plain or shape
-    spec = core.PodSpec()
-    spec.CopyFrom(base_shape.spec)
+    spec = copy_of(base_shape.spec)
     for step in steps:
         step.change_pod(spec)
     if spec == base_shape.spec:
@@ -163,20 +163,12 @@ def new_node(table: NodeTable, step: AddNode) -> core.Node:
     It is a copy of the node named `step.like`, if any, with the allocatable amounts in
     `step.least`.
     """
-    node = core.Node()
     like = table.nodes[table.slots[step.like]] if step.like else None
-    if like is not None:
-        node.CopyFrom(like)
+    node = core.Node() if like is None else copy_of(like)
     node.metadata.name = NEW_NODE
     node.metadata.labels[candidates.HOSTNAME] = NEW_NODE
     node.spec.unschedulable = False
-    retained = [
-        taint
-        for taint in node.spec.taints
-        if not taint.key.startswith(candidates.SYSTEM_TAINT_PREFIXES)
-    ]
-    del node.spec.taints[:]
-    node.spec.taints.extend(retained)
+    remove_where(node.spec.taints, lambda t: t.key.startswith(candidates.SYSTEM_TAINT_PREFIXES))
     allocatable = node.status.allocatable or node.status.capacity
     for resource, amount in step.least:
         allocatable.get_or_create(resource).string = requests.format_amount(resource, amount)
@@ -187,8 +179,7 @@ def node_after(node: core.Node, steps: Sequence[FixStep]) -> core.Node:
     """Return a node as it would be after the steps, without modifying the original."""
     if not any(step.node for step in steps):
         return node
-    copied = core.Node()
-    copied.CopyFrom(node)
+    copied = copy_of(node)
     for step in steps:
         step.change_node(copied)
     return copied

@@ -234,13 +234,11 @@ class WhyQuery:
         if group.diagnosis.problems and (placed_unchanged or obstacle == volumebinding.UNBOUND):
             trouble.sentences.append("it waits for a volume")
             return
-        if placed_unchanged or obstacle:
-            text = (
-                _explain_delay(first_pod)
-                if placed_unchanged
-                else f"no node can take it: {obstacle}"
-            )
-            trouble.sentences.append(text)
+        if placed_unchanged:
+            trouble.sentences.append(_explain_delay(first_pod))
+            return
+        if obstacle:
+            trouble.sentences.append(f"no node can take it: {obstacle}")
             return
         node_count = len(table)
         no_fit_text = (

@@ -176,12 +176,10 @@ def _job(_view: ClusterView, message: Any) -> Iterator[HealthProblem]:
             return
     wanted = message.spec.completions
     if wanted > message.status.succeeded + message.status.active > message.status.succeeded:
-        yield (
-            HealthProblem(
-                "ParallelismReached",
-                f"{message.status.succeeded} of its {wanted} pods are done; no more than "
-                f"{message.spec.parallelism} run at a time (spec.parallelism)",
-            )
+        yield HealthProblem(
+            "ParallelismReached",
+            f"{message.status.succeeded} of its {wanted} pods are done; no more than "
+            f"{message.spec.parallelism} run at a time (spec.parallelism)",
         )
 
 

@@ -1,4 +1,4 @@
-"""Ties BackupRepositories, BackupSchedules and Backups to the permissions of their writers.
+"""Ties backups, restores and standbys to the permissions of their writers.
 
 A backup copies Secrets and files, and runs commands in pods. Its creator must therefore be allowed
 to do both in its namespaces. A schedule creates its Backups as the user who last changed its spec,
@@ -13,16 +13,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api.errors import ApiError, Cause, Reason
-from holdfast.api.features.backups import backups
+from holdfast.api import names
+from holdfast.api.core.v1.core_pb2 import PersistentVolumeClaim
+from holdfast.api.errors import ApiError, Cause, Reason, invalid
+from holdfast.api.features.backups import backups, restores, standbys
 from holdfast.api.features.backups.backups import BackupPhase
+from holdfast.api.features.backups.standbys import StandbyPhase
 from holdfast.api.identity import ADMINS, Identity
 from holdfast.api.objects import conditions
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.storage import claims
 from holdfast.control.access.authorization import decide
-from holdfast.control.features.backups import restore_admission
-from holdfast.control.features.backups.standby import admission as standby
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
@@ -32,10 +33,42 @@ from holdfast.control.store.commands import StoreWrite
 if TYPE_CHECKING:
     from holdfast.api.backups.v1 import backups_pb2
     from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRepository, BackupSchedule
+    from holdfast.api.standbys.v1.standbys_pb2 import Standby
+
+_PATH = f"metadata.annotations[{restores.SOURCE_CLAIM}]"
+
+
+class StandbyStrategy(Strategy):
+    """Lets only administrators write a Standby, and checks that its phase never moves back."""
+
+    checks_permissions = True
+
+    def before_create(self, new: Standby, context: RequestContext) -> None:
+        super().before_create(new, context)
+        new.status.phase = StandbyPhase.FOLLOWING
+
+    def validate_status(self, new: Standby, old: Standby, context: RequestContext) -> list[Cause]:
+        errors, phases = FieldErrors(), list[str](StandbyPhase)
+        if not context.caller.is_controller:
+            errors.forbidden("status", "only Holdfast writes it")
+        elif new.status.phase not in phases[phases.index(old.status.phase) :]:
+            errors.forbidden("status.phase", "a promotion cannot be undone")
+        return errors
+
+    def admit(self, new: Standby, old: Standby | None, context: RequestContext) -> None:
+        if old is not None and new.spec == old.spec:
+            return
+        if formats.in_view(context.view) < formats.DATA_PROTECTION:
+            message = f"standbys are unavailable {formats.until(formats.DATA_PROTECTION)}"
+        elif not decide(context.caller, "*", "*.*", view=context.view).allowed:
+            message = "a standby can write any object, so only a cluster administrator may write it"
+        else:
+            return
+        raise ApiError(Reason.FORBIDDEN, message, standbys.RESOURCE, new.metadata.name)
 
 
 class _BackupKindStrategy(Strategy):
-    """What the three kinds have in common."""
+    """What repositories, schedules and Backups have in common."""
 
     checks_permissions = True
 
@@ -191,13 +224,79 @@ STRATEGIES = {
     backups.REPOSITORIES: BackupRepositoryStrategy(),
     backups.SCHEDULES: BackupScheduleStrategy(),
     backups.BACKUPS: BackupStrategy(),
+    standbys.RESOURCE: StandbyStrategy(),
 }
 
 
 def register(admission: AdmissionRegistry) -> None:
     """Add the strategies of this feature's kinds, and check the claims that restore a backup."""
-    admission.add_strategies({**STRATEGIES, **standby.STRATEGIES})
-    plugin = AdmissionPlugin(
-        validate=restore_admission.admit, validate_status=restore_admission.source_changes
-    )
+    admission.add_strategies(STRATEGIES)
+    plugin = AdmissionPlugin(validate=admit_claim, validate_status=source_changes)
     admission.add_plugin([claims.CLAIMS], plugin)
+
+
+def admit_claim(
+    new: PersistentVolumeClaim, old: PersistentVolumeClaim | None, context: RequestContext
+) -> None:
+    """Raise ApiError unless the caller may write this claim's source.
+
+    The built-in controllers create claims from templates that anyone in a namespace can write, so
+    their claims can only come from that same namespace.
+    """
+    if not claims.backup_of(new):
+        return
+    namespace, name = restores.source_claim(new)
+    errors = FieldErrors()
+    if old is not None:
+        errors += source_changes(new, old)
+    elif names.label(namespace) or names.subdomain(name):
+        text = new.metadata.annotations.get(restores.SOURCE_CLAIM, "")
+        errors.invalid(_PATH, text, "must be NAMESPACE/NAME of a claim in the backup")
+    elif new.spec.volumeMode == "Block":
+        errors.forbidden("spec.volumeMode", "a backup holds files, and cannot fill a block device")
+    elif claims.BIND_COMPLETED in new.metadata.annotations:
+        path = f"metadata.annotations[{claims.BIND_COMPLETED}]"
+        errors.forbidden(path, "a new claim from a backup is bound only when it has its data")
+    if errors:
+        raise invalid("PersistentVolumeClaim", new.metadata.name, errors)
+    if old is None and (denial := _denial(new, namespace, name, context)):
+        raise ApiError(Reason.FORBIDDEN, denial, claims.CLAIMS, new.metadata.name)
+
+
+def source_changes(new: PersistentVolumeClaim, old: PersistentVolumeClaim) -> list[Cause]:
+    """Return the error for a changed source. A status update can change annotations too."""
+    errors = FieldErrors()
+    if claims.backup_of(old) and restores.source_claim(old) != restores.source_claim(new):
+        errors.forbidden(_PATH, "the source of a claim is immutable")
+    return errors
+
+
+def _denial(
+    claim: PersistentVolumeClaim, namespace: str, name: str, context: RequestContext
+) -> str:
+    """Return why the caller may not restore the claim `name` of `namespace`, or ""."""
+    if formats.in_view(context.view) < formats.DATA_PROTECTION:
+        return f"claims from backups are unavailable {formats.until(formats.DATA_PROTECTION)}"
+    if context.caller.is_controller:
+        if namespace == claim.metadata.namespace:
+            return ""
+        return (
+            "a claim from a template can only be restored from its own namespace: create the claim"
+            " yourself"
+        )
+    # The role `view` may read claims, but not what is in them.
+    for resource, object_name in ((claims.CLAIMS, name), ("secrets", "")):
+        decision = decide(
+            context.caller,
+            "get",
+            resource,
+            namespace=namespace,
+            name=object_name,
+            view=context.view,
+        )
+        if not decision.allowed:
+            return (
+                f'restoring data of the namespace "{namespace}" needs the permission to read its'
+                f" claims and Secrets: {decision.reason}"
+            )
+    return ""

@@ -1,21 +1,22 @@
-"""The leader's component for backups. It loads and watches nothing else until they are used."""
+"""The leader's components for backups and restores. They load nothing else until they are used."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.features.backups import backups, standbys
+from holdfast.api.features.backups import backups, restores, standbys
+from holdfast.api.objects.storage import claims
 from holdfast.control.informer import subscribed, wait_until
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRepository, BackupSchedule
     from holdfast.api.client import Endpoint
     from holdfast.api.standbys.v1.standbys_pb2 import Standby
-    from holdfast.control.cache import Cache
+    from holdfast.control.cache import Cache, CacheEntry, CacheUpdate
     from holdfast.control.features.backups.cluster_file import ClusterFile
     from holdfast.control.recorder import EventRecorder
     from holdfast.control.registry import Registry
@@ -98,3 +99,35 @@ class BackupComponent:
             [entry.message for entry in newest if entry is not None],
             [entry.message for entry in cache.list(standbys.RESOURCE)],
         )
+
+
+async def run_populator(
+    cache: Cache,
+    registry: Registry,
+    agents: VolumeAgents,
+    clock: Callable[[], float],
+    recorder: EventRecorder,
+    term: int,
+) -> None:
+    """Fill claims from backups until cancelled."""
+    is_needed = asyncio.Event()
+
+    def on_updates(updates: list[CacheUpdate]) -> None:
+        if _has_work(update.new for update in updates if update.new and not update.old):
+            is_needed.set()
+
+    # An earlier leader may have left a helper pod whose claim is gone.
+    if not _has_work((*cache.list(claims.CLAIMS), *cache.list("pods", restores.HELPER_NAMESPACE))):
+        with subscribed(cache, on_updates, claims.CLAIMS):
+            await is_needed.wait()
+    from holdfast.control.features.backups.populate import BackupPopulator
+
+    await BackupPopulator(cache, registry, agents, clock, recorder).run(term)
+
+
+def _has_work(entries: Iterable[CacheEntry]) -> bool:
+    return any(
+        entry.key.name.startswith(restores.HELPER_PREFIX)
+        or (entry.key.resource == claims.CLAIMS and restores.is_incomplete(entry.message))
+        for entry in entries
+    )

@@ -141,10 +141,8 @@ def _name_for(view: ClusterView, schedule: BackupSchedule, due_at: float) -> tup
     entry, cluster = view.get(backups.BACKUPS, "", name), backups.cluster_uid(view)
     if entry is not None:
         taken: Backup = entry.message
-        if taken.spec.schedule != schedule.metadata.name or taken.status.cluster not in (
-            "",
-            cluster,
-        ):
+        is_foreign = taken.status.cluster not in ("", cluster)
+        if is_foreign or taken.spec.schedule != schedule.metadata.name:
             name += f"-{cluster[:8]}"  # Another cluster may have a schedule of the same name.
     return name, view.get(backups.BACKUPS, "", name) is not None
 

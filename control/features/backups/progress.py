@@ -13,6 +13,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.backups import BackupPhase
 from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import conditions
 
 if TYPE_CHECKING:
@@ -65,8 +66,7 @@ class BackupProgress:
 
     def finished(self) -> Backup:
         """Return a copy of the backup in its final phase."""
-        final, now = Backup(), self._term.clock()
-        final.CopyFrom(self.backup)
+        final, now = copy_of(self.backup), self._term.clock()
         status = final.status
         status.phase = BackupPhase.FAILED if self.has_failed else BackupPhase.COMPLETED
         status.completionTime.seconds = int(now)

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api.concurrency import cancel_and_wait, in_background
+from holdfast.api.concurrency import in_background
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backup_damage, backups
 from holdfast.api.features.backups.backups import BackupPhase, BackupSkipReason
@@ -349,15 +349,12 @@ class BackupRun:
                     await self._save_group(group, parents)
 
         self._progress.describe(f"saving the volumes of namespace {namespace}")
-        reporting = asyncio.create_task(self._report_progress())
         try:
-            async with asyncio.TaskGroup() as tasks:
+            async with in_background(self._report_progress()), asyncio.TaskGroup() as tasks:
                 for node_groups in by_node.values():
                     tasks.create_task(save_on_node(node_groups))
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
-        finally:
-            await cancel_and_wait(reporting)
 
     async def _report_progress(self) -> None:
         while True:

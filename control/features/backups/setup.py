@@ -15,8 +15,7 @@ from holdfast.control.cluster.manager import (
 from holdfast.control.features.backups import exposition
 from holdfast.control.features.backups.cluster_file import ClusterFile
 from holdfast.control.features.backups.cluster_service import BackupService
-from holdfast.control.features.backups.component import BackupComponent
-from holdfast.control.features.backups.populate_start import run_populator
+from holdfast.control.features.backups.component import BackupComponent, run_populator
 from holdfast.control.features.backups.relay.agents import RelayingAgents
 from holdfast.control.features.backups.service import RepositoryBackupsService
 from holdfast.control.sessions.volume_tasks import VolumeAgents

@@ -6,12 +6,15 @@ from collections.abc import Iterator
 
 import grpc
 
+from holdfast.api.rpc.v1 import log_search_pb2 as wire
 from holdfast.control.cluster.manager import (
     ControlManager,
     RpcGuards,
 )
 from holdfast.control.features.log_search.handler import ClusterLogNodes, LogSearchHandler
-from holdfast.control.features.log_search.service import LogSearchService
+from holdfast.control.rpc.interceptors import Authenticate, streaming_handler
+
+NAME = "holdfast.api.rpc.v1.LogSearch"
 
 
 def register(manager: ControlManager) -> None:
@@ -24,3 +27,18 @@ def register(manager: ControlManager) -> None:
         yield LogSearchService(searches, rpc.authenticate).handler()
 
     manager.hooks.services.append(services)
+
+
+class LogSearchService:
+    """Implements holdfast.api.rpc.v1.LogSearch."""
+
+    def __init__(self, searches: LogSearchHandler, authenticate: Authenticate) -> None:
+        self._searches = searches
+        self._authenticate = authenticate
+
+    def handler(self) -> grpc.GenericRpcHandler:
+        """Return the handler to register with the gRPC server."""
+        search = streaming_handler(
+            "LogSearch/Search", self._authenticate, wire.LogSearchRequest, self._searches.search
+        )
+        return grpc.method_handlers_generic_handler(NAME, {"Search": search})

@@ -10,12 +10,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
+from urllib.parse import urlencode
 from weakref import WeakValueDictionary
 
 import structlog
+from google.protobuf.message import DecodeError
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.operations import operations
@@ -26,17 +28,21 @@ from holdfast.control.audit import recording
 from holdfast.control.controllers.reconcile import ReconcileKey
 from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.dispatcher import TaskDispatcher
-from holdfast.control.features.operations.agents import RESULT_ANNOTATION, OperationAgents
 from holdfast.control.features.operations.controller import OperationController, ReceivedReply
 from holdfast.control.informer import Informer, wait_until
 from holdfast.control.verbs.streams import connect_request
 
 if TYPE_CHECKING:
     from holdfast.api.operations.v1.operations_pb2 import Operation, OperationPodStatus
+    from holdfast.control.audit.auditor import Auditor
     from holdfast.control.cache import Cache, CacheUpdate
     from holdfast.control.recorder import EventRecorder
     from holdfast.control.registry import Registry
+    from holdfast.control.sessions.streams import DialBackStream
 
+OPERATION_ANNOTATION = "holdfast.dev/operation"
+RESULT_ANNOTATION = "holdfast.dev/operation-result"
+"""The annotations of an execution's audit event."""
 RETRY_S = 0.5
 PATIENCE_S = 60.0
 """How long a node may stay silent after a result was due, before that becomes Unknown."""
@@ -46,6 +52,51 @@ NODE_EXECUTIONS_MAX = 100
 """The most executions on one node at once, which leaves it streams for logs and exec."""
 
 log = structlog.get_logger()
+
+
+class StreamOpener(Protocol):
+    """Opens streams to nodes, as `StreamBroker` does."""
+
+    async def open(self, node: str, ticket: wire.Ticket) -> DialBackStream: ...
+
+
+class OperationAgents:
+    """The way to the node agents. `auditor` is None if auditing is off."""
+
+    def __init__(self, streams: StreamOpener, auditor: Auditor | None) -> None:
+        self._streams = streams
+        self._auditor = auditor
+
+    async def call(self, node: str, request: wire.OperationRequest) -> wire.OperationReply:
+        """Send the request and wait for the reply. Raises ApiError, whether or not it arrived."""
+        stream = await self._streams.open(node, wire.Ticket(operation=request))
+        try:
+            frame = await stream.read()
+        finally:
+            stream.finish()
+        if frame is not None:
+            with contextlib.suppress(DecodeError):
+                return wire.OperationReply.FromString(frame.data)
+        raise ApiError(Reason.UNAVAILABLE, f'node "{node}" sent no result')
+
+    @contextlib.contextmanager
+    def audited(self, operation: Operation, request: wire.ExecRequest) -> Iterator[None]:
+        """Audit the current task as the creator's request to exec in the pod."""
+        if self._auditor is None:
+            yield
+            return
+        query = [("container", request.container), *(("command", word) for word in request.command)]
+        context = self._auditor.open(
+            f"/api/v1/namespaces/{request.namespace}/pods/{request.pod}/exec?{urlencode(query)}",
+            caller=operations.creator(operation),
+            agent="holdfast-operation",
+            annotations=((OPERATION_ANNOTATION, operation.metadata.name),),
+        )
+        recording.record_request("create", request, "exec")
+        try:
+            yield
+        finally:
+            context.end()
 
 
 @dataclass(slots=True)

@@ -5,8 +5,7 @@ from __future__ import annotations
 from holdfast.control.cluster.manager import (
     ControlManager,
 )
-from holdfast.control.features.operations.agents import OperationAgents
-from holdfast.control.features.operations.dispatcher import OperationDispatcher
+from holdfast.control.features.operations.dispatcher import OperationAgents, OperationDispatcher
 
 
 def register(manager: ControlManager) -> None:

@@ -22,6 +22,8 @@ from holdfast.api import kinds
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.objects import dependencies, events, last_good, readiness, rollouts
 from holdfast.api.objects.rollouts import RevisionPhase, RevisionRecord, RolloutPolicy
+from holdfast.api.rollout import status
+from holdfast.control.controllers import history
 from holdfast.control.controllers.pod_tally import ready_since
 from holdfast.control.controllers.reconcile import (
     ClusterView,
@@ -31,9 +33,10 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
 )
 from holdfast.control.controllers.supervision import UNSUPERVISED, Supervision
-from holdfast.control.features.rollouts import phases, pod_checks, reports, revisions
+from holdfast.control.features.rollouts import phases, pod_checks, reports
 from holdfast.control.features.rollouts.observation import WorkloadObservation
 from holdfast.control.features.rollouts.phases import RolloutFacts
+from holdfast.control.registry.intents import Intent
 from holdfast.control.store import formats
 
 if TYPE_CHECKING:
@@ -116,7 +119,7 @@ def _release(view: ClusterView, workload: RevisionedWorkload) -> Supervision:
         write
         for revision in workload.revisions
         if rollouts.RECORD in revision.message.metadata.annotations
-        for write in revisions.annotate(revision, None, None)
+        for write in annotate(revision, None, None)
     ]
     if writes:
         return _write_first(writes)
@@ -191,7 +194,7 @@ class _Review:
             and rollouts.true_condition(self._message, rollouts.ROLLED_BACK) is not None
         )
         if action is not None and not awaits_status:
-            writes.insert(0, revisions.remove_action(workload.entry))
+            writes.insert(0, remove_action(workload.entry))
         return _write_first(writes) if writes else supervision._replace(is_waiting=self._is_waiting)
 
     @cached_property
@@ -218,7 +221,7 @@ class _Review:
             if record is not None and record.phase is RevisionPhase.STABLE
         ]
         if recorded:
-            return max(recorded, key=revisions.number_of)
+            return max(recorded, key=number_of)
         serving = [
             old for old in self._workload.olds if not self._has_failed(old) and self._ready(old)
         ]
@@ -377,8 +380,8 @@ class _Review:
         new = self._workload.new
         if new is None:
             return []
-        writes = revisions.annotate(new, record, percent)
-        number = revisions.number_of(new)
+        writes = annotate(new, record, percent)
+        number = number_of(new)
         info = record and reports.transition_event(stored, record, self._policy, number)
         if not info:
             return writes
@@ -407,7 +410,7 @@ class _Review:
                     record = record._replace(superseded=True)
                 else:
                     record = None
-            writes += revisions.annotate(old, record, percent, number)
+            writes += annotate(old, record, percent, number)
         return writes
 
     def _undo_number(self, stable: CacheEntry) -> int:
@@ -416,6 +419,47 @@ class _Review:
         `kubectl rollout undo` restores the second highest number, which must not be another failed
         revision. The controller then renumbers the new revision, as it does after any undo.
         """
-        if revisions.number_of(stable) == max(map(revisions.number_of, self._workload.olds)):
+        if number_of(stable) == max(map(number_of, self._workload.olds)):
             return 0
-        return 1 + max(map(revisions.number_of, self._workload.revisions))
+        return 1 + max(map(number_of, self._workload.revisions))
+
+
+def number_of(revision: CacheEntry) -> int:
+    """Return the number that `rollout history` shows."""
+    if revision.key.resource == history.RESOURCE:
+        return int(revision.message.revision)
+    return status.revision_of(revision.message)
+
+
+def annotate(
+    revision: CacheEntry, record: RevisionRecord | None, percent: int | None, number: int = 0
+) -> list[WriteAction]:
+    """Return the write, if one is needed, that sets a revision's record and share of requests.
+
+    None removes them. A `number` renumbers the revision.
+    """
+    values = {
+        rollouts.RECORD: None if record is None else record.encode(),
+        rollouts.CANARY_TRAFFIC: None if percent is None else str(percent),
+    }
+    annotations = revision.message.metadata.annotations
+    if not number and all(annotations.get(key) == value for key, value in values.items()):
+        return []
+    changed = revision.copy_message()
+    for key, value in values.items():
+        if value is None:
+            changed.metadata.annotations.pop(key, None)
+        else:
+            changed.metadata.annotations[key] = value
+    if number and revision.key.resource == history.RESOURCE:
+        changed.revision = number
+    elif number:
+        changed.metadata.annotations[status.REVISION] = str(number)
+    return [WriteAction(Intent.update_of(revision, changed))]
+
+
+def remove_action(workload: CacheEntry) -> WriteAction:
+    """Return the write that removes a workload's action annotation."""
+    changed = workload.copy_message()
+    changed.metadata.annotations.pop(rollouts.ACTION, None)
+    return WriteAction(Intent.update_of(workload, changed))

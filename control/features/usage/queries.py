@@ -18,6 +18,7 @@ from holdfast.api.errors import ApiError, Reason, not_found
 from holdfast.api.features.usage import rings
 from holdfast.api.features.usage.rings import Aggregation, TimeGrid
 from holdfast.api.identity import Identity
+from holdfast.api.messages import copy_of
 from holdfast.api.rpc.v1 import usage_history_pb2 as wire
 from holdfast.control.access import authorize
 from holdfast.control.audit import recording
@@ -348,8 +349,7 @@ async def _node_requests(
 ) -> dict[str, wire.NodeHistoryRequest]:
     requests = {}
     for node, node_groups in groups.items():
-        request = requests[node] = wire.NodeHistoryRequest()
-        request.CopyFrom(template)
+        request = requests[node] = copy_of(template)
         for uids in filter(None, node_groups.values()):
             request.groups.add(uids=uids)
         await slices.pause()

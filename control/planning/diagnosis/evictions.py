@@ -136,8 +136,6 @@ def _suggest_out_of_service(
 
 
 def _when(context: DiagnosisContext, timestamp: float) -> str:
-    return (
-        f"in {duration(timestamp - context.now)}"
-        if timestamp >= context.now + 1
-        else "at any moment"
-    )
+    if timestamp >= context.now + 1:
+        return f"in {duration(timestamp - context.now)}"
+    return "at any moment"

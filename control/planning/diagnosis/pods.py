@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.kinds.columns import pods as pod_columns
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims
 from holdfast.control.planning import event_history, pod_problems
@@ -211,8 +212,7 @@ def _node(context: DiagnosisContext, name: str) -> core.Node | None:
     entry = context.cluster.get("nodes", "", name)
     if entry is None or context.may_read("nodes", "", name) or readiness.node_ready(entry.message):
         return entry.message if entry is not None else None
-    node = core.Node()
-    node.CopyFrom(entry.message)
+    node: core.Node = copy_of(entry.message)
     for condition in node.status.conditions:
         condition.ClearField("message")
     return node

@@ -284,8 +284,7 @@ def check_target_port(
         diagnosis.note(
             "TargetPortNotFound",
             f'its port {port.port} has the targetPort "{target.strVal}", but {subject} a '
-            f"{protocol} "
-            f"port of that name; {offer}",
+            f"{protocol} port of that name; {offer}",
         )
     else:
         number = target.intVal or port.port

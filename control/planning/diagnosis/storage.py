@@ -230,8 +230,7 @@ def _explain_unbound(context: DiagnosisContext, entry: CacheEntry, diagnosis: Di
             diagnosis.report(
                 "NoMatchingVolume",
                 f'its storage class "{class_name}" creates no volumes, and no available volume of '
-                "that "
-                f"class offers {_format_request(claim)}",
+                f"that class offers {_format_request(claim)}",
                 "create a PersistentVolume that matches the claim",
             )
     elif latest is not None and latest.type == "Warning":
@@ -240,8 +239,7 @@ def _explain_unbound(context: DiagnosisContext, entry: CacheEntry, diagnosis: Di
         diagnosis.report(
             "WaitingForProvisioner",
             f'it waits for the provisioner "{provisioner}" of its storage class "{class_name}" to '
-            "create "
-            "its volume",
+            "create its volume",
             f'check that the provisioner "{provisioner}" is installed and running',
         )
     elif storage_class.message.volumeBindingMode != claims.WAIT:

@@ -4,7 +4,6 @@ The change is applied to a copy of the cluster's state, on which the controllers
 run until nothing changes any more. Only the result leaves the copy.
 
 `engine` stores the copy and `virtual_time` runs its event loop. `agents` and `provisioners`
-simulate the nodes and storage drivers, and `rejections` collects the controllers' errors. `outcome`
-compares the states before and after, and `mistakes` finds what was accepted but will not work.
-`dry_run` combines them.
+simulate the nodes and storage drivers. `outcome` compares the states before and after, and
+`mistakes` finds what was accepted but will not work. `dry_run` combines them.
 """

@@ -32,14 +32,14 @@ from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.event_budget import EventBudget
 from holdfast.control.planning.advice import SmallestChangeAdvisor
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, Permits, permit_all
-from holdfast.control.planning.simulation import cost_change, mistakes, outcome
+from holdfast.control.planning.simulation import mistakes, outcome
 from holdfast.control.planning.simulation.agents import SimulatedAgents
 from holdfast.control.planning.simulation.engine import OBJECTS_MAX, SimulationEngine, entries_of
 from holdfast.control.planning.simulation.hooks import SimulatedChange, plan_hooks
 from holdfast.control.planning.simulation.outcome import PodSnapshot, WorkloadKey
 from holdfast.control.planning.simulation.provisioners import SimulatedProvisioner
-from holdfast.control.planning.simulation.rejections import RejectionRecorder
 from holdfast.control.planning.simulation.virtual_time import VirtualTimeLoop, run_until_idle
+from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import Registry
 from holdfast.control.scheduler.loop import SchedulerLoop
 from holdfast.control.verbs.patch import PatchHandler
@@ -47,9 +47,11 @@ from holdfast.control.verbs.read import ReadHandler
 from holdfast.control.verbs.write import WriteHandler
 
 if TYPE_CHECKING:
+    from holdfast.api.event_correlator import RecordedEvent
     from holdfast.api.identity import Identity
     from holdfast.control.cache import CacheEntry
     from holdfast.control.planning.planner import SimulationDependencies
+    from holdfast.control.registry.ids import IdGenerator
 
 CHUNK = 200
 """The most objects that are processed before yielding to the event loop."""
@@ -67,6 +69,29 @@ WORK_S = 60.0
 
 # The planner imports this module in a thread, where loading the features does not block its loop.
 import_part("control", "plan")
+
+
+class RejectionRecorder(EventRecorder):
+    """Remembers the last FailedCreate message of each workload, and writes no Events.
+
+    StatefulSets, DaemonSets and Jobs report a rejected pod only in an Event, not in their status.
+    """
+
+    def __init__(
+        self,
+        event_budget: EventBudget,
+        registry: Registry,
+        clock: Callable[[], float],
+        ids: IdGenerator,
+    ) -> None:
+        super().__init__(event_budget, registry, clock, ids)
+        self.failed_creates: dict[str, str] = {}
+        """The newest FailedCreate message, by the uid of the workload."""
+
+    def record(self, note: RecordedEvent) -> None:
+        """Keep the message of the Event `note` if it is a FailedCreate, and drop it otherwise."""
+        if note.info.reason == "FailedCreate":
+            self.failed_creates[note.about.uid] = note.info.message
 
 
 class PlanSimulation:
@@ -136,9 +161,8 @@ class PlanSimulation:
             raise ApiError(Reason.TOO_LARGE, text)
         quotas = self._registry.quotas
         self._start(self._agents.run(), self._runner.run(), self._scheduler.run(), quotas.run())
-        await run_until_idle(
-            self._loop, lambda: True
-        )  # let the components subscribe before objects are loaded
+        # Let the components subscribe before objects are loaded.
+        await run_until_idle(self._loop, lambda: True)
         for chunk in _chunks(self._entries):
             self._engine.load(chunk)
             self._cache.share(chunk)
@@ -183,7 +207,7 @@ class PlanSimulation:
         reply.warnings.extend(filterfalse(references.is_reference_warning, self._warnings))
         reply.warnings.extend(await mistakes.find_mistakes(context, written))
         if context.may("list", "nodes"):
-            reply.cost_change = cost_change.describe(self._cache, comparison, readable)
+            reply.cost_change = outcome.describe_cost(self._cache, comparison, readable)
         for report in plan_hooks().reports:
             report(change)
 

@@ -5,13 +5,13 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import kinds
-from holdfast.api.objects import dependencies, readiness
+from holdfast.api.objects import cost, dependencies, readiness
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.control.cache.indexes import NODE_AT
 from holdfast.control.planning import snippets, workloads
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from holdfast.control.controllers.reconcile import ClusterView
 
 PODS, BUDGETS = "pods", "poddisruptionbudgets.policy"
+_NEGLIGIBLE_PER_HOUR = 1e-6
 
 
 class WorkloadKey(NamedTuple):
@@ -159,3 +160,23 @@ def spent_budgets(view: ClusterView) -> frozenset[tuple[str, str]]:
         if status.expectedPods and not status.disruptionsAllowed:
             spent.append((entry.key.namespace, entry.key.name))
     return frozenset(spent)
+
+
+def describe_cost(
+    view: ClusterView, change: PlanComparison, readable: Callable[[str], bool]
+) -> str:
+    """Return the cost change by currency, at the prices in `view`, or "" if there is none."""
+    before, after = change.before.pods, change.now.pods
+    totals: defaultdict[str, float] = defaultdict(float)
+    for sign, pods, others in ((-1, before, after), (1, after, before)):
+        for uid, entry in pods.items():
+            if others.get(uid) is entry or not readable(entry.key.namespace):
+                continue
+            node = view.get("nodes", "", entry.message.spec.nodeName)
+            if node and (rate := cost.pod_rate(entry.message.spec, node.message)):
+                totals[rate.currency] += sign * rate.amount_per_hour
+    return ", ".join(
+        cost.format_hourly_and_monthly(cost.Rate(abs(total), currency), "+" if total > 0 else "-")
+        for currency, total in sorted(totals.items())
+        if abs(total) >= _NEGLIGIBLE_PER_HOUR
+    )

@@ -15,8 +15,7 @@ from typing import Any, NamedTuple
 from holdfast.api.features.backups.restic.failures import ResticCause
 from holdfast.control.features.backups.relay import encoding
 from holdfast.control.features.backups.relay.encoding import BlobHandle, PackEntry
-from holdfast.control.features.backups.relay.files import RepositoryFiles
-from holdfast.control.features.backups.relay.lock import SharedRepositoryLock
+from holdfast.control.features.backups.relay.files import RepositoryFiles, SharedRepositoryLock
 
 INDEX_READS_MAX = 5
 GAP_BYTES_MAX = 1 << 20

@@ -20,8 +20,7 @@ from holdfast.api.rpc.v1.repository_relay_pb2 import (
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess
 from holdfast.control.features.backups.relay.backend import DirectoryBackend, RepositoryBackend
 from holdfast.control.features.backups.relay.blobs import BlobReader, BlobWriter
-from holdfast.control.features.backups.relay.files import RepositoryFiles
-from holdfast.control.features.backups.relay.lock import SharedRepositoryLock
+from holdfast.control.features.backups.relay.files import RepositoryFiles, SharedRepositoryLock
 from holdfast.control.features.backups.relay.uploads import TaskUploads
 from holdfast.control.features.backups.relay.view import TaskRepository
 

@@ -38,7 +38,7 @@ from holdfast.control.controllers.reconcile import (
     ReconcileKey,
     WriteAction,
 )
-from holdfast.control.features.volumes.moves import move_rules, readers
+from holdfast.control.features.volumes.moves import move_rules
 from holdfast.control.features.volumes.moves.move_rules import MoveGroup, UnmovableError
 from holdfast.control.registry.intents import Intent, IntentVerb
 
@@ -264,7 +264,7 @@ class _MoveReconcile:
         elif status.phase == MovePhase.COPYING:
             self._advance_copying(group)
         elif status.step != MoveStep.INSTALL and (
-            obstacle := readers.copy_obstacle(self._view, self._move.metadata.namespace, group)
+            obstacle := move_rules.copy_obstacle(self._view, self._move.metadata.namespace, group)
         ):
             self._resume_copying(obstacle)
         elif status.phase == MovePhase.STOPPING:
@@ -369,7 +369,7 @@ class _MoveReconcile:
     def _stop_obstacle(self, group: MoveGroup) -> str:
         """Return why the pods cannot all be evicted now, or ""."""
         namespace = self._move.metadata.namespace
-        for find_obstacle in (readers.copy_obstacle, readers.backup_obstacle):
+        for find_obstacle in (move_rules.copy_obstacle, move_rules.backup_obstacle):
             if obstacle := find_obstacle(self._view, namespace, group):
                 return obstacle
         for name in (self._status.sourceNode, self._status.targetNode):
