@@ -5,7 +5,7 @@ This module is imported only when the cluster is a member, so that other cluster
 
 from __future__ import annotations
 
-from holdfast.control.features.federation.context import FederationFeature
+from holdfast.control.features.federation.peers import FederationFeature
 from holdfast.control.features.federation.placement import feature as placement
 from holdfast.control.features.federation.routes import mirror as routes
 from holdfast.control.features.federation.services import watcher as services

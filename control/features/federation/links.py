@@ -10,8 +10,7 @@ from holdfast.api.client.channels import Channels
 from holdfast.api.errors import ApiError
 from holdfast.api.federation.v1.federation_pb2 import FederationMember
 from holdfast.api.rpc.v1 import federation_pb2 as wire
-from holdfast.control.features.federation.liveness import CONNECT_S, PeerLiveness
-from holdfast.control.features.federation.members import PeerState
+from holdfast.control.features.federation.members import CONNECT_S, PeerLiveness, PeerState
 
 SERVICE = "/holdfast.api.rpc.v1.Federation/"
 PROBLEM_CHARACTERS_MAX = 300

@@ -23,10 +23,7 @@ def plan_remarks(
 ) -> Iterator[str]:
     """Yield where each written template would go. A plan does not simulate other clusters."""
     for key in written_keys:
-        entry = (
-            context.get(*key) if template_namespaces.is_template(context.cluster, *key) else None
-        )
-        if entry is not None:
+        if template_namespaces.is_template(context.cluster, *key) and (entry := context.get(*key)):
             yield f"{placements.object_text(key[0], key[2])}: {_destination(context, entry)}"
 
 
@@ -38,10 +35,8 @@ def _destination(context: DiagnosisContext, template: CacheEntry) -> str:
         return "it is a template of a Placement that you may not read"
     members = context.cluster.list(federation.RESOURCE)
     labels = {entry.key.name: entry.message.metadata.labels for entry in members}
-    weights, seed = (
-        placements.selected_clusters(placement, labels),
-        placements.placed_name(*template.key),
-    )
+    weights = placements.selected_clusters(placement, labels)
+    seed = placements.placed_name(*template.key)
     if not weights:
         return "it is a template, and its Placement selects no cluster"
     if resource in placements.SINGLE_CLUSTER:

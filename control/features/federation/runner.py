@@ -24,11 +24,14 @@ from holdfast.api.objects import conditions
 from holdfast.api.objects.events import EventInfo, EventSeverity, EventSource, object_reference
 from holdfast.control.dispatcher import TaskDispatcher
 from holdfast.control.features.federation import reports, writes
-from holdfast.control.features.federation.context import FederationContext, FederationFeature
 from holdfast.control.features.federation.links import PeerLink, printable
-from holdfast.control.features.federation.liveness import TICK_S
-from holdfast.control.features.federation.members import FederationView, MemberCluster, PeerState
-from holdfast.control.features.federation.peers import Peers
+from holdfast.control.features.federation.members import (
+    TICK_S,
+    FederationView,
+    MemberCluster,
+    PeerState,
+)
+from holdfast.control.features.federation.peers import FederationContext, FederationFeature, Peers
 from holdfast.control.informer import subscribed
 from holdfast.control.store.engine import StoreError
 

@@ -3,6 +3,8 @@
 The resolver tracks only the Services to which the table refers. `observe` is called inside a
 commit, so it only marks backends as stale. `take_stale` returns them later.
 
+A backend holds its requests if an autoscaler can start its pods from zero.
+
 Pure module: no I/O, clock or randomness.
 """
 
@@ -27,18 +29,15 @@ from holdfast.control.controllers.endpointslice.controller import (
     ip_families_of,
 )
 from holdfast.control.controllers.endpointslice.controller import RESOURCE as SLICES
+from holdfast.control.controllers.hpa import request_rate, targets
 from holdfast.control.controllers.hpa.targets import selects
-from holdfast.control.features.gateway import canaries, destinations, scale_to_zero
+from holdfast.control.features.gateway import canaries, destinations
 from holdfast.control.features.gateway.controllers.inventory import SOURCE
 from holdfast.control.features.gateway.destinations import ClusterAddresses, pod_addresses
-from holdfast.control.features.gateway.gateway_access import (
-    GatewayAccessChecker,
-    changes_gateways,
-)
-from holdfast.control.features.gateway.scale_to_zero import ZeroScaledWorkloads
+from holdfast.control.features.gateway.gateway_access import GatewayAccessChecker, changes_gateways
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator, Sequence
+    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
     from ipaddress import IPv4Network, IPv6Network
 
     from holdfast.api.core.v1 import core_pb2 as core
@@ -46,18 +45,75 @@ if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate
     from holdfast.control.controllers.reconcile import ClusterView
 
+AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
+WORKLOADS = (
+    "deployments.apps",
+    "statefulsets.apps",
+    "replicasets.apps",
+    "replicationcontrollers",
+    kinds.CUSTOM,
+)
+"""The resources that an autoscaler can scale."""
 _ADDRESS_RESOURCES = ("nodes", "namespaces", destinations.SERVICE_CIDRS)
 RESOURCES = (
     "services",
     SLICES,
     "pods",
-    scale_to_zero.AUTOSCALERS,
-    *scale_to_zero.WORKLOADS,
+    AUTOSCALERS,
+    *WORKLOADS,
     history.RESOURCE,
     network_policy.RESOURCE,
     *_ADDRESS_RESOURCES,
 )
 """The resources whose updates `observe` needs."""
+
+
+class ZeroScaledWorkloads:
+    """The pod labels of one namespace's workloads that a held request can wake."""
+
+    def __init__(self, view: ClusterView, namespace: str) -> None:
+        self._view = view
+        self._namespace = namespace
+        self._target_names: dict[str, str] = {}  # by autoscaler
+        self._autoscalers_by_target: dict[str, set[str]] = {}
+        self._labels: dict[str, dict[str, str]] = {}  # by autoscaler, if its target exists
+        for entry in view.list(AUTOSCALERS, namespace):
+            self.reload(entry.key.name)
+
+    def autoscalers_of(self, workload: str) -> Iterable[str]:
+        """Return the names of the autoscalers whose target has this name, of whatever kind."""
+        return self._autoscalers_by_target.get(workload, ())
+
+    def any_selected_by(self, selector: Mapping[str, str]) -> bool:
+        """Return whether a Service's selector matches the pods of one of the workloads."""
+        wanted = dict(selector)
+        return any(targets.selects(wanted, labels) for labels in self._labels.values())
+
+    def reload(self, autoscaler: str) -> list[dict[str, str]]:
+        """Read an autoscaler and its target. If their labels changed, return the old and new."""
+        if target_name := self._target_names.pop(autoscaler, ""):
+            multimaps.discard(self._autoscalers_by_target, target_name, autoscaler)
+        old, new = self._labels.pop(autoscaler, {}), self._read_labels(autoscaler)
+        if new:
+            self._labels[autoscaler] = new
+        return [] if old == new else [old, new]
+
+    def _read_labels(self, autoscaler: str) -> dict[str, str]:
+        entry = self._view.get(AUTOSCALERS, self._namespace, autoscaler)
+        if entry is None:
+            return {}
+        spec = entry.message.spec
+        if spec.minReplicas or not spec.HasField("minReplicas"):
+            return {}
+        self._target_names[autoscaler] = spec.scaleTargetRef.name
+        self._autoscalers_by_target.setdefault(spec.scaleTargetRef.name, set()).add(autoscaler)
+        try:
+            target = targets.find(self._view, self._namespace, spec.scaleTargetRef)
+        except targets.TargetMissingError:
+            return {}
+        if not request_rate.can_wake(entry.message, target.replicas):
+            return {}
+        return targets.template_labels(target.entry)
 
 
 class _UsableEndpoint(NamedTuple):
@@ -302,7 +358,7 @@ class BackendResolver:
         elif resource == SLICES:
             for version in filter(None, (update.old, update.new)):
                 self._mark_stale(namespace, version.message.metadata.labels.get(SERVICE_NAME, ""))
-        elif resource == scale_to_zero.AUTOSCALERS:
+        elif resource == AUTOSCALERS:
             self._stale_autoscalers.add((namespace_name, name))
         else:
             if controller := canaries.changed_controller(update):

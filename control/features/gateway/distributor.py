@@ -20,13 +20,13 @@ from holdfast.api.features.gateway.routing.keys import STANDBY_KEY
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.rpc.v1.gateways_pb2 import GatewayReport, RoutingItem
 from holdfast.control.controllers.runner import ControllerRunner
-from holdfast.control.features.gateway import backends, tailoring
+from holdfast.control.features.gateway import backends
 from holdfast.control.features.gateway.controllers.endpoints import (
     GatewayEndpointsController,
     GatewayState,
 )
 from holdfast.control.features.gateway.controllers.inventory import is_gateway_node
-from holdfast.control.features.gateway.feed import RoutingFeed, TablePosition
+from holdfast.control.features.gateway.feed import RoutingFeed, TablePosition, tailor
 from holdfast.control.features.gateway.table import RoutingTable
 from holdfast.control.sessions.session import HELLO_TIMEOUT_S, read_first
 from holdfast.control.sessions.sessions import BEGIN_S, SLICES
@@ -168,11 +168,8 @@ class RoutingTerm:
         self._needs_refresh.set()
         self._on_report(node, stream, first_report)
         tasks = [
-            asyncio.create_task(work)
-            for work in (
-                self._read_reports(node, stream, call),
-                self._write_updates(node, stream, call),
-            )
+            asyncio.create_task(self._read_reports(node, stream, call)),
+            asyncio.create_task(self._write_updates(node, stream, call)),
         ]
         for task in tasks:
             task.add_done_callback(
@@ -202,9 +199,7 @@ class RoutingTerm:
                     continue
                 for message in stream.feed.take_update(self._position):
                     entry = self._cache.get("nodes", "", node)
-                    tailoring.tailor(
-                        message, entry, serves_path_responses=stream.serves_path_responses
-                    )
+                    tailor(message, entry, serves_path_responses=stream.serves_path_responses)
                     await call.write(message)
                     await asyncio.sleep(0)
 
@@ -215,15 +210,11 @@ class RoutingTerm:
         self._notify_waiters()
         # An agent that has just started says nothing about its HAProxy, which may still be running
         # or may have ended with a reboot. The node then neither joins nor leaves the slices.
-        state = replace(
-            self._states.get(node, GatewayState()), connected=True, listening_ports=None
-        )
+        ports, problem = None, self._states.get(node, GatewayState()).problem
         if report.applied_sequence or report.listening_ports or report.problem:
             problem = " ".join(report.problem[:PROBLEM_CHARACTERS_MAX].split())
-            state = replace(
-                state, listening_ports=frozenset(report.listening_ports), problem=problem
-            )
-        self._set_state(node, state)
+            ports = frozenset(report.listening_ports)
+        self._set_state(node, GatewayState(connected=True, listening_ports=ports, problem=problem))
 
     def _disconnect(self, node: str) -> None:
         del self._streams[node]

@@ -11,10 +11,13 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api.objects import network_policy
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem, RoutingUpdate
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
+
+    from holdfast.control.cache import CacheEntry
 
 MESSAGE_BYTES = 256 << 10
 MESSAGE_CHANGES = 500
@@ -23,6 +26,7 @@ EXTRA_PENDING_MAX = 1000
 """If the changed keys outnumber the table's by more than this, a complete update replaces them."""
 UNACKNOWLEDGED_MAX = 1024
 """How many updates are remembered until they are applied. An ack of an older one is ignored."""
+_UNAVAILABLE = 503
 
 
 class TablePosition(NamedTuple):
@@ -99,3 +103,16 @@ def _messages(
             message.items.append(change)
             size_bytes += change.ByteSize()
     yield message
+
+
+def tailor(update: RoutingUpdate, node: CacheEntry | None, *, serves_path_responses: bool) -> None:
+    """Fill in the node's bridge, and fail closed the rules whose denials the gateway would skip."""
+    bridges = [item.backend.bridge for item in update.items if item.backend.HasField("bridge")]
+    if bridges and node is not None:
+        addresses = network_policy.gateway_bridge_addresses(node.message)
+        for bridge in bridges:
+            bridge.addresses.extend(addresses)
+    for item in () if serves_path_responses else update.items:
+        for rule in item.route.rules:
+            if any(response.status for response in rule.path_responses):
+                rule.status = _UNAVAILABLE

@@ -1,7 +1,7 @@
 """The leader's side of NetworkPolicy: it computes each node's rules and sends them to netproxy.
 
 `inputs` reduces pods and policies to the values that rules depend on, `index` matches them with the
-help of `selector_index`, and `feeds` turns the changes into updates for each node. `sync` runs
+help of selector indexes, and `feeds` turns the changes into updates for each node. `sync` runs
 these steps, and `proxies` tracks which updates each node's netproxy (its "proxy") has applied.
 `distributor` serves the proxies' streams, and the checks that agents make before they start a pod.
 `readiness` and `denials` turn the proxies' reports into Node conditions and Events.

@@ -287,10 +287,8 @@ def _read_denial(context: DiagnosisContext, entry: CacheEntry) -> HealthProblem 
     resolving names, or if it is between two pods and the client keeps trying.
     """
     event, namespace = entry.message, entry.key.namespace
-    denial, subject = (
-        fault_events.reported_denial(event),
-        Key("pods", namespace, event.involvedObject.name),
-    )
+    denial = fault_events.reported_denial(event)
+    subject = Key("pods", namespace, event.involvedObject.name)
     origins = tuple(Key(network_policy.RESOURCE, namespace, name) for name in denial.policies)
     is_lookup = denial.is_egress and denial.port == network_policy.DNS_PORT
     if is_lookup and (pod := context.cluster.get(*subject)) and lacks_dns(context, pod):
@@ -311,10 +309,8 @@ def _read_denial(context: DiagnosisContext, entry: CacheEntry) -> HealthProblem 
         return None
     if client := fault_events.denied_client(event):
         subject = Key("pods", *client.split("/", 1))
-    is_lasting, message = (
-        event.count > 1 and fault_events.is_between_pods(event),
-        event_history.message_of(event),
-    )
+    is_lasting = event.count > 1 and fault_events.is_between_pods(event)
+    message = event_history.message_of(event)
     return HealthProblem(
         fault_events.DENIED,
         f"a NetworkPolicy {message[:1].lower()}{message[1:]}",

@@ -7,6 +7,9 @@ in `changes`, from which `feeds` builds the nodes' updates.
 The methods that change the index are generators that yield after each small piece of work, so that
 the caller can pause. It must exhaust one before it starts the next.
 
+A selector that requires a label value is filed under that value. Only the others, such as the empty
+selector, are tried for every set of labels.
+
 Pure module: no I/O, clock or randomness.
 """
 
@@ -17,7 +20,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from holdfast.api import multimaps
 from holdfast.api.objects import network_policy
+from holdfast.api.selectors.labels import LabelSelector, Operator
 from holdfast.control.features.networkpolicy import inputs
 from holdfast.control.features.networkpolicy.inputs import (
     CompiledPolicy,
@@ -25,18 +30,59 @@ from holdfast.control.features.networkpolicy.inputs import (
     GroupSelector,
     NetworkPod,
 )
-from holdfast.control.features.networkpolicy.selector_index import SelectorIndex
 
 if TYPE_CHECKING:
     from holdfast.api.networking.v1 import networking_pb2 as networking
     from holdfast.control.cache import CacheEntry
     from holdfast.control.store.commands import Key
 
+_Label = tuple[str, str]
 RESOURCES = ("namespaces", "nodes", network_policy.RESOURCE, "pods")
 """The resources on which the rules depend, in the order in which they load fastest."""
 
 MemberChanges = dict[GroupMember, bool]
 """The members that a group gained (True) or lost (False)."""
+
+
+class SelectorIndex:
+    """A set of named label selectors."""
+
+    def __init__(self) -> None:
+        self.selectors: dict[str, LabelSelector] = {}
+        self._by_label: dict[_Label | None, set[str]] = {}
+        self._filed_under: dict[str, list[_Label | None]] = {}
+
+    def add(self, name: str, selector: LabelSelector) -> None:
+        """Add a selector whose name is not in the index."""
+        choices: list[list[_Label | None]] = [
+            [(requirement.key, value) for value in requirement.values]
+            for requirement in selector.requirements
+            if requirement.operator is Operator.IN
+        ] or [[None]]
+        # Many selectors share a label such as app.kubernetes.io/instance, so use the requirement
+        # under whose labels the fewest selectors are filed.
+        labels = min(choices, key=self._filed_count)
+        self.selectors[name], self._filed_under[name] = selector, labels
+        for label in labels:
+            self._by_label.setdefault(label, set()).add(name)
+
+    def remove(self, name: str) -> None:
+        """Remove a selector that is in the index."""
+        del self.selectors[name]
+        for label in self._filed_under.pop(name):
+            multimaps.discard(self._by_label, label, name)
+
+    def matching(self, labels: Mapping[str, str]) -> set[str]:
+        """Return the names of the selectors that match the labels."""
+        return {
+            name
+            for label in (None, *labels.items())
+            for name in self._by_label.get(label, ())
+            if self.selectors[name].matches(labels)
+        }
+
+    def _filed_count(self, labels: list[_Label | None]) -> int:
+        return sum(len(self._by_label.get(label, ())) for label in labels)
 
 
 def record_member_change(changes: MemberChanges, member: GroupMember, added: bool) -> None:
@@ -202,10 +248,8 @@ class PolicyIndex:
             self._assign(address, pod.node)
             if not self._claims[address]:
                 del self._claims[address]
-        del self._pods[pod.namespace, pod.name], self._nodes[pod.node][pod.uid]
-        del label_set.pods[pod.uid]
-        if not self._nodes[pod.node]:
-            del self._nodes[pod.node]
+        del self._pods[pod.namespace, pod.name], label_set.pods[pod.uid]
+        multimaps.discard(self._nodes, pod.node, pod.uid)
         if not label_set.pods:
             del self._namespaces[pod.namespace].label_sets[pod.labels]
 

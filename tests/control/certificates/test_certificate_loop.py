@@ -24,7 +24,7 @@ from holdfast.control.access.ca import CertificateAuthority, open_ca
 from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.controllers.crd import CrdController
 from holdfast.control.event_budget import EventBudget
-from holdfast.control.features.gateway.certificates import history, issuers, secrets
+from holdfast.control.features.gateway.certificates import issuers, orders, secrets
 from holdfast.control.features.gateway.certificates.loop import CertificateLoop
 from holdfast.control.features.gateway.certificates.orders import OrderFailedError
 from holdfast.control.features.gateway.certificates.status import (
@@ -201,9 +201,9 @@ async def test_the_backoff_outlives_the_ingress(world: CertificateWorld) -> None
     await world.request(ACME)
     order = world.statuses()[0].order
     assert order is not None
-    failed = history.OrderHistory().with_failure(order, OrderFailedError("NXDOMAIN"), world.now)
-    metadata = {"name": history.NAME_PREFIX + "default", "namespace": "kube-system"}
-    data = {history.DATA_KEY: failed.to_json()}
+    failed = orders.OrderHistory().with_failure(order, OrderFailedError("NXDOMAIN"), world.now)
+    metadata = {"name": orders.NAME_PREFIX + "default", "namespace": "kube-system"}
+    data = {orders.DATA_KEY: failed.to_json()}
     await world.put({"metadata": metadata, "data": data}, "configmaps")
     await world.remove("shop")
     await world.request(ACME)

@@ -6,10 +6,15 @@ import itertools
 
 import pytest
 
-from holdfast.control.features.gateway.certificates import history
-from holdfast.control.features.gateway.certificates.history import HOUR_S, WEEK_S, OrderHistory
+from holdfast.control.features.gateway.certificates import orders
 from holdfast.control.features.gateway.certificates.issuers import CertificateIssuer
-from holdfast.control.features.gateway.certificates.orders import CertificateOrder, OrderFailedError
+from holdfast.control.features.gateway.certificates.orders import (
+    HOUR_S,
+    WEEK_S,
+    CertificateOrder,
+    OrderFailedError,
+    OrderHistory,
+)
 
 NOW = 1_800_000_000.0
 ISSUER = CertificateIssuer("test", "https://acme.test/directory")
@@ -22,7 +27,7 @@ def order(*hosts: str, secret: str = "tls") -> CertificateOrder:
 
 def earliest(recent: OrderHistory, wanted: CertificateOrder, now: float) -> float:
     """Return when the order may begin, according to a leader that has read the history anew."""
-    delay = history.parse_history(recent.to_json()).delay(wanted, now)
+    delay = orders.parse_history(recent.to_json()).delay(wanted, now)
     return delay.until if delay else now
 
 
@@ -37,7 +42,7 @@ def test_a_host_fails_at_most_five_times_an_hour_whatever_it_is_ordered_with() -
         times.append(now := earliest(recent, wanted, now))
         recent = recent.with_start(now).with_failure(wanted, FAILURE, now)
     assert most_within(times, HOUR_S) == 5
-    assert max(b - a for a, b in itertools.pairwise(times)) == history.BACKOFF_MAX_S + 1
+    assert max(b - a for a, b in itertools.pairwise(times)) == orders.BACKOFF_MAX_S + 1
 
 
 def test_a_secret_that_is_deleted_in_a_loop_gets_five_certificates_a_week() -> None:
@@ -59,17 +64,17 @@ def test_short_lived_certificates_are_renewed_on_time() -> None:
 
 def test_a_namespace_has_a_budget_of_orders() -> None:
     recent = OrderHistory()
-    for _ in range(history.ORDERS_MAX):
+    for _ in range(orders.ORDERS_MAX):
         assert recent.delay(order("a.test"), NOW) is None
         recent = recent.with_start(NOW)
-    assert earliest(recent, order("a.test"), NOW) == NOW + history.ORDERS_WINDOW_S
+    assert earliest(recent, order("a.test"), NOW) == NOW + orders.ORDERS_WINDOW_S
 
 
 def test_only_the_failed_host_backs_off_until_it_succeeds() -> None:
     both = order("a.test", "b.test")
     recent = OrderHistory().with_failure(both, OrderFailedError("no such\nhost.", ["b.test"]), NOW)
     assert recent.delay(order("a.test"), NOW) is None
-    assert recent.delay(both, NOW) == (NOW + history.BACKOFF_BASE_S + 1, "no such host")
+    assert recent.delay(both, NOW) == (NOW + orders.BACKOFF_BASE_S + 1, "no such host")
     assert recent.with_success(both) == OrderHistory()
 
 
@@ -78,18 +83,18 @@ def test_only_the_failed_host_backs_off_until_it_succeeds() -> None:
     [
         ("7200", 7200),
         ("Fri, 15 Jan 2027 09:00:00 GMT", HOUR_S),
-        ("1", history.BACKOFF_BASE_S),
+        ("1", orders.BACKOFF_BASE_S),
         ("9" * 20, WEEK_S),
-        ("soon", history.BACKOFF_BASE_S),
-        ("", history.BACKOFF_BASE_S),
+        ("soon", orders.BACKOFF_BASE_S),
+        ("", orders.BACKOFF_BASE_S),
     ],
 )
 def test_retry_after_extends_the_backoff(header: str, wait_s: int) -> None:
-    error = OrderFailedError("rate limited", retry_at=history.parse_retry_after(header, NOW))
+    error = OrderFailedError("rate limited", retry_at=orders.parse_retry_after(header, NOW))
     recent = OrderHistory().with_failure(order("a.test"), error, NOW)
     assert earliest(recent, order("a.test"), NOW) == NOW + wait_s + 1
 
 
 @pytest.mark.parametrize("text", ["", "[]", "{}", '{"started": ["x"]}'])
 def test_a_corrupt_history_is_empty(text: str) -> None:
-    assert history.parse_history(text) == OrderHistory()
+    assert orders.parse_history(text) == OrderHistory()

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from holdfast.control.features.federation import liveness
-from holdfast.control.features.federation.liveness import TICK_S, PeerLiveness
-from holdfast.control.features.federation.members import PeerState
+from holdfast.control.features.federation import members
+from holdfast.control.features.federation.members import TICK_S, PeerLiveness, PeerState
 
 GRACE_S = 3
 
@@ -50,13 +49,13 @@ def test_an_election_is_no_outage_but_a_lost_majority_is() -> None:
     peer = _reachable()
     assert _wait(peer, 12, leaderless_answers=True) is PeerState.REACHABLE
     assert _wait(peer, 1, leaderless_answers=True) is PeerState.SILENT
-    assert peer.message == liveness.NO_LEADER
+    assert peer.message == members.NO_LEADER
 
 
 def test_a_member_that_does_not_list_this_cluster_is_not_silent() -> None:
     peer = _reachable()
     peer.on_answer(has_leader=True, is_listed=False)
-    assert (_wait(peer, 2), peer.message) == (PeerState.UNKNOWN, liveness.UNLISTED)
+    assert (_wait(peer, 2), peer.message) == (PeerState.UNKNOWN, members.UNLISTED)
 
 
 @pytest.mark.parametrize(("grace_period_s", "interval_s"), [(3, 0.5), (20, 1.0), (3600, 2.0)])

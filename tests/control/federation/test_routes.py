@@ -17,9 +17,8 @@ from holdfast.api.features.federation.peer_nodes import RESOURCE
 from holdfast.api.identity import for_controller
 from holdfast.api.objects.topology import TUNNEL_LABEL
 from holdfast.control.event_budget import EventBudget
-from holdfast.control.features.federation.context import FederationContext
 from holdfast.control.features.federation.members import FederationView, MemberCluster
-from holdfast.control.features.federation.peers import Peers
+from holdfast.control.features.federation.peers import FederationContext, Peers
 from holdfast.control.features.federation.routes import desired, mirror
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry.ids import IdGenerator

@@ -10,7 +10,7 @@ import pytest
 from holdfast.control.controllers.deployment import DeploymentController
 from holdfast.control.controllers.hpa import HpaController
 from holdfast.control.controllers.replicaset import ReplicaSetController
-from holdfast.control.features.gateway.scale_to_zero import ZeroScaledWorkloads
+from holdfast.control.features.gateway.backends import ZeroScaledWorkloads
 from holdfast.control.sessions.metric_subscriptions import CustomMetric
 from tests.control.controllers.hpa.test_controller import KEY, RESOURCE, Cluster, autoscaler
 from tests.control.controllers.world import deployment

@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from holdfast.api.rpc.v1.gateways_pb2 import AcmeChallenge, RoutingItem, ServiceBackend
 from holdfast.control.controllers.endpointslice.controller import MANAGER
 from holdfast.control.features.gateway import backends, destinations, feed
+from holdfast.control.features.gateway.backends import AUTOSCALERS
 from holdfast.control.features.gateway.feed import RoutingFeed, TablePosition
-from holdfast.control.features.gateway.scale_to_zero import AUTOSCALERS
 from holdfast.control.features.gateway.table import RoutingTable
 from tests.control.controllers.world import World, deployment
 from tests.control.gateway.objects import (

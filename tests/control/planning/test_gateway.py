@@ -21,7 +21,7 @@ from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.cli.output.diagnosis import format_connection, format_diagnosis
 from holdfast.control.controllers import create_controllers
 from holdfast.control.features.gateway.backends import BackendResolver
-from holdfast.control.features.gateway.certificates import history
+from holdfast.control.features.gateway.certificates import orders
 from holdfast.control.features.gateway.certificates.orders import OrderFailedError
 from holdfast.control.features.gateway.certificates.status import certificate_statuses
 from holdfast.control.features.gateway.controllers.endpoints import (
@@ -186,9 +186,9 @@ async def fail_order(world: ExplainedWorld, resource: str, name: str) -> None:
     assert entry is not None
     [status] = certificate_statuses(world.cache, entry, world.now)
     assert status.order is not None
-    failed = history.OrderHistory().with_failure(status.order, OrderFailedError(REFUSAL), world.now)
-    metadata = {"namespace": "kube-system", "name": f"{history.NAME_PREFIX}default"}
-    data = {history.DATA_KEY: failed.to_json()}
+    failed = orders.OrderHistory().with_failure(status.order, OrderFailedError(REFUSAL), world.now)
+    metadata = {"namespace": "kube-system", "name": f"{orders.NAME_PREFIX}default"}
+    data = {orders.DATA_KEY: failed.to_json()}
     await world.create("configmaps", {"metadata": metadata, "data": data})
 
 

@@ -228,11 +228,8 @@ def _write_slices(
 
 
 def _supported_families(view: ClusterView) -> list[str]:
-    networks = cidrs.active_networks(view.list(CIDRS))
-    return [ip_families.family_of(network) for network in networks] or [
-        ip_families.IPV4,
-        ip_families.IPV6,
-    ]
+    families = [ip_families.family_of(cidr) for cidr in cidrs.active_networks(view.list(CIDRS))]
+    return families or [ip_families.IPV4, ip_families.IPV6]
 
 
 def _key_of(exported: CacheEntry) -> ReconcileKey:
@@ -251,10 +248,8 @@ def _exported_service_changed(_view: ClusterView, update: CacheUpdate) -> Iterab
 
 
 def _custom_object_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    entry = update.entry
-    if entry.key.resource not in (EXPORTS, IMPORTS):
-        return ()
-    return (ReconcileKey(entry.key.namespace, entry.key.name),)
+    resource, namespace, name = update.entry.key
+    return (ReconcileKey(namespace, name),) if resource in (EXPORTS, IMPORTS) else ()
 
 
 def _definition_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:

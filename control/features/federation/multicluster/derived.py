@@ -52,10 +52,8 @@ def derived_service(
     """Return the derived Service. It keeps the addresses of `existing`, which `can_update`."""
     name, service = service_import.key.name, core.Service(spec=merged.oldest.spec)
     metadata, spec = service.metadata, service.spec
-    metadata.namespace, metadata.name = (
-        service_import.key.namespace,
-        multicluster.derived_name(name),
-    )
+    metadata.namespace = service_import.key.namespace
+    metadata.name = multicluster.derived_name(name)
     metadata.labels[multicluster.SERVICE_NAME_LABEL] = name
     metadata.annotations[topology.LOCAL_CLUSTER_ANNOTATION] = local_cluster
     metadata.ownerReferences.add(

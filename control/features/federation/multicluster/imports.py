@@ -14,7 +14,7 @@ from holdfast.api.crd.objects import content_of
 from holdfast.api.features.federation import multicluster
 from holdfast.api.meta.v1.custom_pb2 import CustomObject
 from holdfast.control.features.federation.multicluster.conflicts import MergedService, conflict_of
-from holdfast.control.features.gateway.controllers.gateway_api import statuses
+from holdfast.control.features.gateway.controllers.gateway_api import objects
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Service
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from holdfast.control.controllers.reconcile import ReconcileKey, WriteAction
     from holdfast.control.features.federation.multicluster.exports import ExportProblem, LocalExport
 
-Condition = statuses.GatewayApiCondition
+Condition = objects.GatewayApiCondition
 """This API has the same conditions as Gateway API."""
 MANAGED_LABEL = "holdfast.dev/imported"
 """Marks the ServiceImports that Holdfast writes. It leaves all others alone."""
@@ -133,5 +133,5 @@ def _write(
     entry: CacheEntry, conditions: Sequence[Condition], now: float, **fields: Any
 ) -> list[WriteAction]:
     content = content_of(entry.message)
-    trees = statuses.condition_trees(conditions, content.get("status") or {}, entry, now)
-    return statuses.write_status(entry, content, {"conditions": trees, **fields})
+    trees = objects.condition_trees(conditions, content.get("status") or {}, entry, now)
+    return objects.write_status(entry, content, {"conditions": trees, **fields})

@@ -17,8 +17,8 @@ from holdfast.api.client.reflector import Reflector
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.federation import placements
 from holdfast.control.controllers.runner import ControllerRunner
-from holdfast.control.features.federation.context import FederationContext, FederationFeature
 from holdfast.control.features.federation.members import FederationView, PeerState
+from holdfast.control.features.federation.peers import FederationContext, FederationFeature
 from holdfast.control.features.federation.placement.applier import PlacementApplier
 from holdfast.control.features.federation.placement.controllers import PlacementControllers
 from holdfast.control.registry.intents import Intent, IntentVerb

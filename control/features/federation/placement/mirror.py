@@ -53,10 +53,8 @@ class PlacementMirror:
         """Make the copy equal to the coordinator's record, if that is known."""
         if self._peers.published is None:
             return NOTHING
-        original, copy = (
-            self._peers.published.get(key.name),
-            view.get(placements.PLACED, "", key.name),
-        )
+        original = self._peers.published.get(key.name)
+        copy = view.get(placements.PLACED, "", key.name)
         if original is not None and not self._is_newer(original, key.name, copy):
             return NOTHING
         if copy is not None and (template := self._own_template(view, copy)):

@@ -160,10 +160,8 @@ def _resolve_overrides(spec: PlacedObjectSpec, placement: Placement, peers: Peer
     del spec.overrides[:]
     listed = {cluster.name for cluster in spec.clusters if not cluster.leaving}
     for override in placement.spec.overrides:
-        if override.kind != template_namespaces.KINDS[spec.resource] or override.name not in (
-            "",
-            spec.name,
-        ):
+        kind = template_namespaces.KINDS[spec.resource]
+        if override.kind != kind or override.name not in ("", spec.name):
             continue
         members = placements.matching_members(
             override.cluster, override.clusterSelector, peers.member_labels

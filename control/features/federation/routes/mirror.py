@@ -22,8 +22,8 @@ from holdfast.api.features.federation.peer_nodes import RESOURCE, PeerRouting
 from holdfast.api.objects import events
 from holdfast.api.peernodes.v1.peernodes_pb2 import PeerNode
 from holdfast.control.cache import CacheUpdate
-from holdfast.control.features.federation.context import FederationContext, FederationFeature
 from holdfast.control.features.federation.members import FederationView
+from holdfast.control.features.federation.peers import FederationContext, FederationFeature
 from holdfast.control.features.federation.routes import desired
 from holdfast.control.features.federation.routes.desired import RemoteNode
 from holdfast.control.registry.intents import Intent, IntentVerb
@@ -190,10 +190,6 @@ class PeerNodeMirror:
         self._context.recorder.record(RecordedEvent(about, info, events.EventSource(NAME)))
 
 
-async def _run(context: FederationContext) -> None:
-    await PeerNodeMirror(context).run()
-
-
 async def _delete_all(context: FederationContext) -> None:
     """Delete all PeerNodes. Raises ApiError."""
     entries = context.cache.list(RESOURCE)
@@ -204,4 +200,4 @@ async def _delete_all(context: FederationContext) -> None:
             raise result
 
 
-FEATURE = FederationFeature(NAME, _run, _delete_all)
+FEATURE = FederationFeature(NAME, lambda context: PeerNodeMirror(context).run(), _delete_all)

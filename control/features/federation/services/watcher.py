@@ -3,22 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
 
 from holdfast.api.client import Client, Event, EventType, Reflector
 from holdfast.api.client.reflector import key_of
 from holdfast.api.features.federation import multicluster
 from holdfast.api.objects import topology
 from holdfast.control.controllers.runner import ControllerRunner
-from holdfast.control.features.federation.context import FederationContext, FederationFeature
 from holdfast.control.features.federation.members import PeerState
+from holdfast.control.features.federation.peers import FederationContext, FederationFeature
 from holdfast.control.features.federation.services.copies import ExportCopyController
 from holdfast.control.registry.shipped_crds import CrdBundle, install_crds
 from holdfast.control.store import formats
 from holdfast.control.taskgroup import run_together
-
-if TYPE_CHECKING:
-    pass
 
 MCS_API = CrdBundle(multicluster.GROUP, "mcs_api", formats.DATA_PROTECTION)
 

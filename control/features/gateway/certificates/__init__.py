@@ -2,7 +2,7 @@
 
 - `requesters` reads what an object asks for, and `issuers` what the administrator has configured.
 - `hosts` decides which names a namespace may get a certificate for.
-- `secrets` reads and builds the Secrets, and `history` holds a namespace's ACME back-off.
+- `secrets` reads and builds the Secrets, and `orders` holds a namespace's ACME back-off.
 - `status` combines these to decide whether a certificate is due. `why` uses it too.
 - `loop` starts the orders that are due, `fulfillment` performs one, and `acme_client` talks to the
   issuer. Only these three have I/O.

@@ -16,8 +16,11 @@ from josepy import errors as jose_errors
 from josepy import jwa, jwk
 
 from holdfast.api.rpc.v1.gateways_pb2 import AcmeChallenge
-from holdfast.control.features.gateway.certificates.history import parse_retry_after
-from holdfast.control.features.gateway.certificates.orders import CertificateOrder, OrderFailedError
+from holdfast.control.features.gateway.certificates.orders import (
+    CertificateOrder,
+    OrderFailedError,
+    parse_retry_after,
+)
 
 if TYPE_CHECKING:
     import threading

@@ -21,7 +21,7 @@ from holdfast.api.features.gateway.gateway import SETTINGS_NAMESPACE
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta, OwnerReference
 from holdfast.api.rpc.v1.gateways_pb2 import AcmeChallenge, RoutingItem
 from holdfast.api.tls import keys
-from holdfast.control.features.gateway.certificates import history, issuers, secrets
+from holdfast.control.features.gateway.certificates import issuers, orders, secrets
 from holdfast.control.features.gateway.certificates.orders import (
     CertificateOrder,
     OrderFailedError,
@@ -84,8 +84,8 @@ class OrderFulfiller:
             certificate = _check_issued(order, data)
             return certificate if await self._store(order, data) else None
         now = self.clock()
-        recent = history.stored_history(self.cache, order.namespace).with_start(now)
-        interrupted = OrderFailedError(history.INTERRUPTED)
+        recent = orders.stored_history(self.cache, order.namespace).with_start(now)
+        interrupted = OrderFailedError(orders.INTERRUPTED)
         await self._save_history(order, recent.with_failure(order, interrupted, now))
         try:
             data["tls.crt"] = await self._order_from_acme(order, data["tls.key"])
@@ -176,10 +176,10 @@ class OrderFulfiller:
         await self._write("secrets", secret, "The Secret", replaces=entry)
         return True
 
-    async def _save_history(self, order: CertificateOrder, recent: history.OrderHistory) -> None:
-        name, owner = history.NAME_PREFIX + order.namespace, self._namespace_owner(order)
+    async def _save_history(self, order: CertificateOrder, recent: orders.OrderHistory) -> None:
+        name, owner = orders.NAME_PREFIX + order.namespace, self._namespace_owner(order)
         metadata = ObjectMeta(namespace=SETTINGS_NAMESPACE, name=name, ownerReferences=[owner])
-        config_map = ConfigMap(metadata=metadata, data={history.DATA_KEY: recent.to_json()})
+        config_map = ConfigMap(metadata=metadata, data={orders.DATA_KEY: recent.to_json()})
         entry = self.cache.get("configmaps", SETTINGS_NAMESPACE, name)
         await self._write("configmaps", config_map, "The history of orders", replaces=entry)
 

@@ -4,23 +4,28 @@ An ACME issuer checks that the requester's own frontend answers for the host. Al
 frontend, so they must also own the host. The cluster's CA checks nothing, so it issues only names
 that no other namespace uses.
 
+A TLS client verifies the name that it was given, before its resolver appends a search domain. So
+`db`, `db.shop` and `db.shop.svc` all stand for one Service, and one more label in front stands for
+one of its endpoints. Only nodes know the cluster's domain, so any domain may follow `svc`.
+
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from holdfast.api import names
 from holdfast.api.features.gateway.gateway import GATEWAYS
-from holdfast.control.features.gateway.certificates import service_names
+from holdfast.api.objects.rules.services import HEADLESS
 from holdfast.control.features.gateway.certificates.requesters import (
     CertificateRequester,
     is_served,
 )
 from holdfast.control.features.gateway.controllers.gateway_api.hostnames import covers
 from holdfast.control.features.gateway.controllers.gateway_api.objects import spec_of
-from holdfast.control.features.gateway.controllers.ingress.queries import may_use_host
+from holdfast.control.features.gateway.controllers.ingress.translation import may_use_host
 from holdfast.control.features.gateway.ingress_claims import covered_hosts
 
 if TYPE_CHECKING:
@@ -57,11 +62,11 @@ def cluster_ca_rejection(
     namespace = requester.entry.key.namespace
     if any(covers(host, name) for name in _API_SERVER_NAMES):
         return "is a name of the API server"
-    if service_names.names_foreign_service(view, namespace, host):
+    if names_foreign_service(view, namespace, host):
         return "is the name of a Service in another namespace"
     if (rejection := _common_rejection(view, requester, host)) or is_held:
         return rejection
-    if service_names.may_name_foreign_service(view, namespace, host):
+    if may_name_foreign_service(view, namespace, host):
         return "can be the short name of a Service in another namespace; use a longer name"
     covered = covered_hosts(view, host) if host.startswith("*") else ()
     if not all(may_use_host(view, namespace, name) for name in (host, *covered)):
@@ -88,3 +93,33 @@ def _has_foreign_listener(view: ClusterView, namespace: str, host: str) -> bool:
         if overlaps and is_served(view, entry):
             return True
     return False
+
+
+def names_foreign_service(view: ClusterView, namespace: str, host: str) -> bool:
+    """Return whether a host leads every pod to a Service or a pod outside `namespace`."""
+    labels = host.split(".")
+    for owner, zone in pairwise(labels):
+        is_in_zone = zone == "svc" or (zone == "pod" and view.get("namespaces", "", owner))
+        if is_in_zone and owner != namespace:
+            return True
+    if len(labels) not in (2, 3) or labels[-1] == namespace:
+        return False
+    service, owner = labels[-2:]
+    if service == "*":
+        return view.get("namespaces", "", owner) is not None
+    return view.get("services", owner, service) is not None
+
+
+def may_name_foreign_service(view: ClusterView, namespace: str, host: str) -> bool:
+    """Return whether a host is a Service's name inside another namespace, or one that it may add.
+
+    Such a host can also be an ordinary name that was in use first, like `wiki` or `shop.test`.
+    """
+    *prefix, last = host.split(".")
+    if len(prefix) > 1:
+        return False
+    if prefix and last != namespace and view.get("namespaces", "", last):
+        return True
+    others = (entry.key.name for entry in view.list("namespaces") if entry.key.name != namespace)
+    services = filter(None, (view.get("services", other, last) for other in others))
+    return any(not prefix or entry.message.spec.clusterIP == HEADLESS for entry in services)

@@ -20,7 +20,7 @@ from holdfast.api.objects.events import EventInfo, EventSeverity, EventSource
 from holdfast.control.controllers.reconcile import ReconcileKey
 from holdfast.control.controllers.updates import event_about
 from holdfast.control.controllers.workqueue import ReconcileResult, WorkQueue
-from holdfast.control.features.gateway.certificates import history, issuers, requesters
+from holdfast.control.features.gateway.certificates import issuers, orders, requesters
 from holdfast.control.features.gateway.certificates.fulfillment import CONTROLLER, OrderFulfiller
 from holdfast.control.features.gateway.certificates.orders import (
     CertificateOrder,
@@ -128,8 +128,8 @@ class CertificateLoop:
                 for error in issuers.settings_errors(self._cache)[:EVENTS_MAX]:
                     self._record(event_about(SOURCE, entry, "InvalidIssuer", error, warning=True))
                 return self._index.secrets()
-            if name.startswith(history.NAME_PREFIX) and update.new is None:
-                return self._index.secrets(name.removeprefix(history.NAME_PREFIX))
+            if name.startswith(orders.NAME_PREFIX) and update.new is None:
+                return self._index.secrets(name.removeprefix(orders.NAME_PREFIX))
         return ()
 
     async def _step(self) -> bool:
@@ -203,7 +203,7 @@ class CertificateLoop:
             # A failure in the history is reported by the next reconcile, with its back-off.
             if self._evaluate(key).state is CertificateState.DUE:
                 pause_s = RECHECK_S
-                delay = history.OrderDelay(self._clock() + pause_s, str(error))
+                delay = orders.OrderDelay(self._clock() + pause_s, str(error))
                 message = describe_delay(order, delay)
                 self._notify(status, EventSeverity.WARNING, "CertificateFailed", message)
         except Exception:

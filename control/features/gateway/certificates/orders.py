@@ -1,23 +1,55 @@
-"""The description of a certificate to obtain, and the error if that fails.
+"""The certificates to order, a namespace's recent ACME orders, and when they allow the next one.
+
+The history is a ConfigMap in kube-system, so it outlives leaders, Ingresses and Secrets, and users
+cannot reset it. An order is recorded as failed before it begins, so an interrupted one counts too.
+The limits stay within those of Let's Encrypt: 5 failed validations per host and hour, 5
+certificates for the same hosts per week, and 300 orders per account in 3 hours.
 
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
+import contextlib
+import functools
 import hashlib
-from dataclasses import dataclass
+import json
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
+from email.utils import parsedate_to_datetime
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
+
+from holdfast.api import backoff
+from holdfast.api.features.gateway.gateway import SETTINGS_NAMESPACE
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from holdfast.control.controllers.reconcile import ClusterView
     from holdfast.control.features.gateway.certificates.issuers import CertificateIssuer
 
 HOSTS_MAX = 100
 """The most hosts of a certificate, as at Let's Encrypt."""
 ERROR_CHARACTERS_MAX = 600
+NAME_PREFIX = "holdfast-certificate-orders."
+"""The ConfigMap's name is this and the name of the namespace."""
+DATA_KEY = "history.json"
+HOUR_S = 3600
+WEEK_S = 7 * 24 * HOUR_S
+BACKOFF_BASE_S = 120
+BACKOFF_MAX_S = 8 * HOUR_S
+ORDERS_MAX = 100
+"""The most orders of a namespace within `ORDERS_WINDOW_S`."""
+ORDERS_WINDOW_S = 3 * HOUR_S
+DUPLICATE_DELAYS_S = (0, 600, 6 * HOUR_S, 34 * HOUR_S)
+"""The wait after the first, second... certificate for the same hosts. There is no sixth."""
+RECORDS_MAX = 2000
+"""The most failing hosts, and the most issued certificates, that are remembered."""
+ERRORS_MAX = 100
+CACHED_MAX = 16
+INTERRUPTED = "The order is in progress, or was interrupted by a change of the leader"
+
+_Value = TypeVar("_Value")
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,3 +86,153 @@ def digest(*parts: str) -> str:
 def format_time(seconds: float) -> str:
     """Return Unix seconds as they appear in Events."""
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+class HostFailures(NamedTuple):
+    """The consecutive failures of one host at one issuer."""
+
+    times: int
+    retry_at: int
+
+
+class PastIssuance(NamedTuple):
+    """A certificate that counts against the limit on duplicates."""
+
+    identity: str
+    issued_at: int
+    counts_until: int
+
+
+class OrderDelay(NamedTuple):
+    """The earliest time for an order, in Unix seconds, and a sentence that gives the cause."""
+
+    until: float
+    cause: str
+
+
+@dataclass(frozen=True, slots=True)
+class OrderHistory:
+    """The recent orders of one namespace. Each collection is ordered from the oldest entry."""
+
+    started: list[int] = field(default_factory=list)
+    """When the orders of the last `ORDERS_WINDOW_S` began."""
+    issued: list[PastIssuance] = field(default_factory=list)
+    failures: dict[str, HostFailures] = field(default_factory=dict)
+    """By a digest of the directory and the host."""
+    errors: dict[str, str] = field(default_factory=dict)
+    """The last error, by the identity of the order."""
+
+    def delay(self, order: CertificateOrder, now: float) -> OrderDelay | None:
+        """Return how long the order must wait, or None if it may begin."""
+        error = self.errors.get(order.identity, "An earlier order for one of its hosts failed")
+        failures = filter(None, (self.failures.get(_host_key(order, h)) for h in order.hosts))
+        delays = [OrderDelay(failure.retry_at, error) for failure in failures]
+        if len(self.started) >= ORDERS_MAX:
+            cause = f"The namespace has placed {ORDERS_MAX} orders within 3 hours"
+            delays.append(OrderDelay(self.started[-ORDERS_MAX] + ORDERS_WINDOW_S, cause))
+        identity = order.identity
+        recent = [p for p in self.issued if p.identity == identity and p.counts_until > now]
+        if recent:
+            until = min(past.counts_until for past in recent)
+            if len(recent) <= len(DUPLICATE_DELAYS_S):
+                until = min(until, recent[-1].issued_at + DUPLICATE_DELAYS_S[len(recent) - 1])
+            cause = f"{len(recent)} certificates for the same hosts were issued within a week"
+            delays.append(OrderDelay(until, cause))
+        return max((delay for delay in delays if delay.until > now), default=None)
+
+    def with_start(self, now: float) -> OrderHistory:
+        """Return the history with another order, and without what no longer matters."""
+        return replace(
+            self,
+            started=[*(at for at in self.started if at > now - ORDERS_WINDOW_S), int(now)],
+            issued=[past for past in self.issued if past.counts_until > now],
+            failures={
+                key: failure
+                for key, failure in self.failures.items()
+                if failure.retry_at > now - WEEK_S
+            },
+        )
+
+    def with_failure(
+        self, order: CertificateOrder, error: OrderFailedError, now: float
+    ) -> OrderHistory:
+        """Return the history after a failure. Only the hosts that the error names back off.
+
+        If it names none of the order's, all of them do.
+        """
+        failures = dict(self.failures)
+        for host in [host for host in order.hosts if host in error.hosts] or order.hosts:
+            key = _host_key(order, host)
+            times = failures.pop(key, HostFailures(0, 0)).times
+            backoff_s = backoff.backoff_s(times, BACKOFF_BASE_S, BACKOFF_MAX_S)
+            retry_at = max(now + backoff_s, min(error.retry_at, now + WEEK_S))
+            failures[key] = HostFailures(times + 1, int(retry_at) + 1)
+        errors = _without(self.errors, {order.identity}) | {order.identity: str(error)}
+        return replace(
+            self, failures=_newest(failures, RECORDS_MAX), errors=_newest(errors, ERRORS_MAX)
+        )
+
+    def with_issuance(self, order: CertificateOrder, now: float, renew_at: float) -> OrderHistory:
+        """Return the history after a certificate was issued, even if it was not stored.
+
+        It counts as a duplicate only until it is due for renewal, so that an issuer of short-lived
+        certificates works. One that is due at once counts for the whole week.
+        """
+        counts_until = renew_at if now < renew_at < now + WEEK_S else now + WEEK_S
+        past = PastIssuance(order.identity, int(now), int(counts_until))
+        return replace(self, issued=[*self.issued, past][-RECORDS_MAX:])
+
+    def with_success(self, order: CertificateOrder) -> OrderHistory:
+        """Return the history without the failures of the order's hosts."""
+        return replace(
+            self,
+            failures=_without(self.failures, {_host_key(order, host) for host in order.hosts}),
+            errors=_without(self.errors, {order.identity}),
+        )
+
+    def to_json(self) -> str:
+        """Return the value of the ConfigMap's `DATA_KEY`."""
+        names = ("started", "issued", "failures", "errors")
+        return json.dumps({name: getattr(self, name) for name in names}, separators=(",", ":"))
+
+
+def stored_history(view: ClusterView, namespace: str) -> OrderHistory:
+    """Return a namespace's history. One that is missing or corrupt is empty."""
+    entry = view.get("configmaps", SETTINGS_NAMESPACE, NAME_PREFIX + namespace)
+    return parse_history(entry.message.data.get(DATA_KEY, "") if entry else "")
+
+
+@functools.lru_cache(CACHED_MAX)
+def parse_history(text: str) -> OrderHistory:
+    """Undo `OrderHistory.to_json`. Text that is not a history gives an empty one."""
+    try:
+        tree = json.loads(text)
+        return OrderHistory(
+            [int(at) for at in tree["started"]],
+            [PastIssuance(str(key), int(at), int(until)) for key, at, until in tree["issued"]],
+            {key: HostFailures(*map(int, pair)) for key, pair in tree["failures"].items()},
+            {key: str(error) for key, error in tree["errors"].items()},
+        )
+    except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError):
+        return OrderHistory()
+
+
+def parse_retry_after(value: str, now: float) -> float:
+    """Return the time that a Retry-After header names, in Unix seconds, or 0 if it is invalid."""
+    with contextlib.suppress(ValueError, OverflowError):
+        return now + int(value)
+    with contextlib.suppress(ValueError, OverflowError):
+        return parsedate_to_datetime(value).timestamp()
+    return 0.0
+
+
+def _host_key(order: CertificateOrder, host: str) -> str:
+    return digest(order.issuer.directory, host)
+
+
+def _without(records: dict[str, _Value], keys: set[str]) -> dict[str, _Value]:
+    return {key: value for key, value in records.items() if key not in keys}
+
+
+def _newest(records: dict[str, _Value], count: int) -> dict[str, _Value]:
+    return dict(list(records.items())[-count:])

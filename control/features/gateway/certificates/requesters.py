@@ -16,9 +16,9 @@ from holdfast.api.features.gateway.ingress.annotations import parse_options
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey
 from holdfast.control.features.gateway.controllers.gateway_api import gateways
-from holdfast.control.features.gateway.controllers.gateway_api.listeners import parse_listener
 from holdfast.control.features.gateway.controllers.gateway_api.objects import object_key, spec_of
-from holdfast.control.features.gateway.controllers.ingress import frontends, queries
+from holdfast.control.features.gateway.controllers.gateway_api.parents import parse_listener
+from holdfast.control.features.gateway.controllers.ingress import frontends, translation
 
 if TYPE_CHECKING:
     from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
@@ -132,7 +132,7 @@ def has_cert_manager_annotations(metadata: ObjectMeta) -> bool:
 def is_served(view: ClusterView, entry: CacheEntry) -> bool:
     """Return whether an Ingress or Gateway has one of the built-in gateway's classes."""
     if entry.key.resource == INGRESSES:
-        return queries.is_served(view, entry.message)
+        return translation.is_served(view, entry.message)
     name = spec_of(entry).get("gatewayClassName", "")
     gateway_class = view.get(gateway.GATEWAY_CLASSES, "", name)
     controller = spec_of(gateway_class).get("controllerName") if gateway_class else None

@@ -14,11 +14,12 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey, accepts_new_objects
 from holdfast.control.features.gateway.certificates import hosts, issuers, secrets
-from holdfast.control.features.gateway.certificates.history import OrderDelay, stored_history
 from holdfast.control.features.gateway.certificates.orders import (
     HOSTS_MAX,
     CertificateOrder,
+    OrderDelay,
     format_time,
+    stored_history,
 )
 from holdfast.control.features.gateway.certificates.requesters import (
     NO_SECRET,

@@ -1,5 +1,7 @@
 """Checks the way into the gateway: the address, the gateway nodes and the certificate.
 
+`check_issuance` reads the unfiltered cluster, but says no more than the object's own Events do.
+
 Pure module: no I/O, clock or randomness.
 """
 
@@ -17,6 +19,11 @@ from holdfast.api.objects import host_ports, load_balancer_pool
 from holdfast.api.objects.conditions import condition
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.control.cache.indexes import SERVICE
+from holdfast.control.features.gateway.certificates.requesters import NO_SECRET, parse_requester
+from holdfast.control.features.gateway.certificates.status import (
+    CertificateState,
+    certificate_statuses,
+)
 from holdfast.control.features.gateway.controllers.endpoints import SERVED
 from holdfast.control.features.gateway.controllers.exposure import Exposure, ExposureRequest, expose
 from holdfast.control.features.gateway.controllers.gateway_api.gateways import service_name
@@ -45,6 +52,8 @@ NOT_SERVED = "Not served"
 BAD_CERTIFICATE = "Invalid certificate"
 ISSUANCE_S = 120.0
 """How long a new Ingress or Gateway may wait for its certificates."""
+PROBLEMS_MAX = 20
+"""The most problems of one object that are shown."""
 
 
 class GatewayEntrance(NamedTuple):
@@ -191,3 +200,45 @@ def _covers(certificate: x509.Certificate, host: str) -> bool:
 
 def _date(moment: datetime) -> str:
     return moment.astimezone(UTC).strftime("%Y-%m-%d %H:%M UTC")
+
+
+def check_issuance(
+    context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis, host: str = ""
+) -> None:
+    """Report the automatic certificates of a readable object, for one host or for all.
+
+    Call it after the checks of the Secrets, because it withdraws their advice to fill a Secret by
+    hand. A renewal that is merely due is no problem.
+    """
+    if context.is_brief and not diagnosis.problems:
+        return
+    if (requester := parse_requester(entry)) is None:
+        return
+    names, problems = {host, f"*.{host.partition('.')[2]}"}, []
+    for status in certificate_statuses(context.cluster, entry, context.now):
+        hosts = requester.hosts.get(status.secret, ())
+        if host and status.secret != NO_SECRET and names.isdisjoint(hosts):
+            continue
+        problems += [problem.message for problem in status.problems]
+        order, stored = status.order, status.certificate
+        if order is None or status.state is CertificateState.VALID:
+            continue
+        diagnosis.hints[:] = [hint for hint in diagnosis.hints if hint.text not in SECRET_HINTS]
+        certified = stored.hosts if stored and stored.expires_at > context.now else frozenset()
+        if status.state is CertificateState.DUE and set(hosts) & set(order.hosts) - certified:
+            problems.append(
+                f'the certificate from {order.issuer.name} for the Secret "{status.secret}" is '
+                "pending"
+            )
+    # They explain a certificate that clients reject, and are notices while the old one is good.
+    is_rejected = any(item.label == BAD_CERTIFICATE for item in diagnosis.lasting())
+    state = ProblemState.LASTING if is_rejected else ProblemState.NOTICE
+    for problem in problems[:PROBLEMS_MAX]:
+        if problem not in diagnosis.problems:
+            diagnosis.report(
+                "CertificateNotIssued",
+                problem,
+                state=state,
+                label=BAD_CERTIFICATE,
+                blocks=False,
+            )

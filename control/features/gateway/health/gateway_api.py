@@ -17,7 +17,7 @@ from holdfast.control.features.gateway.controllers.gateway_api.objects import (
     parent_key,
     spec_of,
 )
-from holdfast.control.features.gateway.health import entrances, issuance, policies
+from holdfast.control.features.gateway.health import entrances, policies
 from holdfast.control.features.gateway.health.wording import object_name
 from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis.context import (
@@ -92,7 +92,7 @@ def diagnose_gateway(
     if not diagnosis.problems:
         _add_conditions(status, ("Programmed",), "it", diagnosis)
     check_certificates(context, entry, diagnosis)
-    issuance.check_issuance(context, entry, diagnosis)
+    entrances.check_issuance(context, entry, diagnosis)
     addresses = format_names(address["value"] for address in status.get("addresses", ()))
     routes = sum(listener.get("attachedRoutes", 0) for listener in status.get("listeners", ()))
     diagnosis.summary = (
@@ -263,7 +263,7 @@ def check_parent(
             _add_conditions(listener, _SPEC_CONDITIONS, subject, diagnosis)
             reasons = {condition["reason"] for condition in listener.get("conditions", ())}
             if entry.key.resource == gateway.GATEWAYS and "InvalidCertificateRef" in reasons:
-                issuance.check_issuance(context, entry, diagnosis, hostnames[listener["name"]])
+                entrances.check_issuance(context, entry, diagnosis, hostnames[listener["name"]])
 
 
 def merge_diagnosis(source: Diagnosis, subject: str, target: Diagnosis) -> None:

@@ -15,8 +15,8 @@ from holdfast.api.features.gateway.ingress.annotations import SHARE_ANNOTATION, 
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES, class_name
 from holdfast.api.features.gateway.ingress.problems import IngressProblem, IngressReason
 from holdfast.control.features.gateway.controllers import certificates
-from holdfast.control.features.gateway.controllers.ingress import frontends, queries
-from holdfast.control.features.gateway.health import entrances, issuance, policies
+from holdfast.control.features.gateway.controllers.ingress import frontends, translation
+from holdfast.control.features.gateway.health import entrances, policies
 from holdfast.control.features.gateway.ingress_claims import (
     stored_claimants,
     stored_classes,
@@ -60,7 +60,7 @@ def register(rules: HealthRules) -> None:
 def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry]) -> Diagnosis:
     """Check an Ingress's class, hosts, address, certificates and backends."""
     ingress: Ingress = entry.message
-    if not queries.is_served(context.cluster, ingress):
+    if not translation.is_served(context.cluster, ingress):
         diagnosis = diagnose_ingress(context, entry, pods)
         if not ingress.status.loadBalancer.ingress:
             check_class(context, entry, diagnosis)
@@ -81,7 +81,7 @@ def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheE
         context, entrance, frontends.PORTS, diagnosis, needs_address=not context.is_brief
     )
     check_certificates(context, entry, diagnosis)
-    issuance.check_issuance(context, entry, diagnosis)
+    entrances.check_issuance(context, entry, diagnosis)
     diagnosis.progress = entrances.progress_of(context, entry, entrance)
     if context.is_brief:
         return diagnosis
@@ -148,7 +148,7 @@ def add_problems(
     hosts = (None, "", host, claims.covering_wildcard(host or ""))
     problems = [
         problem
-        for problem in queries.ingress_problems(context.cluster, entry)
+        for problem in translation.ingress_problems(context.cluster, entry)
         if problem.reason in reasons and (host is None or problem.host in hosts)
     ]
     for problem in problems[:PROBLEMS_MAX]:

@@ -1,7 +1,7 @@
 """Computes the answer to `holdfast why URL` from the leader's routing table.
 
 No name is resolved, so every frontend with the URL's scheme and port is a candidate, and
-`host_owners` chooses the one to follow. The summary has the first problem on the request's way.
+`find_owners` chooses the one to follow. The summary has the first problem on the request's way.
 Each step is shown only if the caller may read the object behind it.
 """
 
@@ -20,9 +20,7 @@ from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.control.features.gateway.health import (
     entrances,
     gateway_api,
-    host_owners,
     ingresses,
-    issuance,
     misses,
     policies,
     requests,
@@ -67,7 +65,7 @@ async def explain_url(
     reached = _reached(context, url, results)
     if any(result.selection.challenge for result in reached) and context.may("list", INGRESSES):
         return wire.ConnectionReply(summary="served by the gateway itself, as an ACME challenge")
-    owners = await host_owners.find_owners(context, url, results, request.namespace)
+    owners = await misses.find_owners(context, url, results, request.namespace)
     answers = [
         (result, item)
         for result in reached
@@ -251,7 +249,7 @@ class _RequestTrace:
             if not diagnosis.hints:
                 diagnosis.suggest("list the host in the Ingress's spec.tls, with a Secret")
             if entry:
-                issuance.check_issuance(context, entry, diagnosis, server)
+                entrances.check_issuance(context, entry, diagnosis, server)
                 generic.add_warnings(context, entry, diagnosis, explained=list(IngressReason))
         elif not item.tls_host.certificates:
             self.sentences.append("certificate: the backend's own, because TLS is passed through")
@@ -263,7 +261,7 @@ class _RequestTrace:
                 self.sentences.append(f"certificate: {text}")
                 results = []  # A failed renewal does not affect this request.
             if entry := context.get(*provider):
-                issuance.check_issuance(context, entry, diagnosis, server)
+                entrances.check_issuance(context, entry, diagnosis, server)
         self._report("certificate", diagnosis, results)
 
     async def _follow_rule(self, rule: routing.RouteRule) -> None:

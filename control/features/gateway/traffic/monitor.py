@@ -21,8 +21,8 @@ from holdfast.api.rpc.v1.traffic_pb2 import (
     TrafficMessage,
 )
 from holdfast.control.features.gateway.controllers.inventory import is_gateway_node
-from holdfast.control.features.gateway.traffic import denials, exposition
-from holdfast.control.features.gateway.traffic.finished import finished_requests
+from holdfast.control.features.gateway.traffic import exposition
+from holdfast.control.features.gateway.traffic.finished import excuse_denied, finished_requests
 from holdfast.control.features.gateway.traffic.histograms import HistogramCollector
 from holdfast.control.features.gateway.traffic.series import REPORT_DELAY_S, SERIES_MAX, SeriesTable
 from holdfast.control.features.tracing.exporter import SpanExporter, SpanSource
@@ -290,7 +290,7 @@ class TrafficMonitor:
             for item in report.held
             if item.service not in self.held_services(item.namespace)
         }
-        denials.excuse_denied(self._view, node, report)
+        excuse_denied(self._view, node, report)
         self.table.add(node, report, self._clock())
         self._has_series.set()
         for namespace in newly_held:

@@ -282,10 +282,8 @@ class TargetResolver:
         """Add a Service's ready pods. If there are none, add those that may become ready."""
         selected = await collect(services.selected_pods(self._context, entry), self._slices)
         if not selected:
-            target.diagnosis, target.fails = (
-                services.diagnose_configuration(self._context, entry, ()),
-                True,
-            )
+            target.diagnosis = services.diagnose_configuration(self._context, entry, ())
+            target.fails = True
             return
         publishes_all = entry.message.spec.publishNotReadyAddresses
         ready = [pod for pod in selected if publishes_all or readiness.pod_ready(pod.message)]

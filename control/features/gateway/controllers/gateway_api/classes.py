@@ -1,5 +1,7 @@
 """The status of the GatewayClasses that name the built-in gateway as their controller.
 
+The conformance suite selects its tests from the supported features in that status.
+
 Pure module: no I/O, clock or randomness.
 """
 
@@ -11,14 +13,11 @@ from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.crd.objects import content_of
 from holdfast.api.features.gateway.gateway import CONTROLLER_NAME, GROUP
 from holdfast.control.controllers.reconcile import NOTHING, ClusterView, Decision
-from holdfast.control.features.gateway.controllers.gateway_api.features import SUPPORTED_FEATURES
 from holdfast.control.features.gateway.controllers.gateway_api.objects import (
     KIND_NAMES,
     SpecError,
     Tree,
     check_fields,
-)
-from holdfast.control.features.gateway.controllers.gateway_api.statuses import (
     condition_trees,
     outcome,
     write_status,
@@ -30,6 +29,44 @@ if TYPE_CHECKING:
 SUPPORTED_VERSION = "v1.6"
 BUNDLE_VERSION = f"{GROUP}/bundle-version"
 """The annotation of a CRD that names the release of Gateway API that it comes from."""
+SUPPORTED_FEATURES = (
+    "GRPCRoute",
+    "GRPCRouteNamedRouteRule",
+    "Gateway",
+    "GatewayAddressEmpty",
+    "GatewayHTTPListenerIsolation",
+    "GatewayHTTPSListenerDetectMisdirectedRequests",
+    "GatewayInfrastructure",
+    "GatewayPort8080",
+    "GatewayStaticAddresses",
+    "HTTPRoute",
+    "HTTPRoute303RedirectStatusCode",
+    "HTTPRoute307RedirectStatusCode",
+    "HTTPRoute308RedirectStatusCode",
+    "HTTPRouteBackendProtocolH2C",
+    "HTTPRouteBackendProtocolWebSocket",
+    "HTTPRouteBackendRequestHeaderModification",
+    "HTTPRouteBackendTimeout",
+    "HTTPRouteCORS",
+    "HTTPRouteDestinationPortMatching",
+    "HTTPRouteHostRewrite",
+    "HTTPRouteMethodMatching",
+    "HTTPRouteNamedRouteRule",
+    "HTTPRouteParentRefPort",
+    "HTTPRoutePathRedirect",
+    "HTTPRoutePathRewrite",
+    "HTTPRoutePortRedirect",
+    "HTTPRouteQueryParamMatching",
+    "HTTPRouteRequestTimeout",
+    "HTTPRouteResponseHeaderModification",
+    "HTTPRouteSchemeRedirect",
+    "ListenerSet",
+    "ReferenceGrant",
+    "TLSRoute",
+    "TLSRouteModeMixed",
+    "TLSRouteModeTerminate",
+)
+"""In ascending order, as the specification requires."""
 
 
 def reconcile_class(view: ClusterView, entry: CacheEntry, now: float) -> Decision:

@@ -28,6 +28,9 @@ from holdfast.control.features.gateway.controllers.gateway_api.objects import (
     ROUTES,
     SpecError,
     Tree,
+    condition_trees,
+    outcome,
+    write_status,
 )
 from holdfast.control.features.gateway.controllers.gateway_api.routes import (
     TranslatedRoute,
@@ -35,11 +38,6 @@ from holdfast.control.features.gateway.controllers.gateway_api.routes import (
     translate_route,
 )
 from holdfast.control.features.gateway.controllers.gateway_api.state import GatewayApiState
-from holdfast.control.features.gateway.controllers.gateway_api.statuses import (
-    condition_trees,
-    outcome,
-    write_status,
-)
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -22,9 +22,10 @@ from holdfast.control.features.gateway.controllers.gateway_api.merging import (
     MergedGateway,
     MergedListener,
 )
-from holdfast.control.features.gateway.controllers.gateway_api.objects import SpecError, Tree
-from holdfast.control.features.gateway.controllers.gateway_api.statuses import (
+from holdfast.control.features.gateway.controllers.gateway_api.objects import (
     GatewayApiCondition,
+    SpecError,
+    Tree,
     condition_trees,
     outcome,
 )

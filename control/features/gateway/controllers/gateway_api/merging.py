@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     from holdfast.control.controllers.reconcile import ReconcileKey
     from holdfast.control.features.gateway.controllers.gateway_api.dependencies import RecordingView
     from holdfast.control.features.gateway.controllers.gateway_api.grants import GrantIndex
-    from holdfast.control.features.gateway.controllers.gateway_api.listeners import ListenerSpec
     from holdfast.control.features.gateway.controllers.gateway_api.parents import (
+        ListenerSpec,
         ParentIndex,
         RouteParent,
     )

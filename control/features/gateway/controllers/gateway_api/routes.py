@@ -25,19 +25,17 @@ from holdfast.control.features.gateway.controllers.gateway_api import hostnames
 from holdfast.control.features.gateway.controllers.gateway_api.gateways import frontend_key
 from holdfast.control.features.gateway.controllers.gateway_api.objects import (
     KIND_NAMES,
+    GatewayApiCondition,
     SpecError,
     Tree,
     check_fields,
+    condition_trees,
     object_key,
+    outcome,
     parent_key,
     seniority,
 )
 from holdfast.control.features.gateway.controllers.gateway_api.rules import RuleTranslator
-from holdfast.control.features.gateway.controllers.gateway_api.statuses import (
-    GatewayApiCondition,
-    condition_trees,
-    outcome,
-)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -48,8 +46,10 @@ if TYPE_CHECKING:
         RecordingView,
         Source,
     )
-    from holdfast.control.features.gateway.controllers.gateway_api.listeners import ListenerSpec
-    from holdfast.control.features.gateway.controllers.gateway_api.parents import RouteParent
+    from holdfast.control.features.gateway.controllers.gateway_api.parents import (
+        ListenerSpec,
+        RouteParent,
+    )
     from holdfast.control.features.gateway.controllers.gateway_api.state import GatewayApiState
 
 TLS_HOSTS_MAX = 1024

@@ -3,36 +3,59 @@
 An invalid rule keeps its valid matches and responds with 500. If it were left out, its requests
 would reach another rule, without the filter that was meant to protect them.
 
+The gateway does not implement BackendTLSPolicies, but someone may install that CRD. A port that
+such a policy targets must not get plain text, so it is not a valid backend.
+
+A filter or timeout that cannot be honored makes its rule invalid, so none is ever skipped.
+
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import re
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
 
-from holdfast.api.features.gateway.gateway import GRPC_ROUTES, HTTP_ROUTES, TLS_ROUTES
+from holdfast.api import multimaps, names, times
+from holdfast.api.features.gateway.gateway import GROUP, GRPC_ROUTES, HTTP_ROUTES, TLS_ROUTES
 from holdfast.api.rpc.v1.gateways_pb2 import (
     BackendReference,
+    CorsPolicy,
+    HeaderChanges,
+    HeaderValue,
+    PathChange,
+    RequestRedirect,
+    RequestRewrite,
     RouteMatch,
     RouteRule,
     ValueMatch,
     WeightedBackend,
 )
-from holdfast.control.features.gateway.controllers.gateway_api import filters, matches
+from holdfast.control.features.gateway.controllers.gateway_api.matches import (
+    grpc_match,
+    http_match,
+    printable,
+    token,
+    url_path,
+)
 from holdfast.control.features.gateway.controllers.gateway_api.objects import (
     SpecError,
     Tree,
     check_fields,
+    spec_of,
 )
 
 if TYPE_CHECKING:
+    from holdfast.control.cache import CacheEntry, CacheUpdate
     from holdfast.control.controllers.reconcile import ReconcileKey
-    from holdfast.control.features.gateway.controllers.gateway_api.backend_tls import (
-        BackendTlsIndex,
+    from holdfast.control.features.gateway.controllers.gateway_api.dependencies import (
+        RecordingView,
+        Source,
     )
-    from holdfast.control.features.gateway.controllers.gateway_api.dependencies import RecordingView
     from holdfast.control.features.gateway.controllers.gateway_api.grants import GrantIndex
 
+BACKEND_TLS_POLICIES = f"backendtlspolicies.{GROUP}"
 _RULE_FIELDS = {
     HTTP_ROUTES: frozenset({"name", "matches", "filters", "backendRefs", "timeouts"}),
     GRPC_ROUTES: frozenset({"name", "matches", "filters", "backendRefs"}),
@@ -41,6 +64,59 @@ _RULE_FIELDS = {
 _BACKEND_FIELDS = frozenset({"group", "kind", "namespace", "name", "port", "weight", "filters"})
 _H2C_PROTOCOLS = frozenset({"kubernetes.io/h2c", "h2c", "http2", "grpc"})
 _TLS_PROTOCOLS = frozenset({"kubernetes.io/wss", "wss", "https", "grpcs", "tls"})
+FilterTable = Mapping[str, tuple[str, str, Callable[[Tree, str], Any]]]
+"""For each type of filter: its field in the spec, its field in the message, and its translation."""
+
+_FRAMING_HEADERS = frozenset({"content-length", "transfer-encoding"})
+"""Changing these would make a backend or client disagree with the gateway where a message ends."""
+_REDIRECT_STATUSES = (301, 302, 303, 307, 308)
+_DURATION = re.compile(r"([0-9]{1,5}(h|ms|m|s)){1,4}")
+_INT32_MAX = 2**31 - 1
+_CORS_FIELDS = frozenset(
+    {"allowOrigins", "allowMethods", "allowHeaders", "exposeHeaders", "allowCredentials", "maxAge"}
+)
+
+
+class BackendTlsIndex:
+    """The targets of all BackendTLSPolicies."""
+
+    def __init__(self) -> None:
+        self._policies: dict[Source, set[str]] = {}  # their names, by target
+
+    def update(self, update: CacheUpdate) -> list[Source]:
+        """Apply a change of a policy, and return the targets that it gains or loses."""
+        entry = update.entry
+        old, new = _targets(update.old), _targets(update.new)
+        for target in new - old:
+            self._policies.setdefault(target, set()).add(entry.key.name)
+        for target in old - new:
+            multimaps.discard(self._policies, target, entry.key.name)
+        return sorted(old ^ new)
+
+    def check(self, view: RecordingView, namespace: str, service: str, port_name: str) -> None:
+        """Raise SpecError if a policy targets this port of a Service."""
+        for section in ("", port_name):
+            target = (BACKEND_TLS_POLICIES, namespace, service, section)
+            view.sources.add(target)
+            if policies := self._policies.get(target):
+                raise SpecError(
+                    f'The BackendTLSPolicy "{min(policies)}" targets the Service'
+                    f" {namespace}/{service}, but TLS to backends is not supported",
+                    "UnsupportedProtocol",
+                )
+
+
+def _targets(policy: CacheEntry | None) -> set[Source]:
+    """Return the targeted ports. The port name "" stands for all ports of a Service."""
+    if policy is None:
+        return set()
+    spec = spec_of(policy)
+    references = spec.get("targetRefs") or [spec.get("targetRef", {})]  # v1alpha2 has only one
+    return {
+        (BACKEND_TLS_POLICIES, policy.key.namespace, tree["name"], tree.get("sectionName", ""))
+        for tree in references
+        if tree.get("kind") == "Service" and not tree.get("group")
+    }
 
 
 class RuleTranslator:
@@ -89,7 +165,7 @@ class RuleTranslator:
         self, rule: Tree, rank: str, path: str, errors: list[SpecError]
     ) -> list[RouteMatch]:
         is_grpc = self._route.resource == GRPC_ROUTES
-        translate = matches.grpc_match if is_grpc else matches.http_match
+        translate = grpc_match if is_grpc else http_match
         valid = []
         trees: list[Tree] = rule.get("matches") or [{}]
         for index, tree in enumerate(trees):
@@ -107,11 +183,11 @@ class RuleTranslator:
             for index, tree in enumerate(rule.get("backendRefs", ()))
         ]
         check_fields(rule, _RULE_FIELDS[resource], path)
-        supported = filters.HTTP_FILTERS if resource == HTTP_ROUTES else filters.HEADER_FILTERS
+        supported = HTTP_FILTERS if resource == HTTP_ROUTES else HEADER_FILTERS
         return RouteRule(
             backends=backends,
-            timeout_ms=filters.timeout_ms(rule.get("timeouts", {}), f"{path}.timeouts"),
-            **filters.filter_fields(rule.get("filters", ()), supported, f"{path}.filters"),
+            timeout_ms=timeout_ms(rule.get("timeouts", {}), f"{path}.timeouts"),
+            **filter_fields(rule.get("filters", ()), supported, f"{path}.filters"),
         )
 
     def _backend(self, tree: Tree, path: str) -> WeightedBackend:
@@ -121,8 +197,8 @@ class RuleTranslator:
             reference = self._reference(tree)
         except SpecError as error:
             self.reference_errors.append(error.with_traceback(None))
-        supported = {} if self._route.resource == TLS_ROUTES else filters.HEADER_FILTERS
-        fields = filters.filter_fields(tree.get("filters", ()), supported, f"{path}.filters")
+        supported = {} if self._route.resource == TLS_ROUTES else HEADER_FILTERS
+        fields = filter_fields(tree.get("filters", ()), supported, f"{path}.filters")
         return WeightedBackend(reference=reference, weight=tree.get("weight", 1), **fields)
 
     def _reference(self, tree: Tree) -> BackendReference:
@@ -166,3 +242,138 @@ def _check_prefix_replacement(actions: RouteRule, rule: RouteRule, path: str) ->
     replaces_prefix = actions.rewrite.path.prefix or actions.redirect.path.prefix
     if replaces_prefix and any(match.path.type != ValueMatch.PREFIX for match in rule.matches):
         raise SpecError(f"The rule {path} has ReplacePrefixMatch, so it can match only PathPrefix")
+
+
+def filter_fields(filters: Sequence[Tree], supported: FilterTable, path: str) -> dict[str, Any]:
+    """Return the fields of a RouteRule or WeightedBackend that a list of filters sets."""
+    fields: dict[str, Any] = {}
+    for index, tree in enumerate(filters):
+        filter_path, filter_type = f"{path}[{index}]", tree["type"]
+        if filter_type not in supported:
+            raise SpecError(f"The {filter_type} filter at {filter_path} is not supported")
+        spec_field, message_field, translate = supported[filter_type]
+        check_fields(tree, ("type", spec_field), filter_path)
+        if message_field in fields:
+            message = f"The {filter_type} filter at {filter_path} is the second of its type"
+            raise SpecError(message, "IncompatibleFilters")
+        fields[message_field] = translate(tree.get(spec_field, {}), f"{filter_path}.{spec_field}")
+    if "redirect" in fields and "rewrite" in fields:
+        message = f"The field {path} has both a RequestRedirect and a URLRewrite filter"
+        raise SpecError(message, "IncompatibleFilters")
+    return fields
+
+
+def timeout_ms(timeouts: Tree, path: str) -> int:
+    """Return `RouteRule.timeout_ms`: the shorter of the timeouts, where "0s" means no limit."""
+    check_fields(timeouts, ("request", "backendRequest"), path)
+    durations_ms = []
+    for name, text in timeouts.items():
+        if not _DURATION.fullmatch(text):
+            raise SpecError(f'The field {path}.{name} must be a duration such as "1m30s"')
+        durations_ms.append(times.duration_value_ns(text) // 10**6)
+    if not durations_ms:
+        return 0
+    return min(min(filter(None, durations_ms), default=-1), _INT32_MAX)
+
+
+def _header_changes(tree: Tree, path: str) -> HeaderChanges:
+    check_fields(tree, ("set", "add", "remove"), path)
+    return HeaderChanges(
+        set=_header_values(tree.get("set", ()), f"{path}.set"),
+        add=_header_values(tree.get("add", ()), f"{path}.add"),
+        remove=[
+            _header_name(name, f"{path}.remove[{index}]")
+            for index, name in enumerate(tree.get("remove", ()))
+        ],
+    )
+
+
+def _header_values(trees: Sequence[Tree], path: str) -> list[HeaderValue]:
+    """Translate a list of headers. Only the first with each name counts."""
+    headers: dict[str, HeaderValue] = {}
+    for index, tree in enumerate(trees):
+        check_fields(tree, ("name", "value"), f"{path}[{index}]")
+        name = _header_name(tree["name"], f"{path}[{index}].name")
+        value = printable(tree["value"], f"{path}[{index}].value")
+        headers.setdefault(name.lower(), HeaderValue(name=name, value=value))
+    return list(headers.values())
+
+
+def _header_name(name: str, path: str) -> str:
+    if name.lower() in _FRAMING_HEADERS:
+        raise SpecError(f"The header {name} in {path} cannot be changed")
+    return token(name, path)
+
+
+def _redirect(tree: Tree, path: str) -> RequestRedirect:
+    check_fields(tree, ("scheme", "hostname", "path", "port", "statusCode"), path)
+    status, scheme = tree.get("statusCode", 302), tree.get("scheme", "")
+    if status not in _REDIRECT_STATUSES:
+        raise SpecError(f"The value {status} of {path}.statusCode is not supported")
+    if scheme not in ("", "http", "https"):
+        raise SpecError(f'The value "{scheme}" of {path}.scheme is not supported')
+    return RequestRedirect(
+        status=status,
+        scheme=scheme,
+        hostname=_hostname(tree, path),
+        port=tree.get("port", 0),
+        path=_path_change(tree.get("path"), f"{path}.path"),
+    )
+
+
+def _rewrite(tree: Tree, path: str) -> RequestRewrite:
+    check_fields(tree, ("hostname", "path"), path)
+    change = _path_change(tree.get("path"), f"{path}.path")
+    return RequestRewrite(hostname=_hostname(tree, path), path=change)
+
+
+def _hostname(tree: Tree, path: str) -> str:
+    hostname: str = tree.get("hostname", "")
+    if hostname and names.subdomain(hostname):
+        raise SpecError(f"The field {path}.hostname must be a lowercase DNS name")
+    return hostname
+
+
+def _path_change(tree: Tree | None, path: str) -> PathChange | None:
+    if tree is None:
+        return None
+    check_fields(tree, ("type", "replaceFullPath", "replacePrefixMatch"), path)
+    if tree["type"] == "ReplaceFullPath":
+        full_path = tree.get("replaceFullPath") or "/"
+        return PathChange(full_path=url_path(full_path, f"{path}.replaceFullPath"))
+    if tree["type"] == "ReplacePrefixMatch":
+        prefix = tree.get("replacePrefixMatch") or "/"
+        return PathChange(prefix=url_path(prefix, f"{path}.replacePrefixMatch"))
+    raise SpecError(f'The value "{tree["type"]}" of {path}.type is not supported')
+
+
+def _cors(tree: Tree, path: str) -> CorsPolicy:
+    check_fields(tree, _CORS_FIELDS, path)
+
+    def tokens(name: str) -> list[str]:
+        return [token(text, f"{path}.{name}") for text in tree.get(name, ())]
+
+    return CorsPolicy(
+        allow_origins=[
+            printable(origin, f"{path}.allowOrigins") for origin in tree.get("allowOrigins", ())
+        ],
+        allow_methods=tokens("allowMethods"),
+        allow_headers=tokens("allowHeaders"),
+        expose_headers=tokens("exposeHeaders"),
+        allow_credentials=bool(tree.get("allowCredentials")),
+        max_age_s=min(tree.get("maxAge", 5), _INT32_MAX),
+    )
+
+
+HEADER_FILTERS: FilterTable = {
+    "RequestHeaderModifier": ("requestHeaderModifier", "request_headers", _header_changes),
+    "ResponseHeaderModifier": ("responseHeaderModifier", "response_headers", _header_changes),
+}
+"""The filters of a backend, and of a GRPCRoute's rule."""
+HTTP_FILTERS: FilterTable = {
+    **HEADER_FILTERS,
+    "RequestRedirect": ("requestRedirect", "redirect", _redirect),
+    "URLRewrite": ("urlRewrite", "rewrite", _rewrite),
+    "CORS": ("cors", "cors", _cors),
+}
+"""The filters of an HTTPRoute's rule."""

@@ -1,5 +1,9 @@
 """Completes the authentication of an Ingress's rules from Secrets, Services and other Ingresses.
 
+A NetworkPolicy that admits the gateway does so for its own namespace's routes. For anyone else's
+Ingress, the gateway may connect only where a pod without labels in that Ingress's namespace could.
+Endpoints count before they are ready, so the decision precedes their first request.
+
 Pure module: no I/O, clock or randomness.
 """
 
@@ -9,6 +13,7 @@ import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from holdfast.api.core.v1.core_pb2 import Pod, Service
 from holdfast.api.features.gateway.ingress import claims
 from holdfast.api.features.gateway.ingress.annotations import (
     NGINX_PREFIX,
@@ -16,18 +21,38 @@ from holdfast.api.features.gateway.ingress.annotations import (
     IngressOptions,
     parse_options,
 )
+from holdfast.api.features.networkpolicy import connectivity
+from holdfast.api.features.networkpolicy.connectivity import (
+    ConnectionEnd,
+    PolicyConnection,
+    PolicyEvaluator,
+)
+from holdfast.api.ip_families import parse_address
 from holdfast.api.networking.v1.networking_pb2 import IngressBackend
+from holdfast.api.objects import network_policy, owners
 from holdfast.api.rpc.v1.gateways_pb2 import BackendReference, RouteRule
-from holdfast.control.features.gateway.controllers.ingress import backends, reachability
+from holdfast.control.controllers.endpointslice.controller import RESOURCE as SLICES
+from holdfast.control.controllers.endpointslice.controller import SERVICE_NAME
+from holdfast.control.controllers.hpa.targets import selects
+from holdfast.control.features.gateway.controllers.ingress.inputs import (
+    IngressBackendError,
+    IngressInputs,
+    ObjectKey,
+    resolve_backend,
+)
 
 if TYPE_CHECKING:
+    from holdfast.api.discovery.v1.discovery_pb2 import Endpoint
     from holdfast.api.features.gateway.ingress.values import AuthUrl
-    from holdfast.control.features.gateway.controllers.ingress.inputs import IngressInputs
+    from holdfast.control.cache import CacheUpdate
 
 USERS_MAX = 1000
 SEGMENTS_MAX = 16
 """The most segments of a path on `$host` that are compared with the paths of Ingresses."""
 _USER_LINE = re.compile(rb"([^:\x00-\x1f\x7f]{1,255}):([!-9;-~]{1,255})(:.*)?")
+_WORKLOADS = ("deployments.apps", "statefulsets.apps", "replicasets.apps", "replicationcontrollers")
+RESOURCES = (network_policy.RESOURCE, "namespaces", SLICES, "pods", *_WORKLOADS)
+"""What `may_reach` reads besides Services."""
 
 
 class IngressAuthError(ValueError):
@@ -48,7 +73,7 @@ def add_authentication(
         try:
             server = _service(inputs, url) if url.service else _server_on_host(inputs, url, host)
             _require_reachable(inputs, namespace, server)
-        except (backends.IngressBackendError, IngressAuthError) as error:
+        except (IngressBackendError, IngressAuthError) as error:
             message = f"The annotation {NGINX_PREFIX}auth-url cannot be used. {error}"
             raise IngressAuthError(message) from None
         rule.external_authentication.backend.CopyFrom(server)
@@ -56,7 +81,7 @@ def add_authentication(
 
 
 def _require_reachable(inputs: IngressInputs, namespace: str, server: BackendReference) -> None:
-    if not reachability.may_reach(inputs, namespace, server):
+    if not may_reach(inputs, namespace, server):
         raise IngressAuthError(
             f'NetworkPolicies do not allow the namespace "{namespace}" to connect to the '
             f'authentication server in "{server.namespace}"'
@@ -90,7 +115,7 @@ def _service(inputs: IngressInputs, url: AuthUrl) -> BackendReference:
     backend = IngressBackend()
     backend.service.name, backend.service.port.number = url.service, url.port
     protocol = BackendReference.HTTPS if url.tls else BackendReference.HTTP1
-    return backends.resolve_backend(inputs, url.namespace, backend, protocol)
+    return resolve_backend(inputs, url.namespace, backend, protocol)
 
 
 def _server_on_host(inputs: IngressInputs, url: AuthUrl, host: str) -> BackendReference:
@@ -109,7 +134,7 @@ def _server_on_host(inputs: IngressInputs, url: AuthUrl, host: str) -> BackendRe
                 f'The Ingress "{claimant.name}", which serves {url_path}, has authentication, a '
                 "rewrite or a redirect"
             )
-        return backends.resolve_backend(inputs, claimant.namespace, path.backend, options.protocol)
+        return resolve_backend(inputs, claimant.namespace, path.backend, options.protocol)
     raise IngressAuthError(f'No Ingress has a path other than "/" for {host}{url_path}')
 
 
@@ -130,3 +155,90 @@ def _matching_claims(host: str, url_path: str) -> Iterator[claims.IngressClaim]:
         for path_type in ("Prefix", "ImplementationSpecific"):
             yield claims.IngressClaim(claims.ClaimType.PATH, host, path_type, prefix)
         segments.pop()
+
+
+def may_reach(inputs: IngressInputs, namespace: str, server: BackendReference) -> bool:
+    """Return whether NetworkPolicies let a namespace connect to all endpoints of a backend."""
+    if server.namespace == namespace:
+        return True
+    policies = [
+        policy
+        for name in (namespace, server.namespace)
+        for policy in inputs.list(network_policy.RESOURCE, name)
+    ]
+    if not policies:
+        return True
+    evaluator = PolicyEvaluator(policies)
+    labels = _namespace_labels(inputs, namespace)
+    source = ConnectionEnd(namespace=namespace, pod_name="unlabelled", namespace_labels=labels)
+    return all(
+        evaluator.decide(PolicyConnection(source, destination, "TCP", port)).allowed
+        for destination, port in _destinations(inputs, server)
+    )
+
+
+def changed_inputs(update: CacheUpdate) -> list[ObjectKey]:
+    """Return the keys under which `IngressInputs` records reads of an object of `RESOURCES`."""
+    versions = [entry for entry in (update.old, update.new) if entry is not None]
+    resource, namespace, _ = key = versions[0].key
+    if resource == SLICES:
+        return [(SLICES, namespace, entry.labels.get(SERVICE_NAME, "")) for entry in versions]
+    return [key, (resource, namespace, "")]
+
+
+def _destinations(
+    inputs: IngressInputs, server: BackendReference
+) -> list[tuple[ConnectionEnd, int]]:
+    """Return the ends and ports at which the gateway's requests to a backend would arrive."""
+    service = inputs.get("services", server.namespace, server.service)
+    assert service is not None
+    port = next(
+        item for item in service.spec.ports if (item.port, item.protocol) == (server.port, "TCP")
+    )
+    running = [
+        (end, target.port)
+        for endpoint_slice in inputs.endpoint_slices(server.namespace, server.service)
+        for target in endpoint_slice.ports
+        if target.name == port.name
+        for endpoint in endpoint_slice.endpoints
+        for end in _ends(inputs, server.namespace, endpoint)
+    ]
+    return running or [
+        (end, connectivity.target_port(end, port)) for end in _future_pods(inputs, service)
+    ]
+
+
+def _future_pods(inputs: IngressInputs, service: Service) -> Iterator[ConnectionEnd]:
+    """Yield the pods that a request could start, if the Service's workloads are scaled to zero."""
+    namespace, selector = service.metadata.namespace, dict(service.spec.selector)
+    for resource in _WORKLOADS:
+        for workload in inputs.list(resource, namespace):
+            template, owner = workload.spec.template, owners.controller_of(workload.metadata)
+            is_revision = owner is not None and owner.kind == "Deployment"
+            if not is_revision and selects(selector, dict(template.metadata.labels)):
+                pod = Pod(metadata=template.metadata, spec=template.spec)
+                pod.metadata.namespace, pod.metadata.name = namespace, workload.metadata.name
+                yield connectivity.pod_end(pod, _namespace_labels(inputs, namespace))
+
+
+def _ends(inputs: IngressInputs, namespace: str, endpoint: Endpoint) -> list[ConnectionEnd]:
+    """Return the pods at an endpoint's address, or else the address itself."""
+    if (address := parse_address(endpoint.addresses[0])) is None:
+        return []  # The gateway does not resolve names.
+    labels, name = _namespace_labels(inputs, namespace), endpoint.targetRef.name
+    if name:
+        pod = inputs.get("pods", namespace, name)
+        if pod and (end := connectivity.pod_end(pod, labels, address.version)).address == address:
+            return [end]
+    ends = (
+        connectivity.pod_end(pod, labels, address.version) for pod in inputs.list("pods", namespace)
+    )
+    # An endpoint whose pod has just been deleted is not a machine outside the cluster.
+    return [end for end in ends if end.address == address] or (
+        [] if name else [ConnectionEnd(address)]
+    )
+
+
+def _namespace_labels(inputs: IngressInputs, name: str) -> dict[str, str]:
+    namespace = inputs.get("namespaces", "", name)
+    return dict(namespace.metadata.labels) if namespace else {}

@@ -9,7 +9,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -23,7 +23,9 @@ from holdfast.api.features.gateway.ingress.classes import (
     ServedClasses,
     class_name,
 )
+from holdfast.api.features.gateway.ingress.problems import IngressProblem, IngressReason
 from holdfast.api.networking.v1 import networking_pb2 as networking
+from holdfast.api.networking.v1.networking_pb2 import Ingress, IngressLoadBalancerStatus
 from holdfast.api.objects import events, template_namespaces
 from holdfast.control.controllers.reconcile import (
     ClusterView,
@@ -34,7 +36,7 @@ from holdfast.control.controllers.reconcile import (
 )
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.controllers.updates import event_about
-from holdfast.control.features.gateway.controllers.ingress import frontends, reachability, status
+from holdfast.control.features.gateway.controllers.ingress import authentication, frontends
 from holdfast.control.features.gateway.controllers.ingress.index import Dependency, IngressIndex
 from holdfast.control.features.gateway.controllers.ingress.inputs import IngressInputs
 from holdfast.control.features.gateway.controllers.ingress.translation import translate
@@ -48,6 +50,7 @@ EVENTS_MAX = 20
 """The most problems of one Ingress that get an Event."""
 SOURCE = events.EventSource("ingress-controller")
 _FRONTENDS = ReconcileKey(*frontends.SERVICE_KEY[1:], resource="services")
+ERROR_PREFIX = "holdfast.dev/"
 
 
 class IngressController:
@@ -62,7 +65,7 @@ class IngressController:
             INGRESSES: self._on_ingress,
             "services": self._on_service,
             "secrets": self._on_dependency,
-            **dict.fromkeys(reachability.RESOURCES, self._on_network_change),
+            **dict.fromkeys(authentication.RESOURCES, self._on_network_change),
         }
         self._manager = identity.for_controller(self.name).name
         self._index = IngressIndex()
@@ -112,7 +115,7 @@ class IngressController:
         return self._index.readers(update.entry.key)
 
     def _on_network_change(self, _view: ClusterView, update: CacheUpdate) -> list[ReconcileKey]:
-        inputs = reachability.changed_inputs(update) if self._index else ()
+        inputs = authentication.changed_inputs(update) if self._index else ()
         return [key for changed in inputs for key in self._index.readers(changed)]
 
     def _on_service(self, view: ClusterView, update: CacheUpdate) -> Collection[ReconcileKey]:
@@ -148,9 +151,9 @@ class IngressController:
         actions, service = [], view.get(*frontends.SERVICE_KEY)
         # Another controller may also consider an Ingress without an IngressClass its own.
         is_ours = self._classes is not None and class_name(entry.message) in self._classes.names
-        if is_ours or status.status_managers(entry.message) <= {self._manager}:
+        if is_ours or status_managers(entry.message) <= {self._manager}:
             addresses = frontends.addresses_of(service)
-            actions = _write_status(entry, status.load_balancer_status(addresses, problems))
+            actions = _write_status(entry, load_balancer_status(addresses, problems))
         reasons: dict[str, str] = {item.message: item.reason for item in problems[:EVENTS_MAX]}
         reasons |= frontends.obstacles(service) | self._rejection()
         new_events = self._new_events(key, entry, reasons)
@@ -188,7 +191,7 @@ class IngressController:
         """Forget an Ingress that is gone or is another controller's, and clear our own status."""
         self._index.depend(key, frozenset())
         self._reported.pop(key, None)
-        if entry is None or self._manager not in status.status_managers(entry.message):
+        if entry is None or self._manager not in status_managers(entry.message):
             return Decision(routing=())
         return Decision(_write_status(entry, networking.IngressLoadBalancerStatus()), routing=())
 
@@ -224,3 +227,36 @@ def _write_status(
 
 
 REGISTRATION = ControllerRegistration(create=lambda _: IngressController(), runs_in_plan=False)
+
+
+def load_balancer_status(
+    addresses: Sequence[tuple[str, str]], problems: Sequence[IngressProblem]
+) -> IngressLoadBalancerStatus:
+    """Return the status. While there is no address, errors are in an entry without one."""
+    errors = {}
+    for reason, _, _ in reversed(problems):
+        if reason is IngressReason.INVALID_CERTIFICATE:
+            errors[frontends.HTTPS_PORT] = ERROR_PREFIX + reason
+        elif reason is not IngressReason.UNSUPPORTED_ANNOTATION:
+            errors = dict.fromkeys(frontends.PORTS, ERROR_PREFIX + reason)
+    status = IngressLoadBalancerStatus()
+    for ip, hostname in addresses or ([("", "")] if errors else []):
+        item = status.ingress.add(ip=ip or None, hostname=hostname or None)
+        for port in frontends.PORTS:
+            item.ports.add(port=port, protocol="TCP", error=errors.get(port))
+    return status
+
+
+def status_managers(ingress: Ingress) -> set[str]:
+    """Return the field managers that wrote the entries of the status.
+
+    The addresses cannot show whose they are: with host ports, another controller has the same ones.
+    """
+    if not ingress.status.loadBalancer.ingress:
+        return set()
+    return {
+        entry.manager
+        for entry in ingress.metadata.managedFields
+        if entry.subresource == "status"
+        and (not entry.fieldsV1.Raw or b'"f:ingress"' in entry.fieldsV1.Raw)  # untracked or owned
+    }

@@ -1,4 +1,4 @@
-"""What the translation of one Ingress reads besides that Ingress.
+"""What the translation of one Ingress reads besides that Ingress, such as its backends' ports.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -10,16 +10,19 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api.features.gateway.ingress import claims
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
+from holdfast.api.features.gateway.ingress.problems import IngressReason
 from holdfast.api.kinds.indexes import SERVICE
+from holdfast.api.rpc.v1.gateways_pb2 import BackendReference
 from holdfast.control.controllers.endpointslice.controller import RESOURCE as SLICES
 
 if TYPE_CHECKING:
     from holdfast.api.discovery.v1.discovery_pb2 import EndpointSlice
-    from holdfast.api.networking.v1.networking_pb2 import Ingress
+    from holdfast.api.networking.v1.networking_pb2 import Ingress, IngressBackend
     from holdfast.control.controllers.reconcile import ClusterView
 
 ObjectKey = tuple[str, str, str]
 """A resource, a namespace and a name."""
+_H2C = "kubernetes.io/h2c"
 
 
 class IngressInputs:
@@ -67,3 +70,46 @@ class IngressInputs:
             if self.may_use(claimant.namespace, claim.host):
                 return claimant
         return None
+
+
+class IngressBackendError(ValueError):
+    """A backend cannot get requests. The message is the start of a sentence."""
+
+    def __init__(self, reason: IngressReason, message: str) -> None:
+        super().__init__(message)
+        self.reason = reason
+
+
+def resolve_backend(
+    inputs: IngressInputs,
+    namespace: str,
+    backend: IngressBackend,
+    protocol: BackendReference.Protocol.ValueType | None,
+) -> BackendReference:
+    """Return the reference for a backend. Raises IngressBackendError.
+
+    Without a `protocol`, the port's `appProtocol` selects HTTP/1.1 or HTTP/2.
+    """
+    if backend.HasField("resource"):
+        resource = f'{backend.resource.kind} "{backend.resource.name}"'
+        message = f"The backend {resource} is not supported, because it is not a Service"
+        raise IngressBackendError(IngressReason.UNSUPPORTED_BACKEND, message)
+    name, wanted = backend.service.name, backend.service.port
+    service = inputs.get("services", namespace, name)
+    if service is None:
+        message = f'The Service "{name}" does not exist'
+        raise IngressBackendError(IngressReason.BACKEND_NOT_FOUND, message)
+    if service.spec.type == "ExternalName":
+        message = f'The Service "{name}" has the type ExternalName, which is not supported'
+        raise IngressBackendError(IngressReason.UNSUPPORTED_BACKEND, message)
+    for port in service.spec.ports:
+        is_wanted = port.name == wanted.name if wanted.name else port.port == wanted.number
+        if is_wanted and port.protocol == "TCP":
+            if protocol is None:
+                is_h2c = port.appProtocol == _H2C
+                protocol = BackendReference.H2C if is_h2c else BackendReference.HTTP1
+            return BackendReference(
+                namespace=namespace, service=name, port=port.port, protocol=protocol
+            )
+    message = f'The Service "{name}" has no TCP port {wanted.name or wanted.number}'
+    raise IngressBackendError(IngressReason.BACKEND_NOT_FOUND, message)

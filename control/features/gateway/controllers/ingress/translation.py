@@ -19,17 +19,19 @@ from holdfast.api.messages import copy_of
 from holdfast.api.rpc.v1 import gateways_pb2 as routing
 from holdfast.control.features.gateway.controllers import certificates
 from holdfast.control.features.gateway.controllers.ingress import authentication, frontends, matches
-from holdfast.control.features.gateway.controllers.ingress.backends import (
+from holdfast.control.features.gateway.controllers.ingress.inputs import (
     IngressBackendError,
+    IngressInputs,
     resolve_backend,
 )
 from holdfast.control.features.gateway.controllers.ingress.matches import MatchRank
+from holdfast.control.features.gateway.ingress_claims import stored_claimants, stored_classes
 
 if TYPE_CHECKING:
     from holdfast.api.features.gateway.ingress.directives import SnippetResponse
     from holdfast.api.networking.v1.networking_pb2 import Ingress
     from holdfast.control.cache import CacheEntry
-    from holdfast.control.features.gateway.controllers.ingress.inputs import IngressInputs
+    from holdfast.control.controllers.reconcile import ClusterView
 
 _FOUND, _PERMANENT_REDIRECT, _NOT_FOUND, _UNAVAILABLE = 302, 308, 404, 503
 
@@ -369,3 +371,20 @@ class _Translator:
 def _describe(path: IngressPath) -> str:
     subject = f"The path {path.path[:200]!r}" if path.path else "The default backend"
     return f'{subject} of "{path.host}"' if path.host else subject
+
+
+def is_served(view: ClusterView, ingress: Ingress) -> bool:
+    """Return whether an Ingress belongs to one of the gateway's classes."""
+    return stored_classes(view).serves(ingress)
+
+
+def ingress_problems(view: ClusterView, entry: CacheEntry) -> list[IngressProblem]:
+    """Return an Ingress's problems from the most serious one. Another controller's has none."""
+    if not is_served(view, entry.message):
+        return []
+    return translate(IngressInputs(view, stored_claimants(view)), entry).problems
+
+
+def may_use_host(view: ClusterView, namespace: str, host: str) -> bool:
+    """Return whether a namespace owns a host, or its owner shares it, or no Ingress claims it."""
+    return IngressInputs(view, stored_claimants(view)).may_use(namespace, host)

@@ -11,11 +11,13 @@ from holdfast.api.features.gateway.gateway import (
     GATEWAYS,
     LISTENER_SETS,
 )
-from holdfast.control.features.gateway.controllers.gateway_api.classes import BUNDLE_VERSION
+from holdfast.control.features.gateway.controllers.gateway_api.classes import (
+    BUNDLE_VERSION,
+    SUPPORTED_FEATURES,
+)
 from holdfast.control.features.gateway.controllers.gateway_api.controller import (
     GatewayApiController,
 )
-from holdfast.control.features.gateway.controllers.gateway_api.features import SUPPORTED_FEATURES
 from holdfast.control.features.gateway.controllers.gateway_api.gateways import (
     GATEWAY_NAME_LABEL,
     service_name,

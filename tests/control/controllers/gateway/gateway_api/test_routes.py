@@ -14,8 +14,9 @@ from holdfast.api.features.gateway.gateway import (
     TLS_ROUTES,
 )
 from holdfast.api.rpc.v1.gateways_pb2 import BackendReference, RouteRule, ValueMatch
-from holdfast.control.features.gateway.controllers.gateway_api import filters, hostnames, matches
+from holdfast.control.features.gateway.controllers.gateway_api import hostnames, matches
 from holdfast.control.features.gateway.controllers.gateway_api.objects import SpecError, Tree
+from holdfast.control.features.gateway.controllers.gateway_api.rules import timeout_ms
 from tests.control.controllers.gateway.gateway_api.cluster import (
     WEB,
     GatewayWorld,
@@ -72,7 +73,7 @@ def test_hostname_intersection(
     ],
 )
 def test_timeouts(timeouts: Tree, expected_ms: int) -> None:
-    assert filters.timeout_ms(timeouts, "timeouts") == expected_ms
+    assert timeout_ms(timeouts, "timeouts") == expected_ms
 
 
 @pytest.mark.parametrize("expression", ["(", "a)|(b", r"(a)\1", "(?=a)", "(a{99}){9}b{999}", "\n"])

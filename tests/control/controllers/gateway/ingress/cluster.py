@@ -16,7 +16,7 @@ from holdfast.api.features.gateway.gateway import CONTROLLER_NAME
 from holdfast.api.features.gateway.ingress.annotations import NGINX_PREFIX
 from holdfast.api.features.gateway.ingress.classes import DEFAULT_CLASS, INGRESS_CLASSES, INGRESSES
 from holdfast.api.rpc.v1.gateways_pb2 import RouteRule
-from holdfast.control.features.gateway.controllers.ingress import frontends, queries
+from holdfast.control.features.gateway.controllers.ingress import frontends, translation
 from holdfast.control.features.gateway.controllers.ingress.controller import IngressController
 from holdfast.control.registry.intents import Intent, IntentVerb
 from tests.control.controllers.world import World
@@ -145,7 +145,7 @@ class IngressWorld(World):
         """Return the reasons of an Ingress's problems, as `why` gets them."""
         entry = self.cache.get(INGRESSES, *_split(name))
         assert entry is not None
-        return [problem.reason for problem in queries.ingress_problems(self.cache, entry)]
+        return [problem.reason for problem in translation.ingress_problems(self.cache, entry)]
 
     def status(self, name: str) -> list[tuple[str, ...]]:
         """Return each address in an Ingress's status, with the errors of the ports 80 and 443."""

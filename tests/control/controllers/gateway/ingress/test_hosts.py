@@ -9,7 +9,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.features.gateway.ingress.annotations import SHARE_ANNOTATION
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.networking.v1.networking_pb2 import Ingress
-from holdfast.control.features.gateway.controllers.ingress.queries import may_use_host
+from holdfast.control.features.gateway.controllers.ingress.translation import may_use_host
 from holdfast.control.registry.intents import Intent, IntentVerb
 from tests.control.controllers.gateway.ingress.cluster import (
     HOST,

@@ -6,7 +6,7 @@ import pytest
 
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingUpdate
-from holdfast.control.features.gateway.tailoring import tailor
+from holdfast.control.features.gateway.feed import tailor
 from tests.control.controllers.gateway.ingress.cluster import (
     IngressWorld,
     Tree,
