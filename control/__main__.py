@@ -246,7 +246,10 @@ def _config(
     if store == RAFT_STORE:
         store = ""
     else:
-        _check_store(store)
+        try:
+            parse(store)
+        except EtcdUrlError as error:
+            raise ValueError(f"--store: {error}") from None
     packs = placement == "pack"
     if packs and others["moves_per_minute"]:
         raise ValueError("--rebalance fills nodes evenly, --placement pack does not: use one")
@@ -276,14 +279,6 @@ def _ranges(service_cidr: str, pod_cidr: str) -> AddressRanges:
         secondary_services=services[1] if services[1:] else None,
         secondary_pods=pods[1] if pods[1:] else None,
     )
-
-
-def _check_store(text: str) -> None:
-    """Raise a ValueError that names the flag if --store is invalid."""
-    try:
-        parse(text)
-    except EtcdUrlError as error:
-        raise ValueError(f"--store: {error}") from None
 
 
 async def _until_signalled(config: ControlConfig) -> None:

@@ -138,10 +138,8 @@ def pop_config_fields(values: FlagValues) -> FlagValues:
 
     Raises a ValueError that names an invalid flag.
     """
-    floating, endpoint = (
-        values.pop("floating_address", ""),
-        values.pop("control_plane_endpoint", ""),
-    )
+    floating = values.pop("floating_address", "")
+    endpoint = values.pop("control_plane_endpoint", "")
     addresses = {
         "floating_address": _floating_address(floating, values.get("rest_port")),
         "control_plane_endpoint": _control_plane_endpoint(endpoint),

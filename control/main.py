@@ -237,15 +237,10 @@ class ControlNode:
 
     def _core_components(self, manager: ControlManager) -> list[Component]:
         elector = LeaderElector(self._components.lead)
-
-        def watch_leadership() -> None:
-            self._group.watch(elector.on_leadership_change)
-            elector.on_leadership_change(self._group.view)
+        watch_leadership = partial(self._watch_leadership, elector)
 
         async def wait_for_leadership_if_sole_voter() -> None:
-            if (
-                manager.leadership.alone
-            ):  # a sole voter must be the leader before it serves requests
+            if manager.leadership.alone:  # It must be the leader before it serves requests.
                 await self._components.wait_until_leading()
 
         return [
@@ -274,11 +269,7 @@ class ControlNode:
             manager.leadership.require,
             TokenIssuers(self._accounts, self._oidc),
         )
-
-        def watch_leadership() -> None:
-            self._group.watch(isolation.on_leadership_change)
-            isolation.on_leadership_change(self._group.view)
-
+        watch_leadership = partial(self._watch_leadership, isolation)
         return [
             Component("watch-hub", stop=hub.close),
             Component("isolation", start=watch_leadership, stop=isolation.stop),
@@ -300,6 +291,10 @@ class ControlNode:
             *(Component("before-handover", stop=hook) for hook in manager.hooks.before_handover),
             Component("kubeconfig", start=partial(self._maintain_kubeconfig, manager.member_list)),
         ]
+
+    def _watch_leadership(self, observer: LeaderElector | IsolationMonitor) -> None:
+        self._group.watch(observer.on_leadership_change)
+        observer.on_leadership_change(self._group.view)
 
     def _build_manager(self) -> ControlManager:
         config, cache, group, ca = self.config, self.cache, self._group, self._ca

@@ -27,12 +27,9 @@ CONTROL = "control"
 def command(data_dir: Path, cluster_id: str) -> None:
     """Turn a stopped control node's data into a single-member cluster."""
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(40))
-    control_dir = data_dir / CONTROL
-    store_dir = (
-        control_dir
-        if control_dir.is_dir() and not (data_dir / directory.FILE).exists()
-        else data_dir
-    )
+    store_dir = data_dir
+    if (data_dir / CONTROL).is_dir() and not (data_dir / directory.FILE).exists():
+        store_dir = data_dir / CONTROL
     try:
         if not directory.has_store(store_dir):
             raise StoreError(f"{store_dir} holds no data of a control node")

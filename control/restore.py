@@ -145,13 +145,8 @@ def _rows(reader: BackupReader) -> Iterator[list[StoreRow]]:
     for frame in reader.frames():
         resource = frame.resource
         yield [
-            StoreRow(
-                Key(resource, stored.namespace, stored.name),
-                stored.value,
-                stored.revision,
-                stored.created,
-            )
-            for stored in frame.objects
+            StoreRow(Key(resource, row.namespace, row.name), row.value, row.revision, row.created)
+            for row in frame.objects
         ]
 
 

@@ -96,14 +96,10 @@ def _annotations(call: AuditContext) -> dict[str, str]:
     return annotations
 
 
-def _reference(attributes: AuditAttributes, request_message: Any) -> dict[str, str]:
-    """Return the event's `objectRef`. `request_message` is the request message."""
+def _reference(attributes: AuditAttributes, sent: Any) -> dict[str, str]:
+    """Return the event's `objectRef`. `sent` is the request message."""
     name, namespace = attributes.name, attributes.namespace
-    if (
-        not name
-        and attributes.verb == "create"
-        and (data := getattr(request_message, "object", b""))
-    ):
+    if not name and attributes.verb == "create" and (data := getattr(sent, "object", b"")):
         with contextlib.suppress(DecodeError):
             name = meta_pb2.PartialObjectMetadata.FromString(data).metadata.name
     reference = {

@@ -78,10 +78,8 @@ class AuditLogBackend:
     def put(self, line: Callable[[], bytes], size: int) -> None:
         """Queue an event. The thread calls `line` to format it; `size` is the memory it retains."""
         waiting = self._enqueued - self._dequeued
-        if (
-            waiting >= WAITING_MAX
-            or self._enqueued_bytes - self._dequeued_bytes > BYTES_WAITING_MAX
-        ):
+        waiting_bytes = self._enqueued_bytes - self._dequeued_bytes
+        if waiting >= WAITING_MAX or waiting_bytes > BYTES_WAITING_MAX:
             self._overflowed += 1
             return
         self._enqueued += 1

@@ -116,17 +116,14 @@ class _Rule(NamedTuple):
         if self.verbs and attributes.verb not in self.verbs:
             return False
         if self.namespaces or self.resources:
-            if not attributes.resource or (
-                self.namespaces and attributes.namespace not in self.namespaces
-            ):
+            in_namespace = not self.namespaces or attributes.namespace in self.namespaces
+            if not attributes.resource or not in_namespace:
                 return False
-            return not self.resources or any(
-                matcher.match(attributes, words) for matcher in self.resources
-            )
+            matches = (group.match(attributes, words) for group in self.resources)
+            return not self.resources or any(matches)
         if self.paths:
-            return not attributes.resource and any(
-                _covers(path, attributes.path) for path in self.paths
-            )
+            covered = (_covers(path, attributes.path) for path in self.paths)
+            return not attributes.resource and any(covered)
         return True
 
 
@@ -140,12 +137,8 @@ class AuditPolicy:
 
     def __init__(self, rules: Sequence[_Rule]) -> None:
         self._rules = tuple(rules)
-        self._names = frozenset(
-            name
-            for rule in rules
-            for group_resources in rule.resources
-            for name in group_resources.names
-        )
+        named = (group.names for rule in rules for group in rule.resources)
+        self._names = frozenset[str]().union(*named)
         self._cached = lru_cache(maxsize=CACHE_SIZE)(self._evaluate)
 
     def __reduce__(self) -> tuple[type[AuditPolicy], tuple[object]]:
@@ -241,9 +234,8 @@ def _resources(tree: Tree, path: str) -> _Resources:
     group = tree.get("group") or ""
     if not isinstance(group, str) or (group not in ("", ALL) and names.subdomain(group)):
         raise ValueError(f"{path}group: {group!r} is not an API group (omit the version)")
-    resources, resource_names = (
-        _string_list(tree, key, path) for key in ("resources", "resourceNames")
-    )
+    resources = _string_list(tree, "resources", path)
+    resource_names = _string_list(tree, "resourceNames", path)
     if resource_names and not resources:
         raise ValueError(f"{path}resourceNames: using them requires at least one resource")
     return _Resources(group, frozenset(resources), frozenset(resource_names))
@@ -256,9 +248,7 @@ def _check_fields(tree: Tree, allowed: set[str], path: str) -> None:
 
 def _typed_list(tree: Tree, key: str, path: str, type_: type[Any]) -> list[Any]:
     elements = tree.get(key) or []
-    if not isinstance(elements, list) or not all(
-        isinstance(element, type_) for element in elements
-    ):
+    if not isinstance(elements, list) or not all(isinstance(item, type_) for item in elements):
         type_name = "strings" if type_ is str else "objects"
         raise ValueError(f"{path}{key}: it must be a list of {type_name}")
     return elements

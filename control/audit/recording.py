@@ -101,13 +101,9 @@ class AuditContext:
         self._emit(AuditStage.COMPLETE)
 
     def _emit(self, stage: AuditStage) -> None:
-        audit_config = self.audit_config
-        if (
-            audit_config
-            and audit_config.level
-            and stage not in audit_config.omit_stages
-            and stage not in self._stages
-        ):
+        config = self.audit_config
+        is_logged = config and config.level and stage not in config.omit_stages
+        if is_logged and stage not in self._stages:
             self._stages.add(stage)
             self.sink.emit(self, stage)
 
@@ -169,11 +165,7 @@ def record_started() -> None:
 def record_response(reply: Reply) -> Reply:
     """Record the response of a successful request, and return it unchanged."""
     call = _CURRENT_CONTEXT.get()
-    if (
-        call is not None
-        and call.audit_config
-        and call.audit_config.level is AuditLevel.REQUEST_RESPONSE
-    ):
+    if call and call.audit_config and call.audit_config.level is AuditLevel.REQUEST_RESPONSE:
         call.reply = reply
     return reply
 
@@ -187,9 +179,8 @@ def record_batch(request: BatchRequest, reply: BatchReply, identity: Identity) -
     batch_context = _CURRENT_CONTEXT.get()
     if batch_context is None:
         return reply
-    batch_context.audit_config = (
-        batch_context.audit_config or RequestAuditConfig()
-    )  # the batch itself is not logged
+    # The batch itself is not logged.
+    batch_context.audit_config = batch_context.audit_config or RequestAuditConfig()
     for number, (write, outcome) in enumerate(zip(request.writes, reply.outcomes, strict=True)):
         write_context = AuditContext(
             batch_context.sink,

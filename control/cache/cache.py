@@ -141,10 +141,9 @@ class Cache:
         if resource not in ON_NODES or not required.get(NODE):
             return [*table.entries(namespace)]
         entries = table.by_index(NODE, required[NODE])
-        in_namespace = [
-            entry for entry in entries if not namespace or entry.key.namespace == namespace
-        ]
-        return sorted(in_namespace, key=_key)
+        if namespace:
+            entries = [entry for entry in entries if entry.key.namespace == namespace]
+        return sorted(entries, key=_key)
 
     def subscribe(self, resource: str, callback: UpdateCallback) -> Callable[[], None]:
         """Call `callback` for each commit that changes a resource. Returns an unsubscribe function.
@@ -156,13 +155,8 @@ class Cache:
         self._callbacks[resource] = [*self._callbacks.get(resource, ()), callback]
 
         def unsubscribe() -> None:
-            """Unsubscribe the callback."""
-            remaining = [
-                subscriber
-                for subscriber in self._callbacks.get(resource, ())
-                if subscriber is not callback
-            ]
-            self._callbacks[resource] = remaining
+            callbacks = self._callbacks[resource]
+            self._callbacks[resource] = [other for other in callbacks if other is not callback]
 
         return unsubscribe
 

@@ -24,9 +24,7 @@ class TableRebuild:
     """The new tables, and their differences from the old ones by resource."""
 
     def __init__(self, old: Mapping[str, ResourceTable], decode: Decode) -> None:
-        self.tables: dict[str, ResourceTable] = {
-            resource: ResourceTable(resource) for resource in old
-        }
+        self.tables = {resource: ResourceTable(resource) for resource in old}
         self.updates: dict[str, list[CacheUpdate]] = {}
         self._old = old
         self._decode = decode
@@ -48,9 +46,8 @@ class TableRebuild:
             new = self.tables[resource]
             for entry in table.entries(""):
                 if new.get(entry.key.namespace, entry.key.name) is None:
-                    self._add_update(
-                        resource, CacheUpdate(CacheEventType.DELETED, entry, None, revision)
-                    )
+                    deletion = CacheUpdate(CacheEventType.DELETED, entry, None, revision)
+                    self.updates.setdefault(resource, []).append(deletion)
                 if clock() > slice_end:
                     await asyncio.sleep(0)
                     slice_end = clock() + STORE_SLICE_S
@@ -69,7 +66,4 @@ class TableRebuild:
         entry = CacheEntry(row.key, row.revision, row.created, message, row.value)
         table.put(entry)
         type_ = CacheEventType.MODIFIED if old else CacheEventType.ADDED
-        self._add_update(resource, CacheUpdate(type_, old, entry, row.revision))
-
-    def _add_update(self, resource: str, update: CacheUpdate) -> None:
-        self.updates.setdefault(resource, []).append(update)
+        self.updates.setdefault(resource, []).append(CacheUpdate(type_, old, entry, row.revision))

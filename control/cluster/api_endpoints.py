@@ -144,10 +144,6 @@ class ApiEndpointsReconciler:
                 intents.append(Intent(IntentVerb.DELETE, SLICES, "default", name))
             elif (list(old.endpoints), list(old.ports)) != (list(new.endpoints), list(new.ports)):
                 intents.append(Intent(IntentVerb.UPDATE, SLICES, "default", name, new))
-        return [
-            *intents,
-            *(
-                Intent(IntentVerb.CREATE, SLICES, "default", name, new)
-                for name, new in desired.items()
-            ),
-        ]
+        for name, new in desired.items():
+            intents.append(Intent(IntentVerb.CREATE, SLICES, "default", name, new))
+        return intents

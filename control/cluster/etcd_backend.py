@@ -146,10 +146,8 @@ class EtcdBackend:
             return EtcdLeadershipView(status.term, self.member, leads=True)
         leader = self.engine.leader
         controls = self.engine.controls.known if leader else ()
-        leader_id = next(
-            (control.id for control in controls if leader and control.name == leader.name), 0
-        )
-        return EtcdLeadershipView(status.term, leader_id, leads=False)
+        leader_ids = (control.id for control in controls if leader and control.name == leader.name)
+        return EtcdLeadershipView(status.term, next(leader_ids, 0), leads=False)
 
     def watch(self, watch: Callable[[EtcdLeadershipView], None]) -> None:
         """Register a callback for leadership changes. It must not block or raise."""
@@ -210,16 +208,17 @@ class EtcdBackend:
     async def add_member(self, member: RaftMember) -> None:
         """Add a joining control node to the list. Raises ApiError or StoreError."""
         if member.peer:
-            raise _conflict(
+            raise ApiError(
+                Reason.CONFLICT,
                 "this cluster stores its state in etcd: start the new control node with --store "
-                "etcd://…, like the others"
+                "etcd://…, like the others",
             )
         try:
             await self.engine.add_control(
                 ControlNodeRecord(member.id, member.name, member.endpoints)
             )
         except ControlNodeListError as error:
-            raise _conflict(str(error)) from None
+            raise ApiError(Reason.CONFLICT, str(error)) from None
 
     async def promote_member(self, member: int) -> None:
         """Raise StoreError, because there are no learners with etcd."""
@@ -246,7 +245,3 @@ class EtcdBackend:
     def _name(self, member: int) -> str:
         names = (control.name for control in self.engine.controls.known if control.id == member)
         return next(names, f"{member:x}")
-
-
-def _conflict(message: str) -> ApiError:
-    return ApiError(Reason.CONFLICT, message)

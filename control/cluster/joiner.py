@@ -37,6 +37,7 @@ RETRY_FOR_S = 60.0
 """How long to retry while the cluster has no leader or another control node is joining."""
 MEMBER_BITS = 62
 """The size of a random member ID."""
+_TRANSIENT = (Reason.UNAVAILABLE, Reason.NOT_LEADER, Reason.UNKNOWN_OUTCOME)
 
 log = structlog.get_logger()
 
@@ -119,12 +120,7 @@ async def _request_join(
         try:
             reply = await client.unary(METHOD, request, wire.JoinControlReply.FromString)
         except ApiError as error:
-            temporary = error.reason in (
-                Reason.UNAVAILABLE,
-                Reason.NOT_LEADER,
-                Reason.UNKNOWN_OUTCOME,
-            )
-            if not temporary or loop.time() >= deadline:
+            if error.reason not in _TRANSIENT or loop.time() >= deadline:
                 raise
             log.warning("cannot join yet", why=error.message)
             await asyncio.sleep(backoff.next_s(randomness(1000) / 1000))

@@ -70,7 +70,6 @@ def check_raft_store(data_dir: Path) -> None:
 def read_for_etcd(data_dir: Path) -> StoreMarker | None:
     """Return the directory's marker, if any. Raises StoreError if it uses the Raft store."""
     marker = read(data_dir)
-    # `examine` returns whether the directory contains a Raft store.
     if (marker is None or not marker.cluster_id) and directory.has_store(data_dir):
         raise StoreError(
             f"{data_dir} holds a store of its own: move it with `holdfast store migrate --from "

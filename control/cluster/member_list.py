@@ -134,11 +134,10 @@ class MemberList:
 
     def addresses(self) -> tuple[str, ...]:
         """Return all addresses, using this node's actual ones even if its entry is outdated."""
+        local = self._local_member
         members = [
-            replace(member, member=self._local_member)
-            if member.member.id == self._local_member.id
-            else member
-            for member in self._group.members()
+            replace(status, member=local) if status.member.id == local.id else status
+            for status in self._group.members()
         ]
         return addresses(members) or self._local_member.endpoints
 

@@ -47,13 +47,9 @@ async def _restart(viewer: DashboardViewer, fields: JsonFields, send: Send) -> N
 
 async def _undo(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
     kind, namespace, name = _workload(viewer, fields)
+    wanted = fields.integer("revision", 0, 1 << 53, 0)
     revision, changed = await history.roll_back(
-        viewer.client,
-        kind,
-        namespace,
-        name,
-        fields.integer("revision", 0, 1 << 53, 0),
-        dry_run=False,
+        viewer.client, kind, namespace, name, wanted, dry_run=False
     )
     outcome = "rolled back to" if changed else "already has the template of"
     await send({"line": f"{kind.singular}/{name} {outcome} revision {revision}"})

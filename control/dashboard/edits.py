@@ -56,14 +56,8 @@ class _Edit(NamedTuple):
 async def run_edit(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
     """Plan an edit, or apply it, and send the result. Raises ApiError."""
     text, original = (fields.text(name, YAML_CHARACTERS_MAX) for name in ("yaml", "original"))
-    edits = await run_offloaded(
-        len(text) + len(original),
-        _parse,
-        text,
-        original,
-        fields.text("namespace") or "default",
-        partial(by_kind, viewer.cache),
-    )
+    namespace, find = fields.text("namespace") or "default", partial(by_kind, viewer.cache)
+    edits = await run_offloaded(len(text) + len(original), _parse, text, original, namespace, find)
     if not fields.flag("apply"):
         await send(await _plan(viewer, edits))
         return

@@ -111,9 +111,7 @@ def _require_same_origin(request: RestRequest) -> None:
 
 async def _posted_fields(request: RestRequest, read: BodyReader) -> JsonFields:
     """Read a small JSON body. Another site's form cannot send that content type."""
-    if request.method != "POST":
-        message = f"{request.method} is not allowed on {request.path}"
-        raise ApiError(Reason.METHOD_NOT_ALLOWED, message)
+    request.require_method("POST")
     length = request.headers.get("Content-Length", "0")
     is_small = length.isdecimal() and len(length) < 9 and int(length) <= BODY_BYTES_MAX
     if not is_small or "Transfer-Encoding" in request.headers:

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -128,25 +128,18 @@ class _OpenRequest(NamedTuple):
     size_bytes: int
 
 
+@dataclass(eq=False, repr=False)
 class _PageSocket:
     """Serves the requests of one authenticated socket, each in a task of its own."""
 
-    def __init__(
-        self,
-        socket: UpgradedSocket,
-        viewer: DashboardViewer,
-        credentials: RequestCredentials,
-        deps: SocketDependencies,
-        budget: TableBudget,
-    ) -> None:
-        self._socket = socket
-        self._viewer = viewer
-        self._credentials = credentials
-        self._deps = deps
-        self._budget = budget
-        self._requests: dict[int, _OpenRequest] = {}
-        self._tasks = asyncio.TaskGroup()
-        self._send_lock = asyncio.Lock()
+    _socket: UpgradedSocket
+    _viewer: DashboardViewer
+    _credentials: RequestCredentials
+    _deps: SocketDependencies
+    _budget: TableBudget
+    _requests: dict[int, _OpenRequest] = field(default_factory=dict)
+    _tasks: asyncio.TaskGroup = field(default_factory=asyncio.TaskGroup)
+    _send_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def run(self) -> None:
         """Serve until the page disconnects. Raises ApiError and ConnectionError."""

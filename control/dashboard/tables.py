@@ -251,10 +251,8 @@ class LiveTable:
     async def _render(self) -> dict[str, Any]:
         offset, limit, descending = self._window
         total = self._count() if self._order is None else len(self._order)
-        start, stop = (
-            (total - offset - limit, total - offset) if descending else (offset, offset + limit)
-        )
-        entries = self._entries(max(start, 0), max(stop, 0))
+        start = total - offset - limit if descending else offset
+        entries = self._entries(max(start, 0), max(start + limit, 0))
         rows, now, slices = [], self._viewer.clock(), Slices()
         for entry in reversed(entries) if descending else entries:
             rows.append(_row(self._kind, entry, now))

@@ -81,13 +81,12 @@ def decode_body(
     errors = [cause for cause in causes if not codec.is_unknown(cause)]
     if errors:
         raise codec.refusal(errors, kind[1], name_in(tree))
-    causes += [
-        Cause(CauseReason.INVALID, field_path, f'duplicate field "{field_path}"')
-        for field_path in duplicates
-    ]
-    if causes and validation is FieldValidation.STRICT:
-        raise _strict_decoding_error(causes, kind[1], name_in(tree))
-    warnings = tuple(map(_cause_message, causes)) if validation is FieldValidation.WARN else ()
+    causes += [Cause(CauseReason.INVALID, path, f'duplicate field "{path}"') for path in duplicates]
+    problems = tuple(cause.message for cause in causes)
+    if validation is FieldValidation.STRICT:
+        text = f"strict decoding error: {', '.join(problems)}"
+        raise ApiError(Reason.BAD_REQUEST, text, kind[1], name_in(tree), tuple(causes))
+    warnings = problems if validation is FieldValidation.WARN else ()
     return DecodedBody(message.SerializeToString(), warnings, message)
 
 
@@ -131,22 +130,9 @@ def _unwrap_protobuf(body: bytes, kind: tuple[str, str]) -> bytes:
 def _check_kind(actual: tuple[Any, Any], expected: tuple[str, str]) -> None:
     if actual in (expected, ("", "")):
         return
-    for field, actual_value, wanted_value in zip(
-        ("apiVersion", "kind"), actual, expected, strict=True
-    ):
-        if actual_value and wanted_value and actual_value != wanted_value:
+    for field, sent, wanted in zip(("apiVersion", "kind"), actual, expected, strict=True):
+        if sent and wanted and sent != wanted:
             message = (
-                f'the {field} in the data ("{actual_value}") does not match the request path '
-                f'("{wanted_value}")'
+                f'the {field} in the data ("{sent}") does not match the request path ("{wanted}")'
             )
             raise ApiError(Reason.BAD_REQUEST, message, expected[1])
-
-
-def _strict_decoding_error(causes: list[Cause], kind: str, name: str) -> ApiError:
-    text = ", ".join(map(_cause_message, causes))
-    message = f"strict decoding error: {text}"
-    return ApiError(Reason.BAD_REQUEST, message, kind, name, tuple(causes))
-
-
-def _cause_message(cause: Cause) -> str:
-    return cause.message

@@ -15,6 +15,7 @@ import dataclasses
 import re
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, NamedTuple
 
 import orjson
@@ -62,7 +63,9 @@ _PODS, _NODES = ("", "v1", "pods"), ("", "v1", "nodes")
 DASHBOARD = "/dashboard"
 
 BodyReader = Callable[[], Awaitable[bytes]]
-DashboardHandler = Callable[[RestRequest, BodyReader], Awaitable[RestResponse | UpgradeResponse]]
+_PendingResponse = Awaitable[RestResponse | UpgradeResponse]
+_ResourceHandler = Callable[[ResourceRequest, SeatReservation], _PendingResponse]
+DashboardHandler = Callable[[RestRequest, BodyReader], _PendingResponse]
 
 
 async def empty_body() -> bytes:
@@ -109,7 +112,7 @@ class ResourceRoute(NamedTuple):
     resource: tuple[str, str, str]
     """The group, version and plural name."""
     subresource: str
-    handler: Callable[[ResourceRequest, SeatReservation], Awaitable[RestResponse | UpgradeResponse]]
+    handler: _ResourceHandler
     methods: tuple[str, ...] = ()
     """The allowed methods. If empty, the handler checks the method."""
     long_running: bool = False
@@ -174,15 +177,20 @@ class ApiServerHandler:
         A route for a specific resource wins over one for a specific subresource of any resource.
         """
         route, connect_methods = ResourceRoute, ("GET", "POST")
+        deps, dialer = self._deps, self._dialer
+        pod_log = _adapt(partial(logs.handle, dialer))
+        pod_proxy = _adapt(partial(proxy.handle, dialer, deps.proxy_targets))
+        components = _adapt(partial(component_statuses.handle, deps.verbs, self._encoder))
+        usage = _adapt(self._metrics.handle)
         return [
-            route(_PODS, "log", self._pod_log, ("GET",), long_running=True),
+            route(_PODS, "log", pod_log, ("GET",), long_running=True),
             route(_PODS, "exec", self._pod_process, connect_methods, long_running=True),
             route(_PODS, "attach", self._pod_process, connect_methods, long_running=True),
             route(_PODS, "portforward", self._port_forward, connect_methods, long_running=True),
             route(_NODES, paths.PROXY, self._node_proxy),
-            route(_ANY_RESOURCE, paths.PROXY, self._proxy, long_running=True),
-            route(("", "v1", "componentstatuses"), "", self._component_statuses, ("GET",)),
-            *(route((k.group, k.version, k.plural), ANY, self._usage) for k in paths.METRICS_KINDS),
+            route(_ANY_RESOURCE, paths.PROXY, pod_proxy, long_running=True),
+            route(("", "v1", "componentstatuses"), "", components, ("GET",)),
+            *(route((k.group, k.version, k.plural), ANY, usage) for k in paths.METRICS_KINDS),
             route(_ANY_RESOURCE, ANY, self._stored_objects),
         ]
 
@@ -199,7 +207,7 @@ class ApiServerHandler:
             if "timeout" in request.query:
                 options.check_timeout(request)
             if (public := self._public.get(request.path)) is not None:
-                _require_read(request)
+                request.require_method("GET", "HEAD")
                 if public is _version and flow_control.has_schemas:
                     return await self._classified_version(request)
                 return public(request)
@@ -270,11 +278,8 @@ class ApiServerHandler:
             return await self._non_resource(request, api_path, identity)
         if target is None and (kind := older_versions.stored_kind(*api_path)) is not None:
             validation = options.field_validation(request)
-            response = await self._dispatch(
-                older_versions.convert_request(request, kind, api_path[:2], validation),
-                identity,
-                reservation,
-            )
+            converted = older_versions.convert_request(request, kind, api_path[:2], validation)
+            response = await self._dispatch(converted, identity, reservation)
             return older_versions.convert_response(response, kind, api_path[:2])
         target = target or paths.resolve_target(*api_path, self._deps.verbs.find_custom_kind)
         if target is None:
@@ -330,16 +335,6 @@ class ApiServerHandler:
         response = await self._objects.handle(resource_request)
         return dataclasses.replace(response, headers={**response.headers, "Holdfast-Ready": "true"})
 
-    async def _usage(
-        self, resource_request: ResourceRequest, _reservation: SeatReservation
-    ) -> RestResponse:
-        return await self._metrics.handle(resource_request)
-
-    async def _component_statuses(
-        self, resource_request: ResourceRequest, _reservation: SeatReservation
-    ) -> RestResponse:
-        return await component_statuses.handle(self._deps.verbs, self._encoder, resource_request)
-
     async def _node_proxy(
         self, resource_request: ResourceRequest, reservation: SeatReservation
     ) -> RestResponse | UpgradeResponse:
@@ -347,16 +342,6 @@ class ApiServerHandler:
             resource_request._replace(release_seats=reservation.release),
             lambda request: self._dispatch(request, resource_request.identity, reservation),
         )
-
-    async def _proxy(
-        self, resource_request: ResourceRequest, _reservation: SeatReservation
-    ) -> RestResponse | UpgradeResponse:
-        return await proxy.handle(self._dialer, self._deps.proxy_targets, resource_request)
-
-    async def _pod_log(
-        self, resource_request: ResourceRequest, _reservation: SeatReservation
-    ) -> RestResponse | UpgradeResponse:
-        return await logs.handle(self._dialer, resource_request)
 
     async def _pod_process(
         self, resource_request: ResourceRequest, _reservation: SeatReservation
@@ -399,15 +384,15 @@ class ApiServerHandler:
         return _discovery_document(request, {"kind": "APIGroup", "apiVersion": "v1", **tree})
 
     async def _prometheus_metrics(self, request: RestRequest) -> RestResponse:
-        _require_read(request)
+        request.require_method("GET", "HEAD")
         return RestResponse(await asyncio.to_thread(self._deps.metrics), TEXT)
 
     async def _health_metrics(self, request: RestRequest) -> RestResponse:
-        _require_read(request)
+        request.require_method("GET", "HEAD")
         return RestResponse(slis.render(self._deps.ready), TEXT)
 
     async def _state_metrics(self, request: RestRequest) -> RestResponse:
-        _require_read(request)
+        request.require_method("GET", "HEAD")
         respond = self._deps.state_metrics
         return respond(request) if respond else page_not_found()
 
@@ -424,6 +409,11 @@ class ApiServerHandler:
         return _health(request)
 
 
+def _adapt(handle: Callable[[ResourceRequest], _PendingResponse]) -> _ResourceHandler:
+    """Adapt a handler that has no use for the request's seat reservation."""
+    return lambda resource_request, _reservation: handle(resource_request)
+
+
 def _to_dashboard(request: RestRequest) -> RestRequest | None:
     """Return the request for the dashboard, or None if it is one for the API.
 
@@ -435,12 +425,6 @@ def _to_dashboard(request: RestRequest) -> RestRequest | None:
     if path == "/" and request.headers.get("Sec-Fetch-Dest") == "document":
         return dataclasses.replace(request, path=DASHBOARD)
     return None
-
-
-def _require_read(request: RestRequest) -> None:
-    if request.method not in ("GET", "HEAD"):
-        message = f"{request.method} is not allowed on {request.path}"
-        raise ApiError(Reason.METHOD_NOT_ALLOWED, message)
 
 
 def _health(request: RestRequest) -> RestResponse:

@@ -37,6 +37,12 @@ class RestRequest:
         """Return a copy of the request with its body."""
         return RestRequest(self.method, self.path, self.query, self.headers, self.credentials, body)
 
+    def require_method(self, *methods: str) -> None:
+        """Raise ApiError MethodNotAllowed unless the request has one of the methods."""
+        if self.method not in methods:
+            message = f"{self.method} is not allowed on {self.path}"
+            raise ApiError(Reason.METHOD_NOT_ALLOWED, message)
+
     def parameter(self, name: str, default: str = "") -> str:
         """Return the first value of a query parameter."""
         values = self.query.get(name)

@@ -63,11 +63,7 @@ def negotiate(
             protobuf and form.as_ in _PROTOBUF_FORMS
         ):
             return form
-    names = [
-        MediaEncoding.JSON,
-        MediaEncoding.YAML,
-        *([MediaEncoding.PROTOBUF] if protobuf else []),
-    ]
+    names = [name for name in MediaEncoding if protobuf or name is not MediaEncoding.PROTOBUF]
     message = f"only the following media types are accepted: {', '.join(names)}"
     raise ApiError(Reason.NOT_ACCEPTABLE, message)
 

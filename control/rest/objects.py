@@ -30,6 +30,7 @@ from holdfast.control.rest.responses import ResponseEncoder, encode_json
 from holdfast.control.verbs.pagination import ListPosition, encode_token
 from holdfast.control.verbs.verbs import ApiVerbs
 
+_Verb = Callable[[Any, Identity], Awaitable[Any]]
 _RESOURCES = "/holdfast.api.rpc.v1.Resources/"
 _FORWARDED_REASONS = (Reason.NOT_LEADER, Reason.UNKNOWN_OUTCOME)
 _PATCHES = {
@@ -166,11 +167,8 @@ class ObjectHandler:
 
     async def _create_subresource(self, resource_request: ResourceRequest) -> RestResponse:
         """Create a binding, an eviction or a token."""
-        request, target, body = (
-            resource_request.request,
-            resource_request.target,
-            await self._decode_body(resource_request),
-        )
+        request, target, _, _ = resource_request
+        body = await self._decode_body(resource_request)
         if target.subresource == "eviction":
             return await self._evict(resource_request, policy_pb2.Eviction.FromString(body.data))
         message = wire.CreateRequest(
@@ -302,11 +300,7 @@ class ObjectHandler:
         return self._encoder.object_response(request, target, reply, status, warnings)
 
     def _on_leader(
-        self,
-        name: str,
-        verb: Callable[[Any, Identity], Awaitable[Any]],
-        message: Any,
-        resource_request: ResourceRequest,
+        self, name: str, verb: _Verb, message: Any, resource_request: ResourceRequest
     ) -> Awaitable[Any]:
         """Perform a write, and then wait for its object if the request asks for that."""
         request, _, identity, release_seats = resource_request
@@ -330,11 +324,7 @@ class ObjectHandler:
         return waiter.write_and_wait(message, identity, options.wait_s(request), write, call)
 
     def _write(
-        self,
-        name: str,
-        verb: Callable[[Any, Identity], Awaitable[Any]],
-        message: Any,
-        resource_request: ResourceRequest,
+        self, name: str, verb: _Verb, message: Any, resource_request: ResourceRequest
     ) -> Awaitable[Any]:
         """Perform a write here, or forward it if another control node is the leader.
 
@@ -347,16 +337,11 @@ class ObjectHandler:
         return self._write_or_forward(name, verb, message, resource_request)
 
     async def _write_or_forward(
-        self,
-        name: str,
-        verb: Callable[[Any, Identity], Awaitable[Any]],
-        message: Any,
-        resource_request: ResourceRequest,
+        self, name: str, verb: _Verb, message: Any, resource_request: ResourceRequest
     ) -> Any:
-        write_options = message.options
-        (
-            write_options.write if isinstance(write_options, wire.DeleteOptions) else write_options
-        ).request_id = os.urandom(16)
+        is_delete = isinstance(message.options, wire.DeleteOptions)
+        write_options = message.options.write if is_delete else message.options
+        write_options.request_id = os.urandom(16)
         with tolerating(*_FORWARDED_REASONS):
             return await verb(message, resource_request.identity)
         reply_type = wire.DeleteCollectionReply if name == "DeleteCollection" else wire.ObjectReply

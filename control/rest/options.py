@@ -141,9 +141,8 @@ def delete_options(
     `decoded_options` holds options that the caller has already decoded, such as an Eviction's, and
     is used instead of the body if given. Raises ApiError BadRequest or Invalid.
     """
-    decoded_options = (
-        _decode_delete_options(request) if decoded_options is None else decoded_options
-    )
+    if decoded_options is None:
+        decoded_options = _decode_delete_options(request)
     policy = decoded_options.propagationPolicy or request.parameter("propagationPolicy")
     if policy and policy not in _PROPAGATIONS:
         raise _unsupported_error("DeleteOptions", "propagationPolicy", policy, _PROPAGATIONS)

@@ -12,7 +12,6 @@ from functools import lru_cache, partial
 from typing import NamedTuple
 
 import orjson
-from google.protobuf.message import Message
 
 from holdfast.api import codec, kinds
 from holdfast.api.crd.kind import CustomKind
@@ -70,9 +69,12 @@ class ResponseEncoder:
         form, has_own_kind, deprecation = _object_format(kind, subresource, accept)
         if has_own_kind:
             message = kinds.part_message(target.subresource).FromString(reply.object)
-            return self._subresource_response(
-                request, form, message, kind_of(target), status, warnings
-            )
+            api_version, name = kind_of(target)
+            if form.encoding is _PROTOBUF:
+                data = bodies.wrap_protobuf(message.SerializeToString(), api_version, name)
+                return RestResponse(data, _PROTOBUF, status, warnings=warnings)
+            tree = {"kind": name, "apiVersion": api_version, **codec.to_json(message)}
+            return self._text_response(request, form, orjson.dumps(tree), status, warnings)
         warnings = (*warnings, *deprecation) if deprecation else warnings
         is_change = request.method != "GET"
         if form.encoding is _PROTOBUF:
@@ -126,25 +128,6 @@ class ResponseEncoder:
             items = await _encode_each(items, partial(documents.indent_list_item, form.encoding))
         pieces = documents.list_chunks(head, key, items, form.encoding, pretty=pretty)
         return RestResponse(pieces, form.encoding, warnings=warnings)
-
-    def _subresource_response(
-        self,
-        request: RestRequest,
-        form: ResponseFormat,
-        message: Message,
-        kind: tuple[str, str],
-        status: int,
-        warnings: Sequence[str],
-    ) -> RestResponse:
-        """Return the response for a subresource that has a kind of its own, such as a Scale.
-
-        `kind` is its (apiVersion, kind).
-        """
-        if form.encoding is MediaEncoding.PROTOBUF:
-            data = bodies.wrap_protobuf(message.SerializeToString(), *kind)
-            return RestResponse(data, MediaEncoding.PROTOBUF, status, warnings=warnings)
-        tree = {"kind": kind[1], "apiVersion": kind[0], **codec.to_json(message)}
-        return self._text_response(request, form, orjson.dumps(tree), status, warnings)
 
     def row(self, request: RestRequest, target: ResourceTarget, data: bytes) -> bytes:
         """Return an object's Table row as JSON."""

@@ -236,11 +236,8 @@ class RestServer:
             self._long_running[connection] = request.credentials
             if self._access is not None:
                 self._monitored[connection] = self._access.open(partial(self._cancel, connection))
-        read_body = (
-            partial(connection.body, incoming)
-            if incoming.body or not incoming.is_complete
-            else empty_body
-        )
+        has_body = incoming.body or not incoming.is_complete
+        read_body = partial(connection.body, incoming) if has_body else empty_body
         if traceparent.HEADER in request.headers:
             with continue_trace(request.headers[traceparent.HEADER]):
                 return await self._handler.handle(request, read_body)

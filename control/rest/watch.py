@@ -122,16 +122,12 @@ class _EventEncoder:
         self._encoder = encoder
         self._request = request
         self._target = target
+        self.kind = target.kind  # in the watched version
         self._form = form
         self._bookmarks = request.flag("allowWatchBookmarks")
         self._sent_columns = False
         self.whole = form == ResponseFormat()  # whether whole objects are sent as JSON
         self.marks_end = False  # whether the next bookmark ends the initial objects
-
-    @property
-    def kind(self) -> Kind:
-        """The kind of the objects, in the watched version."""
-        return self._target.kind
 
     def lines(self, batch: bytes) -> bytes:
         """Encode a batch of events, omitting bookmarks unless the client asked for them."""

@@ -70,9 +70,8 @@ class LeaderGate:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + WAIT_S
         while not (view := self._view()).leads and not self.alone:
-            if view.leader not in (0, self._member) or len(self._waiting) >= WAITING_MAX:
-                raise self.not_leader_error()
-            if loop.time() >= deadline:
+            other_leads = view.leader not in (0, self._member)
+            if other_leads or len(self._waiting) >= WAITING_MAX or loop.time() >= deadline:
                 raise self.not_leader_error()
             await self._wait_for_change(deadline)
 

@@ -97,9 +97,7 @@ class MembersMethods:
             raise
         except StoreError as error:
             raise ApiError(Reason.CONFLICT, str(error), MEMBERS, request.member) from None
-        status_by_id = {
-            member_status.member.id: member_status for member_status in self._group.members()
-        }
+        status_by_id = {status.member.id: status for status in self._group.members()}
         return wire.MemberReply(member=to_message(status_by_id.get(target.member.id, target)))
 
 

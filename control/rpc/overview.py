@@ -19,7 +19,7 @@ from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.storage import claims
 from holdfast.api.rpc.v1 import overview_pb2 as wire
-from holdfast.control.access import authorize, decide
+from holdfast.control.access import authorize
 from holdfast.control.audit import recording
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
@@ -28,6 +28,7 @@ from holdfast.control.planning.overview.scope import OverviewScope
 from holdfast.control.planning.overview.tracker import SuspectTracker
 from holdfast.control.planning.rule_loader import preload_rules
 from holdfast.control.rpc.interceptors import Authenticate, streaming_handler
+from holdfast.control.rpc.planning import permits_of
 from holdfast.control.verbs.flowcontrol.costs import SEATS_MAX
 
 if TYPE_CHECKING:
@@ -209,12 +210,7 @@ class OverviewService:
                 identity = await reauthenticate()
 
     def _scope(self, identity: Identity, namespace: str) -> OverviewScope:
-        def permits(verb: str, resource: str, namespace: str, name: str) -> bool:
-            return decide(
-                identity, verb, resource, namespace=namespace, name=name, view=self._cache
-            ).allowed
-
-        caller = DiagnosisContext(self._cache, self._clock(), permits)
+        caller = DiagnosisContext(self._cache, self._clock(), permits_of(identity, self._cache))
         caller.live = self._planner.live_data()
         return OverviewScope(self._cache, self._tracker, caller, namespace)
 

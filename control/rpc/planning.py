@@ -37,6 +37,15 @@ DRAINED_MAX = 5000
 """The most nodes, and also the most pods, that one Drain request may name."""
 
 
+def permits_of(identity: Identity, view: AuthorizerCache) -> Permits:
+    """Return a function that says whether the caller may use a verb on an object."""
+
+    def permits(verb: str, resource: str, namespace: str, name: str) -> bool:
+        return decide(identity, verb, resource, namespace=namespace, name=name, view=view).allowed
+
+    return permits
+
+
 class PlanningService:
     """Implements holdfast.api.rpc.v1.Planning, on the leader only."""
 
@@ -91,18 +100,18 @@ class PlanningService:
             text = "specify the object's namespace and name"
             raise ApiError(Reason.BAD_REQUEST, text, kind.resource)
         authorize(identity, "get", kind.resource, namespace=namespace, name=request.name, view=view)
-        readable, permits = self._readable(identity), self._permits(identity)
+        readable, permits = self._readable(identity), permits_of(identity, self._view)
         return await self._planner.why(kind.resource, namespace, request.name, readable, permits)
 
     async def why_connection(
         self, request: wire.ConnectionRequest, identity: Identity
     ) -> wire.ConnectionReply:
         """Explain whether a connection is allowed. Each object is authorized as it is read."""
-        return await self._planner.explain(request, self._permits(identity))
+        return await self._planner.explain(request, permits_of(identity, self._view))
 
     async def why_url(self, request: wire.UrlRequest, identity: Identity) -> wire.ConnectionReply:
         """Explain how the gateway would answer a request, as far as the caller may read."""
-        return await self._planner.explain(request, self._permits(identity))
+        return await self._planner.explain(request, permits_of(identity, self._view))
 
     async def plan(self, request: wire.PlanRequest, identity: Identity) -> wire.PlanReply:
         """Simulate the effects of some writes. Each is authorized and validated like a real one."""
@@ -114,7 +123,7 @@ class PlanningService:
         if all(rejections) and not decide(identity, "list", "nodes", view=self._view).allowed:
             # Copying the cluster is expensive, so do not do it for a caller who may do nothing.
             return wire.PlanReply(outcomes=[wire.WriteOutcome(refusal=e) for e in rejections])
-        readable, permits = self._readable(identity), self._permits(identity)
+        readable, permits = self._readable(identity), permits_of(identity, self._view)
         return await self._planner.plan(request, identity, readable, permits)
 
     def _rejection(self, write: wire.PlannedWrite, identity: Identity) -> bytes:
@@ -145,17 +154,6 @@ class PlanningService:
         """Suggest up to `request.most` pods to move to other nodes."""
         authorize(identity, "list", "nodes", view=self._view)
         return await self._planner.moves(request.most, self._readable(identity))
-
-    def _permits(self, identity: Identity) -> Permits:
-        """Return a function that says whether the caller may use a verb on an object."""
-
-        def permits(verb: str, resource: str, namespace: str, name: str) -> bool:
-            view = self._view
-            return decide(
-                identity, verb, resource, namespace=namespace, name=name, view=view
-            ).allowed
-
-        return permits
 
     def _readable(self, identity: Identity) -> Callable[[str], bool]:
         """Return a function that says whether the caller may list pods in a namespace."""

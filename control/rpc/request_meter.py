@@ -112,7 +112,7 @@ class _MeteredService(grpc.GenericRpcHandler):
             code: int | None = 200 if labels.verb == CONNECT else request_stats.CLIENT_CLOSED
             try:
                 reply = await method(request, context)
-                code = _success_code(labels)
+                code = 201 if labels.verb == "POST" and labels.resource else 200
             except Exception as error:
                 code = _error_code(error)
                 raise
@@ -146,10 +146,6 @@ class _MeteredService(grpc.GenericRpcHandler):
                 stats.end(labels, code, clock() - started_at)
 
         return handle
-
-
-def _success_code(labels: RequestLabels) -> int:
-    return 201 if labels.verb == "POST" and labels.resource else 200
 
 
 def _error_code(error: Exception) -> int | None:

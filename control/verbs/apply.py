@@ -58,10 +58,9 @@ def apply_intent(request: resources_pb2.PatchRequest, view: ObjectView) -> Inten
         raise ApiError(Reason.BAD_REQUEST, "an apply configuration must be an object", kind.kind)
     is_whole_object = message_type is kind.message
     _check_type(config, kind, is_main_resource=is_whole_object)
-    decode_result = (
+    decoded, causes = (
         codec.decode_as(kind, config) if is_whole_object else codec.from_json(message_type, config)
     )
-    decoded, causes = decode_result
     if causes:
         detail = "failed to create typed patch object: " + ", ".join(map(_describe_cause, causes))
         raise ApiError(Reason.BAD_REQUEST, detail, kind.kind, request.name, tuple(causes))

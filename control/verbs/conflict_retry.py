@@ -13,6 +13,7 @@ import hashlib
 from collections.abc import Awaitable, Callable
 from weakref import WeakValueDictionary
 
+from holdfast.api.messages import copy_of
 from holdfast.api.rpc.v1 import resources_pb2 as wire
 from holdfast.control.registry import ConcurrentWriteError
 from holdfast.control.store.commands import Key
@@ -59,8 +60,7 @@ class ConflictRetrier:
 
 
 def _retry_options(options: wire.WriteOptions, attempt_number: int) -> wire.WriteOptions:
-    retry = wire.WriteOptions()
-    retry.CopyFrom(options)
+    retry = copy_of(options)
     retry.request_id = id_of_attempt(options.request_id, attempt_number)
     return retry
 

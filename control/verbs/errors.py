@@ -29,23 +29,14 @@ def to_api_error(name: str, error: Exception) -> ApiError:
     """
     if isinstance(error, ApiError):
         return error.with_traceback(None)  # break the reference cycle with the traceback's frames
-    if isinstance(error, StoreError):
-        return _from_store_error(error)
-    return _internal(name, error)
-
-
-def _from_store_error(error: StoreError) -> ApiError:
     if isinstance(error, NotLeaderError):
         return not_leader(str(error), error.endpoints)
     if isinstance(error, ExpiredError):
         return ApiError(Reason.EXPIRED, str(error))
     if isinstance(error, UnknownOutcomeError):
         return ApiError(Reason.UNKNOWN_OUTCOME, str(error))
-    return ApiError(Reason.UNAVAILABLE, str(error))
-
-
-def _internal(name: str, error: Exception) -> ApiError:
-    """Log a bug with its traceback, and return an error that carries the log entry's ID."""
+    if isinstance(error, StoreError):
+        return ApiError(Reason.UNAVAILABLE, str(error))
     log_id = os.urandom(6).hex()
     log.error("internal error", method=name, id=log_id, exc_info=error)
     return ApiError(Reason.INTERNAL, f"internal error, see the control node's log, id {log_id}")

@@ -93,10 +93,8 @@ class GroupCommitter:
         # Requests from all nodes share a group if they name the same field manager. A node that
         # names none is its own field manager, and so keeps its own group.
         if identity.node and manager:
-            group_key, intents = (
-                (None, manager),
-                [intent._replace(caller=identity) for intent in intents],
-            )
+            group_key = None, manager
+            intents = [intent._replace(caller=identity) for intent in intents]
         requests = self._queued_by_group.get(group_key)
         if requests is None:
             requests = self._queued_by_group[group_key] = []

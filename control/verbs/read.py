@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from bisect import bisect_right
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Sequence
 from typing import Any
 
 from holdfast.api import codec, kinds
@@ -199,14 +199,8 @@ def _set_continue_token(
 
     `remaining` is the number of objects left, or -1 if selectors make it unknown.
     """
-    page = ListPosition(
-        reply.revision,
-        selection.kind.resource,
-        selection.namespace,
-        last.namespace,
-        last.name,
-        remaining,
-    )
+    resource, within = selection.kind.resource, selection.namespace
+    page = ListPosition(reply.revision, resource, within, last.namespace, last.name, remaining)
     reply.continue_token = encode_token(page)
     reply.remaining = max(0, remaining)
 
@@ -224,14 +218,9 @@ async def iterate_in_slices(entries: Sequence[CacheEntry]) -> AsyncIterator[Cach
     """Yield the entries, letting other tasks run every few milliseconds."""
     loop = asyncio.get_running_loop()
     slice_ends_at = loop.time() + SERVING_SLICE_S
-    for batch in _chunks(entries, 64):
-        for entry in batch:
+    for start in range(0, len(entries), 64):
+        for entry in entries[start : start + 64]:
             yield entry
         if loop.time() > slice_ends_at:
             await asyncio.sleep(0)
             slice_ends_at = loop.time() + SERVING_SLICE_S
-
-
-def _chunks(entries: Sequence[CacheEntry], size: int) -> Iterator[Sequence[CacheEntry]]:
-    for start in range(0, len(entries), size):
-        yield entries[start : start + size]

@@ -89,15 +89,9 @@ def update_intent(request: resources_pb2.UpdateRequest, view: ObjectView) -> Int
         raise ApiError(Reason.METHOD_NOT_ALLOWED, detail, kind.kind)
     message = decode(kinds.subresource_message(kind, request.subresource), request.object)
     namespace, name = scoped_namespace(kind, request.namespace, message), request.name
-    subresource = request.subresource
+    resource, subresource = request.resource, request.subresource
     return Intent(
-        IntentVerb.UPDATE,
-        request.resource,
-        namespace,
-        name,
-        message,
-        subresource,
-        owns_message=True,
+        IntentVerb.UPDATE, resource, namespace, name, message, subresource, owns_message=True
     )
 
 
@@ -132,7 +126,9 @@ def batch_intent(write: resources_pb2.BatchWrite, view: ObjectView) -> Intent:
         if options.write.wait_ms:
             raise ApiError(Reason.BAD_REQUEST, "wait cannot be used with a batch")
         intent = delete_intent(write.resource, write.namespace, name, options, view)
-        return intent if not write.uid else _with_uid(intent, write.uid)
+        if write.uid and intent.uid and intent.uid != write.uid:
+            raise ApiError(Reason.BAD_REQUEST, "uid and delete_options.uid are not the same")
+        return intent._replace(uid=write.uid) if write.uid else intent
     verb, resource, subresource = _BATCH_VERBS.get(write.verb), write.resource, write.subresource
     if verb is None:
         raise ApiError(Reason.BAD_REQUEST, f"unknown verb {write.verb} in a batch write")
@@ -161,12 +157,6 @@ def fill_outcome(
     outcome.warnings.extend(result.warnings)
     if result.entry is not None and not write.name:
         outcome.name = result.entry.key.name
-
-
-def _with_uid(intent: Intent, uid: str) -> Intent:
-    if intent.uid and intent.uid != uid:
-        raise ApiError(Reason.BAD_REQUEST, "uid and delete_options.uid are not the same")
-    return intent._replace(uid=uid)
 
 
 @cache  # errors are not cached

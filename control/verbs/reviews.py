@@ -108,11 +108,8 @@ class ReviewHandler:
             )
         else:
             resource_attributes = spec.resourceAttributes
-            resource = (
-                f"{resource_attributes.resource}.{resource_attributes.group}"
-                if resource_attributes.group
-                else resource_attributes.resource
-            )
+            plural, group = resource_attributes.resource, resource_attributes.group
+            resource = f"{plural}.{group}" if group else plural
             decision = decide(
                 subject,
                 resource_attributes.verb,
@@ -163,10 +160,8 @@ class ReviewHandler:
             elif audiences and ISSUER not in audiences:
                 raise ApiError(Reason.UNAUTHORIZED, f'OIDC tokens are only for "{ISSUER}"')
             else:
-                identity, audiences = (
-                    with_authenticated_group(await self._logins.identify(token)),
-                    (ISSUER,),
-                )
+                identity = with_authenticated_group(await self._logins.identify(token))
+                audiences = (ISSUER,)
         except ApiError as error:
             status.error = error.message
             return

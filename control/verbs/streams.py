@@ -29,6 +29,14 @@ from holdfast.control.sessions.streams import DialBackStream, StreamBroker
 from holdfast.control.verbs.flowcontrol.controller import FlowController
 from holdfast.control.verbs.verbs import RequireLeader, always_leader
 
+_STREAM_TYPES: dict[type, tuple[str, str, str]] = {
+    wire.LogsRequest: ("get", "log", "logs"),
+    wire.ExecRequest: ("create", "exec", "exec"),
+    wire.AttachRequest: ("create", "attach", "attach"),
+    wire.PortForwardRequest: ("create", "portforward", "port_forward"),
+}
+"""The verb, the pod's subresource and the field of `Ticket` for each type of request."""
+
 
 class PodStreams:
     """Opens streams to pods on behalf of callers."""
@@ -57,13 +65,15 @@ class PodStreams:
 
         This fills in the container name and the pod's UID in `request`.
         """
-        recording.record_request(*_attributes(request))
+        verb, subresource, ticket_field = _STREAM_TYPES[type(request)]
+        recording.record_request(verb, request, subresource)
         await self._require()
         node = self.find(request, identity)
         admission = None if _is_from_control_node(request, identity) else self._admission
         if not isinstance(request, wire.LogsRequest) and admission is not None:
             await admission.connect(connect_request(self._cache, request, identity))
-        return await self._dial(node, _ticket(request), identity)
+        fields: dict[str, Any] = {ticket_field: request}
+        return await self._dial(node, wire.Ticket(**fields), identity)
 
     async def open_image_import(
         self, request: wire.ImageImportRequest, identity: Identity
@@ -124,8 +134,8 @@ class PodStreams:
 
     def find(self, request: targets.PodStreamRequest, identity: Identity) -> str:
         """Validate and authorize a request, and return its pod's node name. Raises ApiError."""
-        verb, _, subresource = attributes = _attributes(request)
-        recording.record_request(*attributes)
+        verb, subresource, _ = _STREAM_TYPES[type(request)]
+        recording.record_request(verb, request, subresource)
         if isinstance(request, wire.PortForwardRequest) and not 0 < request.port < 1 << 16:
             message = f"port {request.port} is not between 1 and 65535"
             raise ApiError(Reason.BAD_REQUEST, message)
@@ -154,13 +164,10 @@ def connect_request(
     identity: Identity,
 ) -> AdmissionAttributes:
     """Return the CONNECT request that admission policies and webhooks see."""
-    subresource, options = _connection(request)
+    subresource = _STREAM_TYPES[type(request)][1]
     namespace, name = request.namespace, request.pod
-    namespace_entry = cache.get("namespaces", "", namespace)
-    kind = kinds.by_resource("namespaces")
-    namespace_json = (
-        None if namespace_entry is None else codec.to_json(namespace_entry.message, kind)
-    )
+    entry, kind = cache.get("namespaces", "", namespace), kinds.by_resource("namespaces")
+    namespace_json = None if entry is None else codec.to_json(entry.message, kind)
     type_meta = {"apiVersion": "v1", "kind": SUBRESOURCE_KINDS[subresource][2]}
     return AdmissionAttributes(
         "CONNECT",
@@ -168,7 +175,7 @@ def connect_request(
         subresource,
         namespace,
         name,
-        {**type_meta, **options},
+        {**type_meta, **_connect_options(request)},
         None,
         identity,
         namespace_object=namespace_json,
@@ -184,38 +191,13 @@ def _is_from_control_node(request: targets.PodStreamRequest, identity: Identity)
     return isinstance(request, wire.PortForwardRequest) and MEMBERS in identity.groups
 
 
-def _connection(
+def _connect_options(
     request: wire.ExecRequest | wire.AttachRequest | wire.PortForwardRequest,
-) -> tuple[str, dict[str, Any]]:
-    """Return the subresource of a connection, and its options in Kubernetes' form."""
+) -> dict[str, Any]:
+    """Return the options of a connection in Kubernetes' form."""
     if isinstance(request, wire.PortForwardRequest):
-        return "portforward", {"ports": [request.port]}
+        return {"ports": [request.port]}
     options = {"stdin": request.stdin, "stdout": True, "container": request.container}
     if isinstance(request, wire.ExecRequest):
-        exec_options = {
-            "stderr": not request.tty,
-            "tty": request.tty,
-            "command": list(request.command),
-        }
-        return "exec", {**options, **exec_options}
-    return "attach", options
-
-
-def _attributes(request: targets.PodStreamRequest) -> tuple[str, targets.PodStreamRequest, str]:
-    """Return the verb, the request and the pod subresource, for auditing and authorization."""
-    if isinstance(request, wire.LogsRequest):
-        return "get", request, "log"
-    if isinstance(request, wire.AttachRequest):
-        return "create", request, "attach"
-    subresource = "portforward" if isinstance(request, wire.PortForwardRequest) else "exec"
-    return "create", request, subresource
-
-
-def _ticket(request: targets.PodStreamRequest) -> wire.Ticket:
-    if isinstance(request, wire.LogsRequest):
-        return wire.Ticket(logs=request)
-    if isinstance(request, wire.ExecRequest):
-        return wire.Ticket(exec=request)
-    if isinstance(request, wire.AttachRequest):
-        return wire.Ticket(attach=request)
-    return wire.Ticket(port_forward=request)
+        options |= {"stderr": not request.tty, "tty": request.tty, "command": list(request.command)}
+    return options

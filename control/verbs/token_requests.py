@@ -88,11 +88,8 @@ class TokenRequestHandler:
         if not spec.audiences:
             spec.audiences.append(ISSUER)
         _validate(token_request, namespace, name)
-        bound_object = (
-            self._bound_object(spec.boundObjectRef, account)
-            if spec.HasField("boundObjectRef")
-            else None
-        )
+        is_bound = spec.HasField("boundObjectRef")
+        bound_object = self._bound_object(spec.boundObjectRef, account) if is_bound else None
         audiences = tuple(spec.audiences)
         token, expires_at = await self._tokens.issue(
             account, audiences, spec.expirationSeconds, bound_object

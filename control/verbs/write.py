@@ -179,7 +179,11 @@ class WriteHandler:
         if request.atomic and rejected:
             answers: Sequence[WriteResult | ApiError] = [rejected[0]] * len(items)
         else:
-            answers = await self._commit_items(items, identity, request)
+            intents = [item for item in items if isinstance(item, Intent)]
+            results = iter(
+                await self._commit(intents, identity, request.options, atomic=request.atomic)
+            )
+            answers = [item if isinstance(item, ApiError) else next(results) for item in items]
         for result in answers:
             if isinstance(result, ApiError) and result.reason in LEADERSHIP_LOST and request_id:
                 raise result  # fail the whole batch; the client's retry learns what was applied
@@ -230,19 +234,6 @@ class WriteHandler:
                 reply.created = True
         return reply
 
-    async def _commit_items(
-        self,
-        items: Sequence[Intent | ApiError],
-        identity: Identity,
-        request: resources_pb2.BatchRequest,
-    ) -> Sequence[WriteResult | ApiError]:
-        """Commit a batch's intents, and return one result per item. Errors stay as they are."""
-        intents = [item for item in items if isinstance(item, Intent)]
-        results = iter(
-            await self._commit(intents, identity, request.options, atomic=request.atomic)
-        )
-        return [item if isinstance(item, ApiError) else next(results) for item in items]
-
     def _commit(
         self,
         intents: Sequence[Intent],
@@ -268,10 +259,8 @@ class WriteHandler:
         self, write: resources_pb2.BatchWrite, identity: Identity, *, admin: bool
     ) -> Intent | ApiError:
         """Return the authorized intent for one write of a batch, or the error that rejects it."""
-        is_budgeted_event = not admin and write.resource == EVENTS
-        if (
-            is_budgeted_event and not self._event_budget.admit()
-        ):  # checked before any work is spent on it
+        # The budget is checked before any work is spent on the Event.
+        if not admin and write.resource == EVENTS and not self._event_budget.admit():
             return TOO_MANY_EVENTS
         try:
             intent = requests.batch_intent(write, self._cache)

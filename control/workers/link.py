@@ -200,15 +200,12 @@ class WorkerLink(asyncio.Protocol):
     async def _answer(self, number: int, name: str, arguments: tuple[Any, ...]) -> None:
         try:
             result = self.handlers[name](*arguments)
-            self._send((_RESULT, number, "", await result if _is_pending(result) else result))
+            is_pending = isinstance(result, Coroutine | asyncio.Future)
+            self._send((_RESULT, number, "", await result if is_pending else result))
         except Exception as error:
             self._send((_ERROR, number, "", pack_error(name, error)))
         finally:
             self._running.pop(number, None)
-
-
-def _is_pending(result: Any) -> bool:
-    return isinstance(result, Coroutine | asyncio.Future)
 
 
 def _closed_error() -> StoreError:

@@ -16,6 +16,7 @@ import subprocess
 import sys
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
@@ -262,14 +263,12 @@ class _Worker:
             self._services.add_report(report)
 
 
+@dataclass(eq=False)
 class _Dispatcher(asyncio.Protocol):
     """Passes a new connection to a worker, before any of its bytes have been read."""
 
-    def __init__(
-        self, pass_on: Callable[[int], bool], serve_here: Callable[[], asyncio.Protocol]
-    ) -> None:
-        self._pass_on = pass_on
-        self._serve_here = serve_here
+    _pass_on: Callable[[int], bool]
+    _serve_here: Callable[[], asyncio.Protocol]
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         if self._pass_on(transport.get_extra_info("socket").fileno()):

@@ -51,8 +51,7 @@ class ApiList:
         hashes = []
         for api_service in apiservice_status.list_aggregated(self._cache):
             result = self._catalog.available_result(api_service)
-            schema_hash = (
-                None if result is None or result.schema is None else quote(result.schema, safe="")
-            )
+            schema = None if result is None else result.schema
+            schema_hash = None if schema is None else quote(schema, safe="")
             hashes.append((api_root(api_service.spec).removeprefix("/"), schema_hash))
         return tuple(hashes)

@@ -68,11 +68,8 @@ class AggregatorProxy:
         if entry is None:
             return None
         api_service: APIService = entry.message
-        return (
-            api_service
-            if api_service.spec.HasField("service") and api_service.spec.group == path_parts[0]
-            else None
-        )
+        spec = api_service.spec
+        return api_service if spec.HasField("service") and spec.group == path_parts[0] else None
 
     async def handle(
         self, item: APIService, request: RestRequest, identity: Identity
@@ -81,9 +78,7 @@ class AggregatorProxy:
 
         Raises ApiError.
         """
-        is_long_running = (
-            self._authorize(request, identity) == "watch" or "Upgrade" in request.headers
-        )
+        verb = self._authorize(request, identity)
         if unavailable := apiservice_status.unavailable_reason(item):
             return _error_response(Reason.UNAVAILABLE, unavailable)
         name = item.metadata.name
@@ -99,7 +94,7 @@ class AggregatorProxy:
                     reason, f'APIService "{name}" failed: {connections.describe_error(error)}'
                 )
             on_failure.pop_all()
-        if is_long_running:
+        if verb == "watch" or "Upgrade" in request.headers:
             recording.record_started()
         return response
 
@@ -156,10 +151,8 @@ class AggregatorProxy:
         if attributes.verb == "create" and not attributes.name:
             # Reject creates in a terminating namespace here. The extension server might learn of
             # the deletion only after the namespace has been emptied, and accept a new object.
-            namespace_entry = self._cache.get("namespaces", "", attributes.namespace)
-            if namespace_entry is not None and namespace_entry.message.metadata.HasField(
-                "deletionTimestamp"
-            ):
+            entry = self._cache.get("namespaces", "", attributes.namespace)
+            if entry is not None and entry.message.metadata.HasField("deletionTimestamp"):
                 raise terminating_error(resource, attributes.namespace, "")
         return attributes.verb
 

@@ -71,11 +71,9 @@ def _head(
 ) -> bytes:
     if response.status in _STATUSES_WITHOUT_BODY:
         framing = b""
-    return heads.serialize_head(
-        response,
-        framing if incoming.keep_alive else framing + heads.CLOSE,
-        _date(int(connection.clock())),
-    )
+    if not incoming.keep_alive:
+        framing += heads.CLOSE
+    return heads.serialize_head(response, framing, _date(int(connection.clock())))
 
 
 @lru_cache(maxsize=1)

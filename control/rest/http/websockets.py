@@ -23,7 +23,22 @@ async def accept(
     connection: ServerConnection, incoming: IncomingRequest, response: UpgradeResponse
 ) -> AiohttpWebSocket:
     """Complete the WebSocket handshake. Raises ApiError if it is invalid."""
-    return await _handshake(await _hand_over_to_aiohttp(connection, incoming), response)
+    aiohttp_request = await _hand_over_to_aiohttp(connection, incoming)
+    header = aiohttp_request.headers.get(hdrs.SEC_WEBSOCKET_PROTOCOL, "")
+    offered = header.replace(" ", "").split(",")
+    best = next((name for name in response.protocols if name in offered), None)
+    socket = web.WebSocketResponse(
+        protocols=(best,) if best else (),
+        max_msg_size=MESSAGE_BYTES_MAX,
+        heartbeat=None,
+        compress=False,
+    )
+    try:
+        await socket.prepare(aiohttp_request)
+    except web.HTTPBadRequest as error:
+        message = " ".join(str(error.text).split())
+        raise ApiError(Reason.BAD_REQUEST, f"WebSocket handshake failed: {message}") from None
+    return AiohttpWebSocket(socket, is_text=response.is_text)
 
 
 async def _hand_over_to_aiohttp(
@@ -43,35 +58,13 @@ async def _hand_over_to_aiohttp(
     server = web.Server(
         capture_request, handler_cancellation=True, access_log=None, max_field_size=HEADER_BYTES_MAX
     )
-    handshake = (
-        header
-        for header in incoming.headers.items()
-        if header[0].lower().startswith(_HANDSHAKE_HEADER_PREFIXES)
+    lines = "".join(
+        f"{name}: {value}\r\n"
+        for name, value in incoming.headers.items()
+        if name.lower().startswith(_HANDSHAKE_HEADER_PREFIXES)
     )
-    lines = "".join(f"{name}: {value}\r\n" for name, value in handshake)
     connection.hand_over(server(), f"GET / HTTP/1.1\r\nHost: holdfast\r\n{lines}\r\n".encode())
     return await requests.get()
-
-
-async def _handshake(
-    aiohttp_request: web.BaseRequest, response: UpgradeResponse
-) -> AiohttpWebSocket:
-    offered = (
-        aiohttp_request.headers.get(hdrs.SEC_WEBSOCKET_PROTOCOL, "").replace(" ", "").split(",")
-    )
-    best = next((name for name in response.protocols if name in offered), None)
-    socket = web.WebSocketResponse(
-        protocols=(best,) if best else (),
-        max_msg_size=MESSAGE_BYTES_MAX,
-        heartbeat=None,
-        compress=False,
-    )
-    try:
-        await socket.prepare(aiohttp_request)
-    except web.HTTPBadRequest as error:
-        message = " ".join(str(error.text).split())
-        raise ApiError(Reason.BAD_REQUEST, f"WebSocket handshake failed: {message}") from None
-    return AiohttpWebSocket(socket, is_text=response.is_text)
 
 
 class AiohttpWebSocket:

@@ -10,7 +10,6 @@ from typing import Any
 
 import orjson
 
-from holdfast.api.errors import ApiError, Reason
 from holdfast.control.rest.messages import JSON, TEXT, RestRequest, RestResponse
 
 
@@ -29,9 +28,7 @@ def cacheable_response(
 
     Raises ApiError MethodNotAllowed unless the method is GET or HEAD.
     """
-    if request.method not in ("GET", "HEAD"):
-        message = f"{request.method} is not allowed on {request.path}"
-        raise ApiError(Reason.METHOD_NOT_ALLOWED, message)
+    request.require_method("GET", "HEAD")
     headers = {"ETag": f'"{tag.upper()}"', "Vary": "Accept", "Cache-Control": "public"}
     if request.headers.get("If-None-Match") == headers["ETag"]:
         return RestResponse(b"", content_type, 304, headers)

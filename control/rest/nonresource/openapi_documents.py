@@ -40,11 +40,10 @@ async def handle(
         openapi_doc = await asyncio.to_thread(openapi.version_2, custom_kinds)
     elif path == "v3":
         openapi_doc = openapi.index(custom_kinds, listing.schemas())
+    elif path.startswith("v3/") and path.removeprefix("v3/") in documents:
+        openapi_doc = documents[path.removeprefix("v3/")]
     else:
-        document = documents.get(path.removeprefix("v3/"))
-        if document is None or not path.startswith("v3/"):
-            return page_not_found()
-        openapi_doc = document
+        return page_not_found()
     response = cacheable_response(request, openapi_doc.data, openapi_doc.hash)
     if "hash" in request.query:  # the URL changes whenever the document does
         assert isinstance(response.headers, dict)

@@ -54,15 +54,13 @@ def exit_message(code: int) -> bytes:
     if code == 0:
         return _status_message(status | {"status": "Success"})
     cause = {"reason": "ExitCode", "message": str(code)}
-    return _status_message(
-        status
-        | {
-            "status": "Failure",
-            "message": f"command terminated with non-zero exit code: exit status {code}",
-            "reason": "NonZeroExitCode",
-            "details": {"causes": [cause]},
-        }
-    )
+    failure = {
+        "status": "Failure",
+        "message": f"command terminated with non-zero exit code: exit status {code}",
+        "reason": "NonZeroExitCode",
+        "details": {"causes": [cause]},
+    }
+    return _status_message(status | failure)
 
 
 def error_message(error: ApiError) -> bytes:

@@ -102,7 +102,7 @@ async def _open_through_leader(client: Client, request: PodStreamRequest) -> Fra
         return _LeaderStream(stub.Logs(request, metadata=client.metadata()), None)
     method, message = _METHODS[type(request)]
     stream = _LeaderStream(getattr(stub, method)(metadata=client.metadata()), message)
-    await stream.begin(request)
+    await stream.send(message(request=request))
     return stream
 
 
@@ -123,10 +123,6 @@ class _LeaderStream:
         self._call = call
         self._message_type = message
 
-    async def begin(self, request: PodStreamRequest) -> None:
-        assert self._message_type is not None
-        await self._send(self._message_type(request=request))
-
     async def read(self) -> wire.Frame | None:
         try:
             frame = await self._call.read()
@@ -136,9 +132,9 @@ class _LeaderStream:
 
     async def write(self, frame: wire.Frame) -> None:
         if self._message_type is not None:
-            await self._send(self._message_type(frame=frame))
+            await self.send(self._message_type(frame=frame))
 
-    async def _send(self, message: Any) -> None:
+    async def send(self, message: Any) -> None:
         try:
             await self._call.write(message)
         except grpc.aio.AioRpcError as error:

@@ -103,8 +103,5 @@ class HtmlRewriter:
         if value_group == 1 or match[1].lower() not in _LINK_ATTRIBUTES:
             return match[0]
         tag_text, (start, end) = match.string, match.span(value_group)
-        return (
-            tag_text[match.start() : start]
-            + self._root.link(match[value_group])
-            + tag_text[end : match.end()]
-        )
+        link = self._root.link(match[value_group])
+        return tag_text[match.start() : start] + link + tag_text[end : match.end()]

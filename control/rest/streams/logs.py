@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from datetime import datetime
 from functools import partial
 
@@ -40,12 +40,11 @@ async def handle(
     logs_request = _logs_request(resource_request)
     logs_request.separate = stream_name in ("Stdout", "Stderr")
     channel = {"Stdout": wire.STDOUT, "Stderr": wire.STDERR}.get(stream_name)
+    open_stream = partial(dialer.open, logs_request, resource_request.identity, request.credentials)
     if request.headers.get("Upgrade", "").lower() == "websocket":
         dialer.check(logs_request, resource_request.identity)
-        return UpgradeResponse(
-            (BINARY,), partial(_serve, dialer, resource_request, logs_request, channel)
-        )
-    frame_stream = await dialer.open(logs_request, resource_request.identity, request.credentials)
+        return UpgradeResponse((BINARY,), partial(_serve, open_stream, channel))
+    frame_stream = await open_stream()
     try:
         first = await _next_chunk(frame_stream, channel)
     except BaseException:
@@ -57,15 +56,9 @@ async def handle(
 
 
 async def _serve(
-    dialer: PodStreamDialer,
-    resource_request: ResourceRequest,
-    logs_request: wire.LogsRequest,
-    channel: int | None,
-    socket: UpgradedSocket,
+    open_stream: Callable[[], Awaitable[FrameStream]], channel: int | None, socket: UpgradedSocket
 ) -> None:
-    frame_stream = await dialer.open(
-        logs_request, resource_request.identity, resource_request.request.credentials
-    )
+    frame_stream = await open_stream()
     try:
         async for piece in _chunks(frame_stream, await _next_chunk(frame_stream, channel), channel):
             await socket.send(piece)

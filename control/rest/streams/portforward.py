@@ -22,6 +22,7 @@ from holdfast.control.rest.objects import ResourceRequest
 from holdfast.control.rest.streams import channels
 from holdfast.control.rest.streams.dialer import PodStreamDialer
 from holdfast.control.rest.streams.remotecommand import require_upgrade
+from holdfast.control.rest.streams.spdy_channels import write_stream
 from holdfast.control.sessions.streams import FRAME_BYTES_MAX
 from holdfast.control.verbs.errors import to_api_error
 
@@ -86,12 +87,8 @@ class _PortForwardSession:
             else:
                 await self._serve_channels(ports, socket)
         finally:
-            tasks = [
-                connection.task
-                for connection in self._connections.values()
-                if connection.task is not None
-            ]
-            await cancel_and_wait(*tasks)
+            tasks = (connection.task for connection in self._connections.values())
+            await cancel_and_wait(*filter(None, tasks))
 
     async def _serve_channels(self, ports: list[int], socket: UpgradedSocket) -> None:
         """Serve the WebSocket channel protocol, with one connection for each listed port."""
@@ -151,19 +148,9 @@ class _PortForwardSession:
             return
         error_stream = error_streams.pop(request_id, 0)
 
-        def sender_for(stream: int) -> SendToClient:
-            """Return a function that sends data to the client on one SPDY stream."""
-
-            async def send_data(data: bytes, end: bool) -> None:
-                for start in range(0, max(1, len(data)), spdy.DATA_BYTES_MAX):
-                    part = data[start : start + spdy.DATA_BYTES_MAX]
-                    last = end and start + spdy.DATA_BYTES_MAX >= len(data)
-                    await socket.send(framing.send(stream, part, end=last))
-
-            return send_data
-
         port = _port(event.headers.get("port", ""))
-        self._begin(event.stream, port, sender_for(event.stream), sender_for(error_stream))
+        send = partial(write_stream, socket, framing)
+        self._begin(event.stream, port, partial(send, event.stream), partial(send, error_stream))
 
     async def _on_client_data(self, event: spdy.SpdyData) -> None:
         """Queue data from the client for the connection that its SPDY stream belongs to."""

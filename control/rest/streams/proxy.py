@@ -72,11 +72,10 @@ def _rewrite_links(response: RestResponse, root: links.ProxyRoot) -> RestRespons
     if is_page and "Content-Encoding" not in headers and "Content-Range" not in headers:
         assert not isinstance(body, list), "only local responses are lists of chunks"
         rewriter = links.HtmlRewriter(root)
-        body = (
-            rewriter.feed(body) + rewriter.rest()
-            if isinstance(body, bytes)
-            else _rewrite_chunks(rewriter, body)
-        )
+        if isinstance(body, bytes):
+            body = rewriter.feed(body) + rewriter.rest()
+        else:
+            body = _rewrite_chunks(rewriter, body)
     return dataclasses.replace(response, headers=headers, body=body)
 
 

@@ -86,10 +86,8 @@ async def client_response(
     # With this header, a backend's service worker could take over the dashboard's pages.
     headers.popall("Service-Worker-Allowed", None)
     content_type = headers.pop("Content-Type", "application/octet-stream")
-    is_short = (
-        "Content-Length" in backend_headers
-        and int(backend_headers["Content-Length"]) <= WHOLE_BYTES_MAX
-    )
+    length = backend_headers.get("Content-Length")
+    is_short = length is not None and int(length) <= WHOLE_BYTES_MAX
     if not is_short and request.method != "HEAD" and status not in _STATUSES_WITHOUT_BODY:
         return RestResponse(_pieces(connection), content_type, status, headers, close=close)
     try:

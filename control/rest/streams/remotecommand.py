@@ -63,21 +63,14 @@ async def _serve(
     socket: UpgradedSocket,
 ) -> None:
     request = resource_request.request
-    requested = [
-        channel
-        for channel, name in ((channels.STDOUT, "stdout"), (channels.STDERR, "stderr"))
-        if request.flag(name)
-    ]
+    outputs = {"stdout": channels.STDOUT, "stderr": channels.STDERR}
+    requested = [channel for name, channel in outputs.items() if request.flag(name)]
     if socket.protocol == spdy_channels.PROTOCOL:
         streams = spdy_channels.SpdyChannels(socket)
         tty = request.flag("tty")
         stdio_streams = {name: request.flag(name) for name in ("stdin", "stdout")}
-        other_streams = {
-            "error": True,
-            "resize": tty,
-            "stderr": request.flag("stderr") and not tty,
-        }
-        await streams.open(stdio_streams | other_streams)
+        stdio_streams["stderr"] = request.flag("stderr") and not tty
+        await streams.open(stdio_streams | {"error": True, "resize": tty})
         socket = streams
     try:
         frame_stream = await dialer.open(

@@ -30,6 +30,15 @@ TYPES = {
 }
 
 
+async def write_stream(
+    socket: UpgradedSocket, framing: spdy.SpdyConnection, stream: int, data: bytes, end: bool
+) -> None:
+    """Send data on one SPDY stream, in as many frames as it needs."""
+    for start in range(0, max(1, len(data)), spdy.DATA_BYTES_MAX):
+        stop = start + spdy.DATA_BYTES_MAX
+        await socket.send(framing.send(stream, data[start:stop], end=end and stop >= len(data)))
+
+
 class SpdyChannels:
     """Presents a SPDY connection as a socket that speaks the v5 channel protocol.
 
@@ -79,13 +88,8 @@ class SpdyChannels:
             await self._write(channel, text, end=channel == channels.ERROR)
 
     async def _write(self, channel: int, text: bytes, *, end: bool = False) -> None:
-        stream = self._streams.get(channel)
-        if stream is None:
-            return
-        for start in range(0, max(1, len(text)), spdy.DATA_BYTES_MAX):
-            part = text[start : start + spdy.DATA_BYTES_MAX]
-            last = end and start + spdy.DATA_BYTES_MAX >= len(text)
-            await self._raw.send(self._framing.send(stream, part, end=last))
+        if (stream := self._streams.get(channel)) is not None:
+            await write_stream(self._raw, self._framing, stream, text, end)
 
     async def _read(self) -> bool:
         """Process the next input.

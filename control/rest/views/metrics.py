@@ -17,7 +17,7 @@ from holdfast.api.rpc.v1 import usage_pb2 as wire
 from holdfast.control.rest import negotiation
 from holdfast.control.rest.documents import reencode
 from holdfast.control.rest.leader_client import LeaderClient
-from holdfast.control.rest.messages import JSON, RestResponse
+from holdfast.control.rest.messages import RestResponse
 from holdfast.control.rest.objects import ResourceRequest, not_allowed
 from holdfast.control.sessions.pod_metrics import USAGE_S
 from holdfast.control.verbs.usage import UsageHandler
@@ -54,7 +54,7 @@ class MetricsApiHandler:
             ),
         )
         head = {"kind": target.kind.kind, "apiVersion": target.kind.api_version}
-        timestamp = self._timestamp()
+        timestamp = _format_time(self._clock())
         items = [
             head | _metrics(used, timestamp) for used in reply.items if used.HasField("amounts")
         ]
@@ -62,25 +62,22 @@ class MetricsApiHandler:
             tree = {**head, "kind": target.kind.list_kind, "metadata": {}, "items": items}
         elif items:
             tree = items[0]
+        elif reply.items:  # The object exists, and `unknown` says why it has no usage.
+            reason = reply.items[0].unknown
+            raise ApiError(Reason.NOT_FOUND, reason, target.kind.resource, target.name)
         else:
-            raise _no_metrics_error(target.kind.resource, target.name, reply)
+            raise not_found(target.kind.resource, target.name)
         pretty = request.flag("pretty")
         data = reencode(orjson.dumps(tree), media_type.encoding, pretty=pretty)
-        return RestResponse(
-            data,
-            JSON
-            if media_type.encoding is negotiation.MediaEncoding.JSON
-            else str(media_type.encoding),
-        )
+        return RestResponse(data, str(media_type.encoding))
 
     async def summary(self, resource_request: ResourceRequest, node: str) -> RestResponse:
         """Return the usage of a node and its pods in the format of the kubelet's stats/summary."""
         node_request = wire.UsageRequest(resource="nodes", field_selector=f"metadata.name={node}")
         pods_request = wire.UsageRequest(resource="pods", field_selector=f"spec.nodeName={node}")
-        timestamp = self._timestamp()
-        (node_usage,) = (await self._list_usage(resource_request, node_request)).items or [
-            wire.Used(name=node)
-        ]
+        timestamp = _format_time(self._clock())
+        nodes = await self._list_usage(resource_request, node_request)
+        (node_usage,) = nodes.items or [wire.Used(name=node)]
         pod_stats = [
             {
                 "podRef": {"name": used.name, "namespace": used.namespace},
@@ -98,10 +95,6 @@ class MetricsApiHandler:
             "pods": pod_stats,
         }
         return RestResponse(orjson.dumps(tree))
-
-    def _timestamp(self) -> str:
-        """Return the current time in RFC 3339 form."""
-        return _format_time(self._clock())
 
     async def _list_usage(
         self, resource_request: ResourceRequest, message: wire.UsageRequest
@@ -158,13 +151,3 @@ def node_stats(usage: wire.Used, timestamp: str) -> dict[str, Any]:
 
 def _format_time(unix_s: float) -> str:
     return datetime.fromtimestamp(unix_s, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-
-
-def _no_metrics_error(resource: str, name: str, reply: wire.UsageReply) -> ApiError:
-    """Return the NotFound error for an object that does not exist or has no metrics.
-
-    If the object exists, its `unknown` field says why its usage is not known.
-    """
-    if reply.items:
-        return ApiError(Reason.NOT_FOUND, reply.items[0].unknown, resource, name)
-    return not_found(resource, name)

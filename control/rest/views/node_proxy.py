@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.metrics import exposition, kubelet
-from holdfast.api.objects import readiness
+from holdfast.api.objects import conditions
 from holdfast.api.rpc.v1.node_metrics_pb2 import NodeMetricsReply
 from holdfast.api.rpc.v1.sessions_pb2 import NodeMetricsRequest
 from holdfast.control.rest.leader_client import LeaderClient
@@ -61,8 +61,7 @@ class NodeProxyHandler:
         name = node.metadata.name
         match path.split("/"):
             case ["healthz"]:
-                ready = readiness.condition(node.status.conditions, "Ready")
-                if ready is None or ready.status != "True":
+                if not conditions.is_true(node.status.conditions, "Ready"):
                     raise ApiError(Reason.UNAVAILABLE, f'node "{name}" is not Ready', "nodes", name)
                 return RestResponse(b"ok", TEXT)
             case ["pods" | "runningpods"]:

@@ -11,7 +11,7 @@ from __future__ import annotations
 import dataclasses
 import re
 from collections.abc import AsyncGenerator, Callable, Mapping
-from functools import cache
+from functools import cache, partial
 from typing import Any
 
 import orjson
@@ -109,31 +109,27 @@ def convert_response(
     """Convert the response to the version that the client asked for."""
     if isinstance(response, UpgradeResponse) or not response.content_type.startswith(JSON):
         return response
-    convert = conversion(kind, *older).from_stored
+    convert = partial(_to_older_version, kind, older, conversion(kind, *older).from_stored)
     if isinstance(response.body, bytes | list):
         content = response.body if isinstance(response.body, bytes) else b"".join(response.body)
-        body = orjson.dumps(_to_older_version(orjson.loads(content), kind, older, convert))
+        body = orjson.dumps(convert(orjson.loads(content)))
         return dataclasses.replace(response, body=body)
-    events = _events(response.body, kind, older, convert)
-    return dataclasses.replace(response, body=events, attach=None)
+    return dataclasses.replace(response, body=_events(response.body, convert), attach=None)
 
 
 async def _events(
-    lines: AsyncGenerator[bytes, None],
-    kind: Kind,
-    older: GroupVersion,
-    convert: Callable[[Any], Any],
+    lines: AsyncGenerator[bytes, None], convert: Callable[[Any], Any]
 ) -> AsyncGenerator[bytes, None]:
     """Convert the objects in a watch stream to the version that the client asked for."""
     async for part in lines:
         for line in part.splitlines():
             event = orjson.loads(line)
-            event["object"] = _to_older_version(event["object"], kind, older, convert)
+            event["object"] = convert(event["object"])
             yield orjson.dumps(event) + b"\n"
 
 
 def _to_older_version(
-    tree: dict[str, Any], kind: Kind, older: GroupVersion, convert: Callable[[Any], Any]
+    kind: Kind, older: GroupVersion, convert: Callable[[Any], Any], tree: dict[str, Any]
 ) -> Any:
     """Convert an object or a list. Other kinds, such as Status, are unchanged."""
     if tree.get("kind") == kind.kind:

@@ -130,15 +130,12 @@ def _subject_matches(subject: flowcontrol.Subject, identity: Identity) -> bool:
 
 def _matches_resource(rule: flowcontrol.ResourcePolicyRule, request: AccessAttributes) -> bool:
     plural, _, group = request.resource.partition(".")
+    namespace = request.namespace
     return (
         _includes(rule.verbs, request.verb)
         and _includes(rule.apiGroups, group)
         and _includes(rule.resources, f"{plural}/{request.subresource}".removesuffix("/"))
-        and (
-            _includes(rule.namespaces, request.namespace)
-            if request.namespace
-            else rule.clusterScope
-        )
+        and (_includes(rule.namespaces, namespace) if namespace else rule.clusterScope)
     )
 
 
