@@ -74,10 +74,13 @@ from holdfast.control.rest.leader_client import LeaderClient
 from holdfast.control.rest.request_meter import RestRequestMeter
 from holdfast.control.rest.server import RestServer
 from holdfast.control.rest.streams.dialer import ControlNodeDialer
-from holdfast.control.rest.streams.proxy_targets import ProxyTargets
+from holdfast.control.rest.streams.proxy import ProxyTargets
 from holdfast.control.rpc import members, services
-from holdfast.control.rpc.access_monitoring import with_access_monitor
-from holdfast.control.rpc.interceptors import context_authenticator, credentials_from_context
+from holdfast.control.rpc.interceptors import (
+    context_authenticator,
+    credentials_from_context,
+    with_access_monitor,
+)
 from holdfast.control.rpc.kubelet_relay import KubeletAccess
 from holdfast.control.rpc.leader_gate import LeaderGate
 from holdfast.control.rpc.request_meter import with_metrics
@@ -467,7 +470,7 @@ class ControlNode:
             ApiServerHandler(dependencies), self._auditor, meter, self._access_monitor
         )
         if config.api_workers:
-            from holdfast.control.workers.setup import WorkerSetup
+            from holdfast.control.workers.pool import WorkerSetup
 
             setup = WorkerSetup(config, self._ca, self._store, self._authenticator, self._audit)
             self._workers = setup.create_pool(server, manager, verbs, readiness)

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 from collections.abc import Awaitable, Callable
-from typing import Any
+from pathlib import Path
+from typing import Any, NamedTuple
 
 import orjson
 
@@ -14,16 +16,43 @@ from holdfast.api.rpc.v1 import dashboard_pb2 as wire
 from holdfast.control.access import RequestCredentials
 from holdfast.control.access.authentication import is_session
 from holdfast.control.access.dashboard_sessions import DashboardSessions
-from holdfast.control.dashboard import assets
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.oidc import OidcLogins
 from holdfast.control.dashboard.sockets import DashboardSockets, SocketDependencies
 from holdfast.control.rest.handler import DASHBOARD, BodyReader
 from holdfast.control.rest.messages import JSON, TEXT, RestRequest, RestResponse, UpgradeResponse
+from holdfast.control.rest.nonresource.etags import cacheable_response, page_not_found
 from holdfast.control.rpc.dashboard import NAME as SERVICE
 
 BODY_BYTES_MAX = 16 << 10
-_HEADERS = {**assets.SECURITY_HEADERS, "Cache-Control": "no-store"}
+
+DIRECTORY = Path(__file__).with_name("static")
+_POLICY = (
+    "default-src 'none'",
+    "script-src 'self'",
+    "style-src 'self' 'unsafe-inline'",  # The terminal and the editor generate their styles.
+    "img-src 'self' data:",
+    "font-src 'self'",
+    "connect-src 'self'",
+    "frame-ancestors 'none'",
+    "base-uri 'none'",
+    "form-action 'none'",
+)
+SECURITY_HEADERS = {
+    "Content-Security-Policy": "; ".join(_POLICY),
+    "Cross-Origin-Opener-Policy": "same-origin",
+    "Cross-Origin-Resource-Policy": "same-origin",
+    "Referrer-Policy": "no-referrer",
+    "X-Content-Type-Options": "nosniff",
+}
+_HEADERS = {**SECURITY_HEADERS, "Cache-Control": "no-store"}
+_CONTENT_TYPES = {
+    ".css": "text/css; charset=utf-8",
+    ".html": "text/html; charset=utf-8",
+    ".js": "text/javascript; charset=utf-8",
+    ".svg": "image/svg+xml",
+    ".txt": TEXT,
+}
 
 
 class DashboardRoutes:
@@ -42,7 +71,7 @@ class DashboardRoutes:
         self._oidc = oidc
         self._member = member
         self._sockets = DashboardSockets(deps)
-        self._files: dict[str, assets.StaticFile] | None = None
+        self._files: dict[str, StaticFile] | None = None
         self._posts: dict[str, Callable[[RestRequest, JsonFields], Awaitable[dict[str, Any]]]] = {
             "api/login": self._login,
             "api/logout": self._logout,
@@ -66,8 +95,8 @@ class DashboardRoutes:
         if (post := self._posts.get(path)) is not None:
             return _json(await post(request, await _posted_fields(request, read)))
         if self._files is None:
-            self._files = await asyncio.to_thread(assets.load_files)
-        return assets.file_response(self._files, request, path)
+            self._files = await asyncio.to_thread(load_files)
+        return file_response(self._files, request, path)
 
     async def _login(self, _request: RestRequest, fields: JsonFields) -> dict[str, Any]:
         code, engine = fields.required_text("code"), self._deps.cache.engine
@@ -125,3 +154,34 @@ async def _posted_fields(request: RestRequest, read: BodyReader) -> JsonFields:
 
 def _json(tree: dict[str, Any]) -> RestResponse:
     return RestResponse(orjson.dumps(tree), headers=_HEADERS)
+
+
+class StaticFile(NamedTuple):
+    """A file of the dashboard."""
+
+    data: bytes
+    content_type: str
+    etag: str
+
+
+def load_files(directory: Path = DIRECTORY) -> dict[str, StaticFile]:
+    """Read all files, by their relative paths. No request's path ever reaches the file system."""
+    files = {}
+    for path in directory.rglob("*"):
+        if path.suffix in _CONTENT_TYPES and path.is_file():
+            data = path.read_bytes()
+            files[path.relative_to(directory).as_posix()] = StaticFile(
+                data, _CONTENT_TYPES[path.suffix], hashlib.sha256(data).hexdigest()[:32]
+            )
+    return files
+
+
+def file_response(files: dict[str, StaticFile], request: RestRequest, path: str) -> RestResponse:
+    """Return the file at a relative path. Raises ApiError unless the method is GET or HEAD."""
+    file = files.get(path or "index.html")
+    if file is None:
+        return page_not_found()
+    response = cacheable_response(request, file.data, file.etag, file.content_type)
+    # The names do not change with the contents, so a browser must ask again after an upgrade.
+    response.headers = {**response.headers, **SECURITY_HEADERS, "Cache-Control": "no-cache"}
+    return response

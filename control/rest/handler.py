@@ -36,7 +36,7 @@ from holdfast.control.rest.objects import ObjectHandler, ResourceRequest, not_al
 from holdfast.control.rest.responses import ResponseEncoder
 from holdfast.control.rest.streams import logs, portforward, proxy, remotecommand, websocket_watch
 from holdfast.control.rest.streams.dialer import PodStreamDialer
-from holdfast.control.rest.streams.proxy_targets import ProxyTargets
+from holdfast.control.rest.streams.proxy import ProxyTargets
 from holdfast.control.rest.views import component_statuses, older_versions
 from holdfast.control.rest.views.metrics import MetricsApiHandler
 from holdfast.control.rest.views.node_proxy import NodeProxyHandler

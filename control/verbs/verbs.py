@@ -27,10 +27,9 @@ from holdfast.control.cache.watcher import DirectOutput
 from holdfast.control.event_budget import EventBudget
 from holdfast.control.registry import Registry, placeholders
 from holdfast.control.store.engine import Engine
-from holdfast.control.verbs.apply import ApplyHandler
 from holdfast.control.verbs.flowcontrol import costs
 from holdfast.control.verbs.flowcontrol.controller import FlowController
-from holdfast.control.verbs.patch import PatchHandler
+from holdfast.control.verbs.patch import ApplyHandler, PatchHandler
 from holdfast.control.verbs.read import ReadHandler
 from holdfast.control.verbs.request_stats import RequestStats
 from holdfast.control.verbs.reviews import ReviewHandler

@@ -6,14 +6,19 @@ through the registry and builds the reply.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Sequence
+import asyncio
+import contextlib
+import hashlib
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
+from weakref import WeakValueDictionary
 
 from google.protobuf.message import Message
 
 from holdfast.api import codec
 from holdfast.api.errors import ApiError, Reason, already_exists
 from holdfast.api.identity import ADMINS, Identity
+from holdfast.api.messages import copy_of
 from holdfast.api.objects.conditions import BY_EVICTION
 from holdfast.api.rpc.v1 import resources_pb2
 from holdfast.control.access import authorize
@@ -31,8 +36,8 @@ from holdfast.control.registry import (
     placeholders,
 )
 from holdfast.control.registry.preparation import key_of
+from holdfast.control.store.commands import Key
 from holdfast.control.verbs import requests
-from holdfast.control.verbs.conflict_retry import ConflictRetrier
 from holdfast.control.verbs.group_commit import GroupCommitter
 from holdfast.control.verbs.read import ReadHandler, iterate_in_slices, serialize_for_subresource
 from holdfast.control.verbs.selection import RequestSelection
@@ -56,6 +61,16 @@ LEADERSHIP_LOST = (Reason.NOT_LEADER, Reason.UNKNOWN_OUTCOME)
 
 Resending the request to the next leader resolves them.
 """
+
+ATTEMPTS_MAX = 50
+"""The most attempts at one write.
+
+The limit is high because the client did nothing wrong: a Deployment's status changes many times
+during a rollout while one patch is in flight.
+"""
+
+Attempt = Callable[[resources_pb2.WriteOptions], Awaitable[resources_pb2.ObjectReply]]
+"""Makes one attempt. It raises ConcurrentWriteError if another attempt may succeed."""
 
 
 def _reject_wait(options: resources_pb2.WriteOptions, subject: str) -> None:
@@ -314,3 +329,57 @@ class WriteHandler:
         if old is None or intent.uid or intent.verb is IntentVerb.CREATE:
             return intent
         return intent._replace(uid=old.metadata.uid)
+
+
+class ConflictRetrier:
+    """Retries writes that have no resourceVersion precondition and lost a race with another write.
+
+    Retries for one object run one at a time, because only one concurrent attempt could win each
+    round. The first attempt does not wait for the lock, because a webhook may write the very object
+    that it is reviewing.
+
+    It needs no queue limit, because each waiting retry belongs to a request in flight.
+    """
+
+    def __init__(self) -> None:
+        self._locks = WeakValueDictionary[Key, asyncio.Lock]()
+
+    async def run(
+        self, key: Key, options: resources_pb2.WriteOptions, attempt: Attempt
+    ) -> resources_pb2.ObjectReply:
+        """Return the reply of the first attempt that has no conflict.
+
+        If all attempts conflict, this raises the ConcurrentWriteError of the last one.
+        """
+        with contextlib.suppress(ConcurrentWriteError):
+            return await attempt(options)
+        return await self.retry(key, options, attempt)
+
+    async def retry(
+        self, key: Key, options: resources_pb2.WriteOptions, attempt: Attempt
+    ) -> resources_pb2.ObjectReply:
+        """Like `run`, for a write whose first attempt has already had a conflict."""
+        lock = self._locks.setdefault(key, asyncio.Lock())
+        async with lock:
+            for attempt_number in range(1, ATTEMPTS_MAX - 1):
+                with contextlib.suppress(ConcurrentWriteError):
+                    return await attempt(_retry_options(options, attempt_number))
+            return await attempt(_retry_options(options, ATTEMPTS_MAX - 1))
+
+
+def _retry_options(
+    options: resources_pb2.WriteOptions, attempt_number: int
+) -> resources_pb2.WriteOptions:
+    retry = copy_of(options)
+    retry.request_id = id_of_attempt(options.request_id, attempt_number)
+    return retry
+
+
+def id_of_attempt(request_id: bytes, attempt: int) -> bytes:
+    """Derive the request ID of a numbered attempt. Attempt 0 keeps the original ID.
+
+    The derivation is deterministic, so a resent request gets the same IDs.
+    """
+    if not request_id or attempt == 0:
+        return request_id
+    return hashlib.blake2b(request_id + b"patch%d" % attempt, digest_size=16).digest()

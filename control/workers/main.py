@@ -43,9 +43,10 @@ from holdfast.control.rest.leader_client import LeaderClient
 from holdfast.control.rest.request_meter import RestRequestMeter
 from holdfast.control.rest.server import RestServer
 from holdfast.control.rest.streams.dialer import ControlNodeDialer
+from holdfast.control.verbs import request_stats
 from holdfast.control.verbs.verbs import TokenIssuers
 from holdfast.control.webhooks.client import WebhookClient
-from holdfast.control.workers import request_counts, routing
+from holdfast.control.workers import routing
 from holdfast.control.workers.link import SocketChannel, WorkerLink
 from holdfast.control.workers.messages import ControlNodeState, WorkerSettings
 from holdfast.control.workers.relay import relay
@@ -206,7 +207,7 @@ class ApiWorker:
         self._link.notify("certificate", certificate)
 
     def _report(self, position_bytes: int) -> None:
-        report = request_counts.take_report(self._verbs.request_stats)
+        report = request_stats.take_report(self._verbs.request_stats)
         self._link.notify("report", position_bytes, report)
 
 

@@ -23,7 +23,7 @@ from holdfast.api.errors import ApiError
 from holdfast.control.access.request_credentials import RequestCredentials
 from holdfast.control.rest.http.connections import ServerConnection
 from holdfast.control.rest.http.parser import IncomingRequest
-from holdfast.control.rest.http.raw_socket import READ_BYTES, RawSocket
+from holdfast.control.rest.http.upgrades import READ_BYTES, RawSocket
 from holdfast.control.rest.watch import WATCH_S_MAX
 from holdfast.control.workers.link import SocketChannel
 

@@ -24,11 +24,12 @@ from holdfast.control.store import records
 from holdfast.control.store.commands import Commit, Key
 from holdfast.control.store.engine import NotLeaderError
 from holdfast.control.trace_context import continue_trace
-from holdfast.control.workers import request_counts, routing
-from holdfast.control.workers.commit_gate import CommitGate
+from holdfast.control.verbs import request_stats
+from holdfast.control.verbs.group_commit import GATHER_WRITES_MIN
+from holdfast.control.verbs.request_stats import RequestReport
+from holdfast.control.workers import routing
 from holdfast.control.workers.link import WorkerLink, outlive_callers, pack_error
 from holdfast.control.workers.messages import WRITE_MESSAGES, WorkerSettings
-from holdfast.control.workers.request_counts import RequestReport
 
 if TYPE_CHECKING:
     from holdfast.control.audit.log_backend import AuditLogBackend
@@ -37,6 +38,46 @@ if TYPE_CHECKING:
     from holdfast.control.verbs.request_stats import RequestLabels
     from holdfast.control.verbs.verbs import ApiVerbs
     from holdfast.control.workers.feed import ReplicaFeed
+
+HOLD_S = 0.005
+"""The longest that a batch waits for those of other workers."""
+BUSY_S = 0.1
+"""How long after its last batch a worker is waited for."""
+
+
+class CommitGate:
+    """Lets the batches of busy workers enter the store together. A worker is any hashable object.
+
+    A log entry and its fsync cost the control process as much as a dozen writes. Workers that send
+    one batch at a time would otherwise take turns, with a log entry each. Once their batches have
+    shared an entry, they get their results together, and their next batches hardly wait.
+    """
+
+    def __init__(self) -> None:
+        self._busy_until: dict[object, float] = {}
+        self._missing: set[object] = set()  # the busy workers without a batch at the gate
+        self._opened: asyncio.Event | None = None  # None while no batch waits
+
+    async def wait(self, worker: object, writes: int) -> None:
+        """Wait until every busy worker has a batch here. A small batch never waits."""
+        if writes < GATHER_WRITES_MIN:
+            return
+        loop = asyncio.get_running_loop()
+        now = loop.time()
+        if (opened := self._opened) is None:
+            self._busy_until = {key: end for key, end in self._busy_until.items() if end > now}
+            self._missing = set(self._busy_until)
+            opened = self._opened = asyncio.Event()
+        self._busy_until[worker] = now + BUSY_S
+        self._missing.discard(worker)
+        timer = loop.call_later(HOLD_S if self._missing else 0, self._open, opened)
+        await opened.wait()
+        timer.cancel()
+
+    def _open(self, opened: asyncio.Event) -> None:
+        if self._opened is opened:
+            self._opened = None
+        opened.set()
 
 
 @dataclass(frozen=True)
@@ -77,7 +118,7 @@ class WorkerServices:
 
     def add_report(self, report: RequestReport) -> None:
         """Count the worker's requests as this control node's."""
-        request_counts.add_report(self._deps.verbs.request_stats, report, self._active)
+        request_stats.add_report(self._deps.verbs.request_stats, report, self._active)
         self._active = report.active
 
     def close(self) -> None:

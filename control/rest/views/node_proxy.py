@@ -18,7 +18,7 @@ from holdfast.api.rpc.v1.sessions_pb2 import NodeMetricsRequest
 from holdfast.control.rest.leader_client import LeaderClient
 from holdfast.control.rest.messages import TEXT, RestRequest, RestResponse, UpgradeResponse
 from holdfast.control.rest.objects import ResourceRequest, not_allowed
-from holdfast.control.rest.streams.proxy_targets import ProxyTargets
+from holdfast.control.rest.streams.proxy import ProxyTargets
 from holdfast.control.rest.views.metrics import MetricsApiHandler
 from holdfast.control.verbs import node_metrics
 from holdfast.control.verbs.streams import PodStreams

@@ -13,7 +13,7 @@ import pytest
 
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.errors import ApiError
-from holdfast.control.rest.streams.proxy_targets import ProxyTargets
+from holdfast.control.rest.streams.proxy import ProxyTargets
 from tests.control.registry.world import ADMIN, pod, service, world
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from holdfast.control.workers.commit_gate import CommitGate
+from holdfast.control.workers.services import CommitGate
 
 
 async def test_batches_pass_together_and_small_ones_first() -> None:

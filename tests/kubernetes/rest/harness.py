@@ -29,7 +29,7 @@ from holdfast.control.rest.aggregated.proxy import AggregatorProxy
 from holdfast.control.rest.handler import ApiServerHandler, HandlerDependencies
 from holdfast.control.rest.messages import RestRequest, RestResponse
 from holdfast.control.rest.server import RestServer
-from holdfast.control.rest.streams.proxy_targets import ProxyTargets
+from holdfast.control.rest.streams.proxy import ProxyTargets
 from holdfast.control.sessions.sessions import NodeSessions
 from holdfast.control.sessions.streams import StreamBroker
 from holdfast.control.verbs.streams import PodStreams
