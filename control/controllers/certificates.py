@@ -27,7 +27,7 @@ from holdfast.control.controllers.reconcile import (
     own_key,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
-from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.registry.intents import Intent
 
 SETTLED_S = 3600.0
 """How long a request is kept after it was denied, failed or received its certificate."""
@@ -89,8 +89,7 @@ class CsrCleanerController:
         expires_at = min(_expiry_times(entry.message))
         if now < expires_at:
             return Decision(requeue_at=expires_at)
-        uid = entry.message.metadata.uid
-        return Decision([WriteAction(Intent(IntentVerb.DELETE, RESOURCE, "", key.name, uid=uid))])
+        return Decision([WriteAction(Intent.deletion_of(entry))])
 
 
 def _expiry_times(request: Any) -> Iterator[float]:

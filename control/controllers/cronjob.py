@@ -19,7 +19,7 @@ from holdfast.api import cron, kinds
 from holdfast.api.batch.v1 import batch_pb2 as batch
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import events, owners, readiness
-from holdfast.control.controllers.ownership import OrphanIndex, PodOwner
+from holdfast.control.controllers.ownership import OrphanIndex, PodOwner, controller_keys
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     WRITES_MAX,
@@ -114,12 +114,7 @@ class CronJobController:
     def _job_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         """Return the CronJobs that control the Job before and after the change."""
         self._orphans.observe(update)
-        keys: dict[ReconcileKey, None] = {}
-        for entry in filter(None, (update.old, update.new)):
-            owner = owners.controller_of(entry.message.metadata)
-            if owner is not None and owner.kind == "CronJob":
-                keys[ReconcileKey(entry.key.namespace, owner.name)] = None
-        return keys
+        return controller_keys(update, "CronJob")
 
 
 def compute_status(cron_job: batch.CronJob, jobs: Iterable[CacheEntry]) -> batch.CronJobStatus:

@@ -22,7 +22,7 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
-from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.registry.intents import Intent
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -72,10 +72,7 @@ class EventTtlController:
             entry = view.get(RESOURCE, namespace, name)
             if self._latest.get((namespace, name)) != when or entry is None:
                 continue
-            uid = entry.message.metadata.uid
-            actions.append(
-                WriteAction(Intent(IntentVerb.DELETE, RESOURCE, namespace, name, uid=uid))
-            )
+            actions.append(WriteAction(Intent.deletion_of(entry)))
             deleted.append((namespace, name))
             self._set_size((namespace, name), 0)
         for event_key in deleted:

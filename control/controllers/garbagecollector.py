@@ -17,10 +17,11 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
+from itertools import islice
 from typing import TYPE_CHECKING
 
-from holdfast.api import kinds
+from holdfast.api import kinds, multimaps
 from holdfast.api.errors import ApiError
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.kinds import CUSTOM, is_custom
@@ -37,6 +38,7 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
+from holdfast.control.controllers.updates import remove_finalizer
 from holdfast.control.registry.intents import Intent, IntentVerb, Propagation
 
 if TYPE_CHECKING:
@@ -99,14 +101,9 @@ class GarbageCollector:
 
     def _orphan_dependents(self, view: ClusterView, owner: CacheEntry, now: float) -> Decision:
         uid = owner.message.metadata.uid
-        actions: list[WriteAction] = []
-        for dependent in self._dependents(view, uid):
-            actions.append(_without_owners(dependent, {uid: None}))
-            if len(actions) >= WRITES_MAX:
-                return Decision(actions, now)
-        if actions:
-            return Decision(actions, now)
-        return Decision([_without_finalizer(owner, ORPHAN)])
+        dependents = islice(self._dependents(view, uid), WRITES_MAX)
+        actions = [_without_owners(dependent, {uid}) for dependent in dependents]
+        return Decision(actions, now) if actions else remove_finalizer(owner, ORPHAN)
 
     def _wait_for_dependents(self, view: ClusterView, owner: CacheEntry, now: float) -> Decision:
         uid = owner.message.metadata.uid
@@ -119,7 +116,7 @@ class GarbageCollector:
             if len(actions) >= WRITES_MAX:
                 return Decision(actions, now)
         if not blocked:
-            actions.append(_without_finalizer(owner, FOREGROUND))
+            actions += remove_finalizer(owner, FOREGROUND).actions
         return Decision(actions)
 
     def _dependents(self, view: ClusterView, uid: str) -> Iterator[CacheEntry]:
@@ -174,11 +171,7 @@ class GarbageCollector:
         if not dangling_or_waiting:
             return []
         if len(dangling_or_waiting) < len(metadata.ownerReferences):
-            return [
-                _without_owners(
-                    entry, dict.fromkeys(reference.uid for reference in dangling_or_waiting)
-                )
-            ]
+            return [_without_owners(entry, {reference.uid for reference in dangling_or_waiting})]
         owner_is_waiting = any(_owner(view, entry, reference) for reference in dangling_or_waiting)
         if owner_is_waiting and self._must_wait_for_dependents(view, metadata.uid):
             propagation = Propagation.FOREGROUND
@@ -188,11 +181,8 @@ class GarbageCollector:
             propagation = Propagation.FOREGROUND
         else:
             propagation = Propagation.BACKGROUND
-        return [
-            WriteAction(
-                Intent(IntentVerb.DELETE, *entry.key, uid=metadata.uid, propagation=propagation)
-            )
-        ]
+        intent = Intent(IntentVerb.DELETE, *entry.key, uid=metadata.uid, propagation=propagation)
+        return [WriteAction(intent)]
 
     def _must_wait_for_dependents(self, view: ClusterView, uid: str) -> bool:
         """Return whether an object has dependents that must be deleted before it.
@@ -201,9 +191,7 @@ class GarbageCollector:
         objects would wait forever, so the answer is False.
         """
         dependents = [*self._dependents(view, uid)]
-        return bool(dependents) and not any(
-            _is_deleting_dependents(dependent) for dependent in dependents
-        )
+        return bool(dependents) and not any(map(_is_deleting_dependents, dependents))
 
     def _index_references(self, update: CacheUpdate) -> None:
         """Index the owner references that are not looked up in the cache's index.
@@ -215,13 +203,10 @@ class GarbageCollector:
             for reference in entry.message.metadata.ownerReferences[:] if entry else ():
                 if entry is None or (reference.controller and not is_custom(entry.key.resource)):
                     continue
-                dependent_keys = self._other_references.setdefault(reference.uid, {})
                 if present:
-                    dependent_keys[entry.key] = None
+                    self._other_references.setdefault(reference.uid, {})[entry.key] = None
                 else:
-                    dependent_keys.pop(entry.key, None)
-                if not dependent_keys:
-                    del self._other_references[reference.uid]
+                    multimaps.discard(self._other_references, reference.uid, entry.key)
 
 
 def _key(entry: CacheEntry) -> ReconcileKey:
@@ -340,17 +325,10 @@ def _blocks(dependent: CacheEntry, uid: str) -> bool:
     )
 
 
-def _without_owners(entry: CacheEntry, uids: Mapping[str, None]) -> WriteAction:
+def _without_owners(entry: CacheEntry, uids: Container[str]) -> WriteAction:
     """Return the update that removes the object's references to the owners in `uids`."""
     copy = entry.copy_message()
     remove_where(copy.metadata.ownerReferences, lambda reference: reference.uid in uids)
-    return WriteAction(Intent.update_of(entry, copy))
-
-
-def _without_finalizer(entry: CacheEntry, finalizer: str) -> WriteAction:
-    """Return the update that removes a finalizer from the object."""
-    copy = entry.copy_message()
-    remove_where(copy.metadata.finalizers, lambda existing: existing == finalizer)
     return WriteAction(Intent.update_of(entry, copy))
 
 

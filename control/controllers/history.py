@@ -25,6 +25,7 @@ from holdfast.control.controllers.reconcile import (
     ReconcileKey,
     WriteAction,
 )
+from holdfast.control.controllers.updates import status_writes
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -83,6 +84,18 @@ class RevisionAdopter:
         ][:WRITES_MAX]
 
 
+def sync_revisions(view: ClusterView, owner: PodOwner) -> tuple[RevisionHistory, list[WriteAction]]:
+    """Return a workload's revisions, and the writes that they need before any pod is touched."""
+    workload = owner.message
+    template, collisions = workload.spec.template, workload.status.collisionCount
+    revisions = load(view, workload.metadata.uid, template)
+    if revisions.current is None and has_name_collision(view, owner, template, collisions):
+        status = copy_of(workload.status)
+        status.collisionCount += 1
+        return revisions, status_writes(owner.kind.resource, workload, status)
+    return revisions, sync_current(owner, revisions, template, collisions)
+
+
 def load(view: ClusterView, uid: str, template: core.PodTemplateSpec) -> RevisionHistory:
     """Return the revisions of the owner with this uid."""
     data = _revision_data(template)
@@ -116,11 +129,8 @@ def sync_current(
         )
         created.metadata.annotations.update(configuration.change_cause(owner.message))
         created.data.raw = _revision_data(template)
-        return [
-            WriteAction(
-                Intent(IntentVerb.CREATE, RESOURCE, meta.namespace, created.metadata.name, created)
-            )
-        ]
+        intent = Intent(IntentVerb.CREATE, RESOURCE, meta.namespace, created.metadata.name, created)
+        return [WriteAction(intent)]
     if history.current.message.revision >= history.next_number:
         return []
     newer: apps.ControllerRevision = history.current.copy_message()

@@ -54,9 +54,7 @@ class IpAddressController:
         existing = entry.message
         if not is_managed(existing) or (wanted is not None and wanted.spec == existing.spec):
             return NOTHING
-        return Decision(
-            [WriteAction(Intent(IntentVerb.DELETE, *entry.key, uid=existing.metadata.uid))]
-        )
+        return Decision([WriteAction(Intent.deletion_of(entry))])
 
 
 def _desired_object(view: ClusterView, address: str) -> networking.IPAddress | None:

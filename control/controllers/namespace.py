@@ -77,14 +77,10 @@ class NamespaceController:
                 remaining[resource] = len(entries)
             to_delete += [content for content in entries if not content.is_deleting]
         if not remaining:
-            waits_for_aggregated_apis = apiservice_status.with_content(
-                view
-            ) and not apiservice_status.is_emptied(entry.message)
-            return Decision(
-                _update_conditions(entry.message, remaining, now)
-                if waits_for_aggregated_apis
-                else _finalize(entry)
-            )
+            has_aggregated_apis = apiservice_status.with_content(view)
+            if has_aggregated_apis and not apiservice_status.is_emptied(entry.message):
+                return Decision(_update_conditions(entry.message, remaining, now))
+            return Decision(_finalize(entry))
         if PODS in remaining:
             to_delete = [content for content in to_delete if content.key.resource == PODS]
         actions = [

@@ -20,7 +20,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api import kinds
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.messages import copy_of
@@ -38,7 +37,8 @@ from holdfast.control.controllers.reconcile import (
 )
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.controllers.tainteviction import DefaultTolerations, UnreachableFate
-from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.controllers.updates import event_about
+from holdfast.control.registry.intents import Intent
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate
@@ -89,7 +89,7 @@ class NodeLifecycleController:
             self._was_ready.pop(key.name, None)
             return _delete_orphaned_pods(pods, now)
         node: core.Node = entry.message
-        pending_events = self._readiness_events(node)
+        pending_events = self._readiness_events(entry)
         if (taint_write := _update_taints(entry, now)) is not None:
             return Decision([taint_write], now, pending_events)
         actions: list[WriteAction] = []
@@ -171,11 +171,12 @@ class NodeLifecycleController:
             return (ReconcileKey("", name),)
         return (ReconcileKey("", name),) if taints.is_out_of_service(node.message) else ()
 
-    def _readiness_events(self, node: core.Node) -> list[RecordedEvent]:
+    def _readiness_events(self, entry: CacheEntry) -> list[RecordedEvent]:
         """Return an Event if the node's readiness has changed.
 
         A node that this leader sees for the first time gets an Event only if it is unhealthy.
         """
+        node: core.Node = entry.message
         state = _ready(node)
         ready, before = state == "True", self._was_ready.get(node.metadata.name)
         self._was_ready[node.metadata.name] = ready
@@ -183,26 +184,18 @@ class NodeLifecycleController:
             return []
         reason = "NodeReady" if ready else "NodeNotReady"
         text = f"Node {node.metadata.name} status is now: {reason}"
-        return [_event(RESOURCE, node, reason, text)]
+        return [event_about(SOURCE, entry, reason, text)]
 
 
 def _node_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
     """Reconcile a node that was added, deleted or changed in a way that affects taints or pods."""
     old, new = update.old, update.new
-    entry = new or old
-    if entry is None:
-        return ()
     if old is not None and new is not None:
-        unchanged = _ready(old.message) == _ready(new.message)
-        unchanged = unchanged and _evicts_as_not_ready(old.message) == _evicts_as_not_ready(
-            new.message
-        )
-        unchanged = unchanged and _pressure_taints(old.message) == _pressure_taints(new.message)
-        reached = unreachable.is_reached_by_peers
-        unchanged = unchanged and reached(old.message) == reached(new.message)
+        inputs = (_ready, _evicts_as_not_ready, _pressure_taints, unreachable.is_reached_by_peers)
+        unchanged = all(read(old.message) == read(new.message) for read in inputs)
         if unchanged and old.message.spec == new.message.spec:
             return ()
-    return (ReconcileKey("", entry.key.name),)
+    return (ReconcileKey("", update.entry.key.name),)
 
 
 def _ready(node: core.Node) -> str:
@@ -305,15 +298,9 @@ def _eviction(entry: CacheEntry, message: str, *, forced: bool = False) -> Write
     """Return a pod's deletion. `message` completes the sentence "Deleted because node NAME …"."""
     pod: core.Pod = entry.message
     grace_s = 0 if forced else None
-    intent = Intent(
-        IntentVerb.DELETE,
-        *entry.key,
-        uid=pod.metadata.uid,
-        grace_period_s=grace_s,
-        disruption=BY_TAINT,
-    )
+    intent = Intent.deletion_of(entry)._replace(grace_period_s=grace_s, disruption=BY_TAINT)
     text = f"Deleted because node {pod.spec.nodeName} {message}"
-    return WriteAction(intent, _event("pods", pod, "TaintManagerEviction", text))
+    return WriteAction(intent, event_about(SOURCE, entry, "TaintManagerEviction", text))
 
 
 def _mark_unreachable(
@@ -337,19 +324,8 @@ def _mark_unreachable(
     if mark_replacing:
         text = "The pod is deleted when its replacement is available, unless its node returns first"
         readiness.set_condition(conditions, unreachable.REPLACING, "True", now, reason, text)
-    event = _event("pods", pod, "NodeNotReady", "Node is not ready", events.EventSeverity.WARNING)
+    event = event_about(SOURCE, entry, "NodeNotReady", "Node is not ready", warning=True)
     return WriteAction(Intent.update_of(entry, message, "status"), event)
-
-
-def _event(
-    resource: str,
-    message: core.Node | core.Pod,
-    reason: str,
-    text: str,
-    severity: events.EventSeverity = events.EventSeverity.NORMAL,
-) -> RecordedEvent:
-    reference = events.object_reference(kinds.by_resource(resource), message)
-    return RecordedEvent(reference, events.EventInfo(severity, reason, text), SOURCE)
 
 
 REGISTRATION = ControllerRegistration(

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.api import kinds, selectors
+from holdfast.api import kinds, multimaps, selectors
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.messages import remove_where
@@ -138,23 +138,17 @@ class PodOwner(NamedTuple):
 
     def adopt(self, entry: CacheEntry, finalizer: str = "") -> Intent:
         """Return the write that makes this owner the controller of an orphan of any kind."""
-        reference = owners.controller_reference(self.kind, self.message)
-
-        def adopt(meta: Any) -> None:
-            meta.ownerReferences.append(reference)
-            if finalizer and finalizer not in meta.finalizers:
-                meta.finalizers.append(finalizer)
-
-        return _update_metadata(entry, adopt)
+        copy = entry.copy_message()
+        copy.metadata.ownerReferences.append(owners.controller_reference(self.kind, self.message))
+        if finalizer and finalizer not in copy.metadata.finalizers:
+            copy.metadata.finalizers.append(finalizer)
+        return Intent.update_of(entry, copy)
 
     def release(self, entry: CacheEntry) -> Intent:
-        """Return the write that removes this owner's reference from a pod."""
-        uid = self.message.metadata.uid
-
-        def release(meta: Any) -> None:
-            remove_where(meta.ownerReferences, lambda owner: owner.uid == uid)
-
-        return _update_metadata(entry, release)
+        """Return the write that removes this owner's reference from an object of any kind."""
+        copy, uid = entry.copy_message(), self.message.metadata.uid
+        remove_where(copy.metadata.ownerReferences, lambda owner: owner.uid == uid)
+        return Intent.update_of(entry, copy)
 
     def event(self, severity: events.EventSeverity, reason: str, message: str) -> RecordedEvent:
         """Return an Event about the owner."""
@@ -181,11 +175,7 @@ class OrphanIndex:
         if not deleted and not entry.owner:
             self._names.setdefault(namespace, {})[name] = None
             return True
-        names = self._names.get(namespace, {})
-        if name in names:
-            del names[name]
-            if not names:
-                del self._names[namespace]
+        multimaps.discard(self._names, namespace, name)
         return False
 
     def in_namespace(self, view: ClusterView, namespace: str) -> Iterator[CacheEntry]:
@@ -223,15 +213,18 @@ def pod_event_handler(tally: PodTally, resource: str) -> EventHandler:
     return changed
 
 
+def controller_keys(update: CacheUpdate, kind: str) -> dict[ReconcileKey, None]:
+    """Return the owners of one kind that control an object before and after a change."""
+    return {
+        ReconcileKey(entry.key.namespace, owner.name): None
+        for entry in filter(None, (update.old, update.new))
+        if (owner := owners.controller_of(entry.message.metadata)) and owner.kind == kind
+    }
+
+
 def find_adopters(view: ClusterView, resource: str, entry: CacheEntry) -> Iterator[ReconcileKey]:
     """Yield the objects of `resource` whose selector matches an orphan."""
     labels = entry.labels
     for other in view.list(resource, entry.key.namespace):
         if selectors.from_message(other.message.spec.selector).matches(labels):
             yield ReconcileKey(other.key.namespace, other.key.name)
-
-
-def _update_metadata(entry: CacheEntry, change: Callable[[Any], None]) -> Intent:
-    copy = entry.copy_message()
-    change(copy.metadata)
-    return Intent.update_of(entry, copy)

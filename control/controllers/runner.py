@@ -46,10 +46,9 @@ from holdfast.control.timeslice import SLICE_S
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
-    from holdfast.control.cache import Cache, CacheEntry, CacheUpdate
+    from holdfast.control.cache import Cache, CacheUpdate
     from holdfast.control.recorder import EventRecorder
     from holdfast.control.registry import Registry, WriteResult
-    from holdfast.control.registry.intents import Intent
     from holdfast.control.sessions.metric_subscriptions import MetricSubscription
     from holdfast.control.sessions.request_metrics import FinishedRequests
 
@@ -359,9 +358,7 @@ class ControllerRunner:
         self, worker: ControllerWorker, decisions: Sequence[tuple[ReconcileKey, Decision]]
     ) -> None:
         """Commit the decisions of several keys together, and finish each key."""
-        intents: list[Intent] = []
-        for _key, decision in decisions:
-            intents += decision.intents
+        intents = [intent for _, decision in decisions for intent in decision.intents]
         responses: Sequence[WriteResult | ApiError] | None = None
         try:
             responses = await self._registry.commit(
@@ -393,9 +390,8 @@ class ControllerRunner:
         for action, response in zip(actions, responses, strict=True):
             if not isinstance(response, ApiError):
                 worker.counters.writes += 1
-                self._record_event(
-                    action.success_event, "{name}", _object_name(response.entry, action)
-                )
+                name = response.entry.key.name if response.entry else action.intent.name
+                self._record_event(action.success_event, "{name}", name)
                 continue
             worker.counters.rejected += 1
             if response.reason in CONFLICTS:
@@ -445,7 +441,3 @@ def _has_more_work(decision: Decision | None, now: float) -> bool:
     if decision is None or decision.requeue_at is None:
         return False
     return decision.requeue_at <= now and not decision.actions
-
-
-def _object_name(entry: CacheEntry | None, action: WriteAction) -> str:
-    return entry.key.name if entry is not None else action.intent.name

@@ -23,6 +23,7 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
+from holdfast.control.controllers.updates import key_of
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -89,12 +90,10 @@ class TokenSecretController:
     def _secret_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         old, new = update.old, update.new
         if old is not None and old.message.type == SERVICE_ACCOUNT_TOKEN:
-            multimaps.discard(
-                self._by_account, _account_of(old), ReconcileKey(old.key.namespace, old.key.name)
-            )
+            multimaps.discard(self._by_account, _account_of(old), key_of(old))
         if new is None or new.message.type != SERVICE_ACCOUNT_TOKEN:
             return ()
-        key = ReconcileKey(new.key.namespace, new.key.name)
+        key = key_of(new)
         self._by_account.setdefault(_account_of(new), {})[key] = None
         return (key,)
 

@@ -50,9 +50,7 @@ class ServiceCidrController:
         if entry is None or _is_settled(entry):
             return NOTHING
         if not entry.message.metadata.HasField("deletionTimestamp"):
-            return updates.update_object(
-                entry, lambda copy: copy.metadata.finalizers.append(IN_USE_FINALIZER)
-            )
+            return updates.add_finalizer(entry, IN_USE_FINALIZER)
         blocking_service = _blocking_service(view, entry)
         if not blocking_service:
             return updates.remove_finalizer(entry, IN_USE_FINALIZER)

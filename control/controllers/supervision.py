@@ -127,11 +127,8 @@ def set_rollout_condition(
     now: float,
 ) -> None:
     """Put the condition into a workload's status, in place of the previous one."""
-    for index in reversed(range(len(status.conditions))):
-        existing = status.conditions[index]
-        is_ours = existing.type in (rollouts.ROLLED_BACK, rollouts.ANALYSIS)
-        if is_ours and (condition is None or condition.type != existing.type):
-            del status.conditions[index]
+    ours = {rollouts.ROLLED_BACK, rollouts.ANALYSIS}
+    conditions.remove_conditions(status.conditions, ours - {condition.type} if condition else ours)
     if condition is not None:
         conditions.set_condition(status.conditions, *condition[:2], now, *condition[2:])
 

@@ -70,17 +70,11 @@ def unreachable_fate(view: ClusterView, pod: core.Pod, node: core.Node) -> Unrea
     is_replica = (owner.apiVersion, owner.kind) in REPLICA_OWNERS
     if fencing.is_node_bound(claimed_volumes):
         # No other node could run a replacement, so an eviction would only stop the pod.
-        return (
-            UnreachableFate.PINNED
-            if is_replica or owner.kind == "StatefulSet"
-            else UnreachableFate.KEPT
-        )
+        is_pinned = is_replica or owner.kind == "StatefulSet"
+        return UnreachableFate.PINNED if is_pinned else UnreachableFate.KEPT
     if fencing.asks_for_fencing(pod):
-        return (
-            UnreachableFate.SELF_FENCED
-            if fencing.FEATURE in node.status.declaredFeatures
-            else UnreachableFate.PINNED
-        )
+        can_fence = fencing.FEATURE in node.status.declaredFeatures
+        return UnreachableFate.SELF_FENCED if can_fence else UnreachableFate.PINNED
     if fencing.must_not_run_twice(pod, claimed_volumes):
         return UnreachableFate.PINNED
     return UnreachableFate.REPLACED if is_replica else UnreachableFate.KEPT
@@ -133,23 +127,12 @@ def _toleration_s(
         toleration for toleration in pod.spec.tolerations if taints.tolerates(toleration, taint)
     ]
     if matching:
-        limits = _limits(matching)
+        limits = [float(t.tolerationSeconds) for t in matching if t.HasField("tolerationSeconds")]
         return max(0.0, min(limits)) if limits else None
     if taint.key == taints.UNREACHABLE:
-        return (
-            None
-            if fate in (UnreachableFate.SELF_FENCED, UnreachableFate.PINNED)
-            else defaults.unreachable_s
-        )
+        stays = fate in (UnreachableFate.SELF_FENCED, UnreachableFate.PINNED)
+        return None if stays else defaults.unreachable_s
     return defaults.not_ready_s if taint.key == taints.NOT_READY else 0.0
-
-
-def _limits(tolerations: Iterable[core.Toleration]) -> list[float]:
-    return [
-        float(toleration.tolerationSeconds)
-        for toleration in tolerations
-        if toleration.HasField("tolerationSeconds")
-    ]
 
 
 def _tainted_at(taint: core.Taint, node: core.Node) -> float:

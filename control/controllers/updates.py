@@ -38,6 +38,14 @@ def update_object(
     return Decision([WriteAction(Intent.update_of(entry, copy, subresource))])
 
 
+def update_if_present(
+    view: ClusterView, key: Key, change: Callable[[Any], None], subresource: str = ""
+) -> Decision:
+    """Like `update_object`, for an object that may have been deleted during a CSI call."""
+    entry = view.get(*key)
+    return NOTHING if entry is None else update_object(entry, change, subresource)
+
+
 def status_writes(resource: str, stored: Any, status: Message) -> list[WriteAction]:
     """Return the write of `Intent.status_of`, or nothing if the status is unchanged."""
     if stored.HasField("status") and status == stored.status:

@@ -18,7 +18,6 @@ from holdfast.api.selectors import NOTHING, LabelSelector
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
-    from holdfast.api.meta.v1 import meta_pb2 as meta
     from holdfast.control.cache import CacheEntry
 
 REQUIRED_WEIGHT = 1
@@ -119,13 +118,9 @@ def has_pod_affinity(spec: core.PodSpec) -> bool:
 def parse(spec: core.PodSpec, namespace: str) -> AffinityTerms:
     """Parse the inter-pod rules of a pod in a namespace."""
     pod_affinity, pod_anti_affinity = spec.affinity.podAffinity, spec.affinity.podAntiAffinity
-    affinity_peers = [
-        _peers(t, namespace) for t in pod_affinity.requiredDuringSchedulingIgnoredDuringExecution
-    ]
-    anti_affinity_peers = [
-        _peers(t, namespace)
-        for t in pod_anti_affinity.requiredDuringSchedulingIgnoredDuringExecution
-    ]
+    attracting = pod_affinity.requiredDuringSchedulingIgnoredDuringExecution
+    repelling = pod_anti_affinity.requiredDuringSchedulingIgnoredDuringExecution
+    affinity_peers = tuple(_peers(term, namespace) for term in attracting)
     preferences = [
         AffinityTerm(
             preference.podAffinityTerm.topologyKey,
@@ -135,18 +130,9 @@ def parse(spec: core.PodSpec, namespace: str) -> AffinityTerms:
         for sign, rules in ((1, pod_affinity), (-1, pod_anti_affinity))
         for preference in rules.preferredDuringSchedulingIgnoredDuringExecution
     ]
-    affinity_keys = [
-        t.topologyKey for t in pod_affinity.requiredDuringSchedulingIgnoredDuringExecution
-    ]
-    anti_affinity_keys = [
-        t.topologyKey for t in pod_anti_affinity.requiredDuringSchedulingIgnoredDuringExecution
-    ]
     return AffinityTerms(
-        tuple(AffinityTerm(key, tuple(affinity_peers)) for key in affinity_keys),
-        tuple(
-            AffinityTerm(key, (peers,))
-            for key, peers in zip(anti_affinity_keys, anti_affinity_peers, strict=True)
-        ),
+        tuple(AffinityTerm(term.topologyKey, affinity_peers) for term in attracting),
+        tuple(AffinityTerm(term.topologyKey, (_peers(term, namespace),)) for term in repelling),
         tuple(preferences),
         tuple(_spreads(spec, namespace, "DoNotSchedule")),
         tuple(_spreads(spec, namespace, "ScheduleAnyway")),
@@ -167,22 +153,18 @@ def _peers(term: core.PodAffinityTerm, namespace: str) -> PeerSelector:
     namespaces = frozenset(term.namespaces)
     if not namespaces and not term.HasField("namespaceSelector"):
         namespaces = frozenset((namespace,))
-    return PeerSelector(
-        _selector(term.labelSelector, term.HasField("labelSelector")),
-        namespaces,
-        namespace_selector,
-    )
+    return PeerSelector(_selector(term), namespaces, namespace_selector)
 
 
-def _selector(message: meta.LabelSelector, is_set: bool) -> LabelSelector:
-    return selectors.from_message(message if is_set else None)
+def _selector(rule: core.PodAffinityTerm | core.TopologySpreadConstraint) -> LabelSelector:
+    return selectors.from_message(rule.labelSelector if rule.HasField("labelSelector") else None)
 
 
 def _spreads(spec: core.PodSpec, namespace: str, action: str) -> Iterable[SpreadConstraint]:
     for constraint in spec.topologySpreadConstraints:
         if constraint.whenUnsatisfiable != action:
             continue
-        selector = _selector(constraint.labelSelector, constraint.HasField("labelSelector"))
+        selector = _selector(constraint)
         if selector.empty:
             selector = NOTHING  # as in Kubernetes, an empty selector counts no pods
         yield SpreadConstraint(

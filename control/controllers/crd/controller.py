@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import multimaps
 from holdfast.api.crd.definitions import CLEANUP_FINALIZER, CRD_RESOURCE, ESTABLISHED
 from holdfast.api.kinds import CUSTOM
-from holdfast.api.messages import copy_of, remove_where
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import readiness
 from holdfast.control.controllers.reconcile import (
     NOTHING,
@@ -30,7 +30,7 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
-from holdfast.control.controllers.updates import status_writes
+from holdfast.control.controllers.updates import remove_finalizer, status_writes
 from holdfast.control.registry.intents import Intent
 
 if TYPE_CHECKING:
@@ -40,6 +40,7 @@ if TYPE_CHECKING:
 NAMES = ReconcileKey("", "", resource="names")
 """The key under which the names of all CRDs are reconciled together."""
 ACCEPTED, TERMINATING = "NamesAccepted", "Terminating"
+_NAME_FIELDS = ("plural", "singular", "shortNames", "kind", "listKind")
 
 
 class CrdController:
@@ -65,25 +66,18 @@ class CrdController:
         entry = view.get(CRD_RESOURCE, "", key.name)
         if entry is None or CLEANUP_FINALIZER not in entry.message.metadata.finalizers:
             return NOTHING
-        if not entry.message.metadata.HasField("deletionTimestamp"):
-            return NOTHING
-        return _finalize(view, entry, now)
+        return _finalize(view, entry, now) if entry.is_deleting else NOTHING
 
     def _crd_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         entry = update.entry
-        name, before, after = (
-            entry.key.name,
-            _accepted_names(update.old),
-            _accepted_names(update.new),
-        )
+        name = entry.key.name
+        before, after = _accepted_names(update.old), _accepted_names(update.new)
         for freed in before - after:
             multimaps.discard(self._holders, freed, name)
         for accepted_name in after:
             self._holders.setdefault(accepted_name, {})[name] = entry.created
         self._pending[name] = None
-        is_deleting = update.new is not None and entry.message.metadata.HasField(
-            "deletionTimestamp"
-        )
+        is_deleting = update.new is not None and entry.is_deleting
         return (NAMES, ReconcileKey("", name)) if is_deleting else (NAMES,)
 
     def _reconcile_names(self, view: ClusterView, now: float) -> Decision:
@@ -131,24 +125,15 @@ def _finalize(view: ClusterView, entry: CacheEntry, now: float) -> Decision:
     """Delete the CRD's custom resources, and remove its finalizer when none are left."""
     remaining = view.list(entry.key.name)
     if not remaining:
-        copy = entry.copy_message()
-        remove_where(copy.metadata.finalizers, lambda f: f == CLEANUP_FINALIZER)
-        return Decision([WriteAction(Intent.update_of(entry, copy))])
-    to_delete = [
-        instance
-        for instance in remaining
-        if not instance.message.metadata.HasField("deletionTimestamp")
-    ]
+        return remove_finalizer(entry, CLEANUP_FINALIZER)
+    to_delete = [instance for instance in remaining if not instance.is_deleting]
     actions = [
         WriteAction(Intent.deletion_of(instance)) for instance in to_delete[: WRITES_MAX - 1]
     ]
-    status: wire.CustomResourceDefinitionStatus = type(entry.message.status)()
-    status.CopyFrom(entry.message.status)
-    message = (
-        f"CustomResource deletion is in progress: {len(remaining)} left"
-        if len(remaining) < 10
-        else ("CustomResource deletion is in progress")
-    )
+    status = copy_of(entry.message.status)
+    message = "CustomResource deletion is in progress"
+    if len(remaining) < 10:
+        message += f": {len(remaining)} left"
     readiness.set_condition(
         status.conditions, TERMINATING, "True", now, "InstanceDeletionInProgress", message
     )
@@ -164,13 +149,7 @@ def _compute_status(
     status = copy_of(definition.status)
     group, wanted, accepted = definition.spec.group, definition.spec.names, status.acceptedNames
     reason, message = "", ""
-    for field, reason_prefix in (
-        ("plural", "Plural"),
-        ("singular", "Singular"),
-        ("shortNames", "ShortNames"),
-        ("kind", "Kind"),
-        ("listKind", "ListKind"),
-    ):
+    for field in _NAME_FIELDS:
         names = _prefixed_names(wanted, field)
         conflicting = [
             name
@@ -178,7 +157,7 @@ def _compute_status(
             if name_owners.get((group, name), entry.key.name) != entry.key.name
         ]
         if conflicting:
-            reason = f"{reason_prefix}Conflict"
+            reason = f"{field[0].upper()}{field[1:]}Conflict"
             message = ", ".join(
                 f'"{name.partition(":")[2]}" is already in use' for name in conflicting
             )
@@ -196,9 +175,7 @@ def _compute_status(
         reason or "NoConflicts",
         message or "no conflicts found",
     )
-    established = any(
-        condition.type == ESTABLISHED and condition.status == "True" for condition in conditions
-    )
+    established = readiness.is_true(conditions, ESTABLISHED)
     if is_accepted and not established:
         text = "the initial names have been accepted"
         readiness.set_condition(conditions, ESTABLISHED, "True", now, "InitialNamesAccepted", text)
@@ -217,8 +194,7 @@ def _prefixed_names(names: wire.CustomResourceDefinitionNames, field: str) -> li
 
 
 def _all_names(names: wire.CustomResourceDefinitionNames) -> list[str]:
-    fields = ("plural", "singular", "shortNames", "kind", "listKind")
-    return [name for field in fields for name in _prefixed_names(names, field)]
+    return [name for field in _NAME_FIELDS for name in _prefixed_names(names, field)]
 
 
 REGISTRATION = ControllerRegistration(

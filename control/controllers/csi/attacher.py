@@ -141,11 +141,7 @@ def _migrate_finalizer(view: ClusterView, entry: CacheEntry, volume: AttachableV
     if not _old_finalizer(entry):
         return NOTHING
     service = services.find(view, entry.message.spec.attacher, volume=volume.message)
-    return (
-        _add_finalizer(entry)
-        if service is not None and csi.PUBLISH in service.capabilities
-        else NOTHING
-    )
+    return _add_finalizer(entry) if service and csi.PUBLISH in service.capabilities else NOTHING
 
 
 def _find_attachment(view: ClusterView, node: str, volume: str) -> CacheEntry | None:
@@ -203,13 +199,8 @@ def _create_attachment(
         attachment.spec.source.persistentVolumeName = key.name
     else:
         attachment.spec.source.inlineVolumeSpec.CopyFrom(volume.message.spec)
-    return Decision(
-        [
-            WriteAction(
-                Intent(IntentVerb.CREATE, ATTACHMENTS, "", attachment.metadata.name, attachment)
-            )
-        ]
-    )
+    intent = Intent(IntentVerb.CREATE, ATTACHMENTS, "", attachment.metadata.name, attachment)
+    return Decision([WriteAction(intent)])
 
 
 def _publish(
@@ -263,10 +254,8 @@ def _detach(
         is_fenced = _is_fenced(view, attachment.spec.nodeName)
         return updates.remove_finalizer(entry, csi.ON_NODE) if is_fenced else NOTHING
     driver = attachment.spec.attacher
-    has_finalizer, old_finalizer = (
-        _finalizer(entry) in attachment.metadata.finalizers,
-        _old_finalizer(entry),
-    )
+    has_finalizer = _finalizer(entry) in attachment.metadata.finalizers
+    old_finalizer = _old_finalizer(entry)
     if not has_finalizer and not old_finalizer:
         return NOTHING
     if volume is None or (has_finalizer and old_finalizer):
@@ -274,11 +263,9 @@ def _detach(
     sidecar = sidecars.find(view, driver, Sidecar.ATTACHER)
     service = services.find(view, driver, volume=volume.message)
     if service is not None and csi.PUBLISH in service.capabilities:
-        return (
-            sidecars.defer_to_sidecar(now)
-            if sidecar and has_finalizer
-            else _unpublish(view, entry, volume, service, now)
-        )
+        if sidecar and has_finalizer:
+            return sidecars.defer_to_sidecar(now)
+        return _unpublish(view, entry, volume, service, now)
     if old_finalizer and (sidecar or _was_detached(view, attachment)):
         return _remove_finalizer(entry)
     if sidecar:
@@ -350,12 +337,8 @@ def _call_driver(
 def _on_published(
     key: Any, view: ClusterView, reply: wire.ControllerPublishVolumeResponse, _now: float
 ) -> Decision:
-    entry = view.get(*key)
-    if entry is None:
-        return NOTHING
-    return updates.update_object(
-        entry, partial(_set_attached, dict(reply.publish_context)), "status"
-    )
+    set_attached = partial(_set_attached, dict(reply.publish_context))
+    return updates.update_if_present(view, key, set_attached, "status")
 
 
 def _set_attached(context: Mapping[str, str], copy: Any) -> None:
@@ -415,10 +398,8 @@ def _pod_volume_names(view: ClusterView, pod: CacheEntry) -> Iterator[str]:
         if claim is None or not claims.is_bound(claim.message):
             continue
         volume = view.get(VOLUMES, "", claim.message.spec.volumeName)
-        source = (
-            csi_migration.volume(volume.message).spec.persistentVolumeSource if volume else None
-        )
-        if source is not None and source.HasField("csi"):
+        spec = csi_migration.volume(volume.message).spec if volume else None
+        if spec is not None and spec.persistentVolumeSource.HasField("csi"):
             yield claim.message.spec.volumeName
 
 

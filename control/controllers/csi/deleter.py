@@ -19,7 +19,7 @@ from holdfast.control.controllers import updates
 from holdfast.control.controllers.csi import requests, services, sidecars
 from holdfast.control.controllers.csi.attacher import ATTACHER_FINALIZER_PREFIX
 from holdfast.control.controllers.csi.provisioner import DELETION_SECRET
-from holdfast.control.controllers.persistentvolume.lifecycle import attached_volume, detached_volume
+from holdfast.control.controllers.persistentvolume.lifecycle import detached_volume, is_attached
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     ClusterView,
@@ -36,7 +36,6 @@ from holdfast.control.registry.intents import Intent
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.control.cache import CacheEntry, CacheUpdate
-    from holdfast.control.sessions.drivers import CsiDriverError
 
 VOLUMES = claims.VOLUMES
 
@@ -68,10 +67,7 @@ class CsiDeleter:
         released = volume.status.phase == "Released"  # the sidecar deletes only Released volumes
         if released and sidecars.find(view, source.driver, Sidecar.PROVISIONER):
             return sidecars.defer_to_sidecar(now)
-        if any(
-            attached_volume(attachment.message) == key.name
-            for attachment in view.list(csi.ATTACHMENTS)
-        ):
+        if is_attached(view, key.name):
             return NOTHING
         service = services.find(view, source.driver, volume=volume)
         if service is None:
@@ -93,7 +89,7 @@ class CsiDeleter:
             "DeleteVolume",
             request,
             partial(_on_deleted, entry.key),
-            partial(_on_error, entry.key),
+            partial(updates.report_csi_error, "VolumeFailedDelete", entry.key),
         )
         return Decision(csi_call=csi_call)
 
@@ -141,9 +137,7 @@ def _drop_attacher_finalizer(view: ClusterView, entry: CacheEntry, now: float) -
 def _delete_object(entry: CacheEntry) -> Decision:
     """Delete the PersistentVolume, after adding the finalizer if a sidecar did not add it."""
     if claims.PROVISIONER_FINALIZER not in entry.message.metadata.finalizers:
-        return updates.update_object(
-            entry, lambda copy: copy.metadata.finalizers.append(claims.PROVISIONER_FINALIZER)
-        )
+        return updates.add_finalizer(entry, claims.PROVISIONER_FINALIZER)
     return Decision([WriteAction(Intent.deletion_of(entry))])
 
 
@@ -154,19 +148,8 @@ def _on_deleted(key: Any, view: ClusterView, _reply: Any, _now: float) -> Decisi
     )
 
 
-def _on_error(key: Any, view: ClusterView, error: CsiDriverError, _now: float) -> Decision:
-    entry = view.get(*key)
-    if entry is None:
-        return NOTHING
-    return updates.event_decision(entry, "VolumeFailedDelete", str(error), warning=True)
-
-
 def _drivers_changed(view: ClusterView, _update: CacheUpdate) -> Iterable[ReconcileKey]:
-    return [
-        ReconcileKey("", volume.key.name)
-        for volume in view.list(VOLUMES)
-        if _is_due(volume.message)
-    ]
+    return [updates.key_of(volume) for volume in view.list(VOLUMES) if _is_due(volume.message)]
 
 
 REGISTRATION = ControllerRegistration(create=lambda _: CsiDeleter(), runs_in_plan=False, order=280)

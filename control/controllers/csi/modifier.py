@@ -28,7 +28,7 @@ from holdfast.control.controllers.reconcile import (
 from holdfast.control.controllers.registration import ControllerRegistration
 
 if TYPE_CHECKING:
-    from holdfast.control.cache import CacheEntry, CacheUpdate
+    from holdfast.control.cache import CacheUpdate
 
 FAILED = "VolumeModifyFailed"
 
@@ -59,8 +59,8 @@ class CsiModifier:
         # If the driver runs an external-resizer sidecar, that sidecar makes the call instead.
         if sidecars.find(view, source.driver, Sidecar.RESIZER):
             return sidecars.defer_to_sidecar(now)
-        controller_service = services.find(view, source.driver, volume=volume.message)
-        if controller_service is None or csi.MODIFY not in controller_service.capabilities:
+        service = services.find(view, source.driver, volume=volume.message)
+        if service is None or csi.MODIFY not in service.capabilities:
             text = f'the driver "{source.driver}" cannot modify volumes'
             return updates.event_decision(entry, FAILED, text, warning=True)
         secret_ref = source.controllerExpandSecretRef
@@ -76,23 +76,17 @@ class CsiModifier:
         on_error = partial(updates.report_csi_error, FAILED, entry.key)
         method = "ControllerModifyVolume"
         return Decision(
-            csi_call=CsiCall(
-                controller_service.node, source.driver, method, request, on_response, on_error
-            )
+            csi_call=CsiCall(service.node, source.driver, method, request, on_response, on_error)
         )
 
 
 def _on_modified(
     key: Any, class_name: str, view: ClusterView, _reply: Any, _now: float
 ) -> Decision:
-    entry = view.get(*key)
-    if entry is None:
-        return NOTHING
-
     def set_class(copy: Any) -> None:
         copy.spec.volumeAttributesClassName = class_name
 
-    return updates.update_object(entry, set_class)
+    return updates.update_if_present(view, key, set_class)
 
 
 def _driver_registered(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
@@ -110,12 +104,11 @@ def attributes_class_added(view: ClusterView, update: CacheUpdate) -> Iterable[R
     if update.new is None or update.old is not None:
         return ()
     name = update.new.key.name
-    matching_claims: list[CacheEntry] = [
-        claim
+    return [
+        updates.key_of(claim)
         for claim in view.list(claims.CLAIMS)
         if claim.message.spec.volumeAttributesClassName == name
     ]
-    return [updates.key_of(claim) for claim in matching_claims]
 
 
 REGISTRATION = ControllerRegistration(create=lambda _: CsiModifier(), runs_in_plan=False, order=310)

@@ -32,7 +32,6 @@ from holdfast.control.controllers.reconcile import (
     EventHandler,
     ReconcileKey,
     WriteAction,
-    own_key,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.registry.intents import Intent, IntentVerb
@@ -58,7 +57,7 @@ class CsiProvisioner:
 
     def __init__(self) -> None:
         self.event_handlers: Mapping[str, EventHandler] = {
-            CLAIMS: _claim_changed,
+            CLAIMS: data_sources.claim_and_clones,
             VOLUMES: _volume_added,
             csi.ATTRIBUTES: attributes_class_added,
             kinds.CUSTOM: data_sources.affected_copies,
@@ -108,7 +107,7 @@ class CsiProvisioner:
             return updates.event_decision(entry, "ProvisioningFailed", text, warning=True)
         decision = _create_volume(view, entry, storage_class, service, node)
         if decision.csi_call is not None and not has_finalizer:
-            return updates.update_object(entry, _add_finalizer)
+            return updates.add_finalizer(entry, claims.PROVISIONING)
         return decision
 
 
@@ -128,10 +127,6 @@ def _unsupported_reason(
     ):
         return f'the driver "{driver}" does not support snapshots (spec.dataSource)'
     return ""
-
-
-def _add_finalizer(copy: Any) -> None:
-    copy.metadata.finalizers.append(claims.PROVISIONING)
 
 
 def _create_volume(
@@ -238,20 +233,10 @@ def _on_error(
             remove_where(
                 copy.metadata.finalizers, lambda finalizer: finalizer == claims.PROVISIONING
             )
-        elif (
-            error.code == RESOURCE_EXHAUSTED
-            and waits_for_consumer
-            and claims.SELECTED_NODE in copy.metadata.annotations
-        ):
-            del copy.metadata.annotations[claims.SELECTED_NODE]
+        elif error.code == RESOURCE_EXHAUSTED and waits_for_consumer:
+            copy.metadata.annotations.pop(claims.SELECTED_NODE, None)
 
     return Decision(updates.update_object(entry, update_claim).actions, events=[event])
-
-
-def _claim_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    """Yield the claim's key, and those of the claims that wait to clone it."""
-    yield from own_key(view, update)
-    yield from data_sources.affected_copies(view, update)
 
 
 def _volume_added(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:

@@ -64,12 +64,8 @@ def create_volume_request(
     for mode in claim.spec.accessModes:
         capability = csi.capability([mode], mount, single_writers=False)
         request.volume_capabilities.append(capability)
-    request.parameters.update(
-        {
-            **parameters(storage_class),
-            **_extra_create_metadata(view, claim, storage_class.provisioner),
-        }
-    )
+    request.parameters.update(parameters(storage_class))
+    request.parameters.update(_extra_create_metadata(view, claim, storage_class.provisioner))
     request.secrets.update(
         secret_data(view, *secret_reference(storage_class.parameters, "provisioner", claim))
     )
@@ -153,21 +149,18 @@ def _content_source(
 def _source_volume_handle(view: ClusterView, claim: core.PersistentVolumeClaim, driver: str) -> str:
     """Return the handle of the volume that the claim clones. Raises MissingReferenceError."""
     name = claims.clone_source(claim)
+    subject = f'the claim "{name}" (spec.dataSource)'
     source = view.get(claims.CLAIMS, claim.metadata.namespace, name)
     if source is None or not claims.is_bound(source.message):
-        raise MissingReferenceError(
-            f'the claim "{name}" (spec.dataSource) does not exist or has no volume yet'
-        )
+        raise MissingReferenceError(f"{subject} does not exist or has no volume yet")
     entry = view.get(claims.VOLUMES, "", source.message.spec.volumeName)
     volume = csi_migration.volume(entry.message) if entry is not None else None
     if volume is None or volume.spec.persistentVolumeSource.csi.driver != driver:
-        raise MissingReferenceError(
-            f'the claim "{name}" (spec.dataSource) has no volume of the same driver'
-        )
+        raise MissingReferenceError(f"{subject} has no volume of the same driver")
     if (volume.spec.volumeMode or "Filesystem") != (claim.spec.volumeMode or "Filesystem"):
-        raise MissingReferenceError(f'the claim "{name}" (spec.dataSource) has another volumeMode')
+        raise MissingReferenceError(f"{subject} has another volumeMode")
     if matching.requested_bytes(claim) < matching.capacity_bytes(volume):
-        raise MissingReferenceError(f'the claim "{name}" (spec.dataSource) is larger')
+        raise MissingReferenceError(f"{subject} is larger")
     return volume.spec.persistentVolumeSource.csi.volumeHandle
 
 

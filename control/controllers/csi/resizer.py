@@ -148,10 +148,8 @@ def _node_expand(view: ClusterView, claim: CacheEntry, volume: CacheEntry, now: 
         volume_capability=csi.of_volume(volume.message),
         secrets=secrets,
     )
-    on_response, on_error = (
-        partial(_on_node_expanded, claim.key, volume.key, size),
-        partial(updates.report_csi_error, FAILED, claim.key),
-    )
+    on_response = partial(_on_node_expanded, claim.key, volume.key, size)
+    on_error = partial(updates.report_csi_error, FAILED, claim.key)
     node = pod.spec.nodeName
     return Decision(
         csi_call=CsiCall(node, source.driver, "NodeExpandVolume", request, on_response, on_error)
@@ -179,11 +177,9 @@ def _on_controller_expanded(
     decision = updates.update_object(volume, grow)
     # If the volume needs no update, clear the resize status that an external-resizer left on the
     # claim when it was uninstalled in the middle of a resize.
-    return (
-        decision
-        if decision.actions
-        else updates.update_object(claim, _clear_resize_status, "status")
-    )
+    if not decision.actions:
+        return updates.update_object(claim, _clear_resize_status, "status")
+    return decision
 
 
 def _on_node_expanded(

@@ -41,7 +41,7 @@ from holdfast.control.controllers.supervision import (
     effective_workload,
     set_rollout_condition,
 )
-from holdfast.control.controllers.updates import status_writes
+from holdfast.control.controllers.updates import key_of, status_writes
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate
@@ -108,15 +108,8 @@ class DaemonSetController:
         owner = PodOwner(kinds.by_resource(RESOURCE), daemon_set, SOURCE)
         if actions := self._revisions.adoptions(view, owner):
             return Decision(actions)
-        template, collisions = daemon_set.spec.template, daemon_set.status.collisionCount
-        revisions = history.load(view, daemon_set.metadata.uid, template)
-        if revisions.current is None and history.has_name_collision(
-            view, owner, template, collisions
-        ):
-            status = copy_of(daemon_set.status)
-            status.collisionCount += 1
-            return Decision(status_writes(RESOURCE, daemon_set, status))
-        if actions := history.sync_current(owner, revisions, template, collisions):
+        revisions, actions = history.sync_revisions(view, owner)
+        if actions:
             return Decision(actions)
         selector = selectors.from_message(daemon_set.spec.selector)
         if actions := owner.claim_pods(view, self._tally, selector, finished=True):
@@ -316,16 +309,9 @@ def _creation_order(pod: core.Pod) -> tuple[int, str]:
 def _node_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
     """Return all DaemonSets if a node was added or deleted, or its labels or taints changed."""
     old, new = update.old, update.new
-    if (
-        old is not None
-        and new is not None
-        and _scheduling_inputs(old.message) == _scheduling_inputs(new.message)
-    ):
+    if old and new and _scheduling_inputs(old.message) == _scheduling_inputs(new.message):
         return ()
-    return [
-        ReconcileKey(daemon_set.key.namespace, daemon_set.key.name)
-        for daemon_set in view.list(RESOURCE)
-    ]
+    return map(key_of, view.list(RESOURCE))
 
 
 def _scheduling_inputs(node: core.Node) -> tuple[dict[str, str], list[core.Taint]]:

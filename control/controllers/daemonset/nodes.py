@@ -10,7 +10,7 @@ from __future__ import annotations
 from enum import Enum
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.messages import copy_of
+from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.objects import affinity, taints
 from holdfast.control.controllers.history import LABEL
 
@@ -84,12 +84,6 @@ def _add_tolerations(spec: core.PodSpec) -> None:
     ]
     if spec.hostNetwork:
         keys.append((NETWORK_UNAVAILABLE, taints.NO_SCHEDULE))
+    remove_where(spec.tolerations, lambda existing: (existing.key, existing.effect) in keys)
     for key, effect in keys:
-        toleration = core.Toleration(key=key, operator="Exists", effect=effect)
-        retained = [
-            existing
-            for existing in spec.tolerations
-            if (existing.key, existing.effect) != (key, effect)
-        ]
-        del spec.tolerations[:]
-        spec.tolerations.extend([*retained, toleration])
+        spec.tolerations.add(key=key, operator="Exists", effect=effect)

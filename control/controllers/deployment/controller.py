@@ -9,17 +9,20 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import kinds, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
-from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.messages import remove_where
 from holdfast.api.objects import events, intorstring, owners, rollouts
 from holdfast.control.controllers.deployment import progress, replacement, revisions, sizes
-from holdfast.control.controllers.ownership import OrphanIndex
+from holdfast.control.controllers.ownership import (
+    OrphanIndex,
+    PodOwner,
+    controller_keys,
+    find_adopters,
+)
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     WRITES_MAX,
@@ -76,9 +79,8 @@ class DeploymentController:
     """The minimum time between two reconciles of one key."""
 
     def __init__(self) -> None:
-        self._rejections: dict[
-            ReconcileKey, str
-        ] = {}  # why the last ReplicaSet creation failed, for the next reconcile
+        # Why the last ReplicaSet creation failed, for the next reconcile.
+        self._rejections: dict[ReconcileKey, str] = {}
         self._supervisor = registered().create_supervisor(SOURCE)
         self._orphans = OrphanIndex(SETS)
         self.event_handlers: Mapping[str, EventHandler] = {
@@ -129,8 +131,10 @@ class DeploymentController:
         return Decision((actions + status)[:WRITES_MAX], supervision.earliest(computed.requeue_at))
 
     def _set_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+        """Return a ReplicaSet's owners or, for an orphan, the Deployments that may adopt it."""
         self._orphans.observe(update)
-        return _replica_set_changed(view, update)
+        keys = controller_keys(update, "Deployment")
+        return keys if keys or update.new is None else [*find_adopters(view, RESOURCE, update.new)]
 
     def _track_rejection(self, key: ReconcileKey, action: WriteAction) -> WriteAction:
         """Make a creation save its error for the next reconcile. Other actions are unchanged."""
@@ -249,15 +253,10 @@ def _create_new_set(
     intent = Intent(IntentVerb.CREATE, SETS, replica_set.metadata.namespace, name, replica_set)
     text = f"Scaled up replica set {name} from 0 to {replicas}"
     failure_template = NOT_CREATED.format(name, "{error}")
-    return [
-        WriteAction(
-            intent,
-            _event(deployment, "ScalingReplicaSet", text) if replicas else None,
-            _event(
-                deployment, progress.CREATE_FAILED, failure_template, events.EventSeverity.WARNING
-            ),
-        )
-    ]
+    owner = _as_owner(deployment)
+    scaled = owner.event(events.EventSeverity.NORMAL, "ScalingReplicaSet", text)
+    failed = owner.event(events.EventSeverity.WARNING, progress.CREATE_FAILED, failure_template)
+    return [WriteAction(intent, scaled if replicas else None, failed)]
 
 
 def _apply_sizes(rollout: DeploymentRollout, new_sizes: sizes.Sizes) -> list[WriteAction]:
@@ -281,7 +280,9 @@ def _apply_sizes(rollout: DeploymentRollout, new_sizes: sizes.Sizes) -> list[Wri
         if after != before:
             direction = "up" if after > before else "down"
             text = f"Scaled {direction} replica set {entry.key.name} from {before} to {after}"
-            event = _event(deployment, "ScalingReplicaSet", text)
+            event = _as_owner(deployment).event(
+                events.EventSeverity.NORMAL, "ScalingReplicaSet", text
+            )
         intent = Intent.update_of(entry, changed)
         actions.append(WriteAction(intent, event))
     return actions
@@ -322,10 +323,8 @@ def _status(
     for action in actions:
         if action.intent.resource == RESOURCE:  # the collision count is written on its own
             return [], computed
-        if (
-            action.intent.verb is IntentVerb.CREATE and not rejection
-        ):  # report the ReplicaSet once it exists
-            return [], computed
+        if action.intent.verb is IntentVerb.CREATE and not rejection:
+            return [], computed  # report the ReplicaSet once it exists
     if computed.status == deployment.status:
         return [], computed
     return [WriteAction(Intent.status_of(RESOURCE, deployment, computed.status))], computed
@@ -343,27 +342,20 @@ def _claim_replica_sets(
 ) -> list[WriteAction]:
     """Adopt orphaned ReplicaSets that match the selector, and release those that do not."""
     selector = selectors.from_message(deployment.spec.selector)
-    reference = owners.controller_reference(kinds.by_resource(RESOURCE), deployment)
+    owner = _as_owner(deployment)
     actions = []
     for entry in candidates:
         meta = entry.message.metadata
-        owner = owners.controller_of(meta)
-        matches = selector.matches(meta.labels) and not meta.HasField("deletionTimestamp")
-        if owner is None and matches:
-            actions.append(_update_owners(entry, lambda refs: refs.append(reference)))
-        elif owner is not None and owner.uid == reference.uid and not selector.matches(meta.labels):
-            actions.append(_update_owners(entry, _owner_remover(reference.uid)))
+        controller, matches = owners.controller_of(meta), selector.matches(meta.labels)
+        if controller is None and matches and not entry.is_deleting:
+            actions.append(WriteAction(owner.adopt(entry)))
+        elif controller is not None and controller.uid == deployment.metadata.uid and not matches:
+            actions.append(WriteAction(owner.release(entry)))
     return actions[:WRITES_MAX]
 
 
-def _update_owners(entry: CacheEntry, change: Callable[[Any], None]) -> WriteAction:
-    copy: apps.ReplicaSet = entry.copy_message()
-    change(copy.metadata.ownerReferences)
-    return WriteAction(Intent.update_of(entry, copy))
-
-
-def _owner_remover(uid: str) -> Callable[[Any], None]:
-    return lambda references: remove_where(references, lambda reference: reference.uid == uid)
+def _as_owner(deployment: apps.Deployment) -> PodOwner:
+    return PodOwner(kinds.by_resource(RESOURCE), deployment, SOURCE)
 
 
 def _has_pods(view: ClusterView, old: CacheEntry) -> bool:
@@ -386,32 +378,6 @@ def _size_of(entry: CacheEntry) -> sizes.ReplicaSetSize:
         message.metadata.creationTimestamp.seconds,
         revisions.number(message, revisions.MAXIMUM),
     )
-
-
-def _event(
-    deployment: apps.Deployment,
-    reason: str,
-    message: str,
-    severity: events.EventSeverity = events.EventSeverity.NORMAL,
-) -> RecordedEvent:
-    involved = events.object_reference(kinds.by_resource(RESOURCE), deployment)
-    return RecordedEvent(involved, events.EventInfo(severity, reason, message), SOURCE)
-
-
-def _replica_set_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    """Return a ReplicaSet's owners or, for an orphan, the Deployments that may adopt it."""
-    keys: dict[ReconcileKey, None] = {}
-    for entry in (update.old, update.new):
-        if entry is not None:
-            owner = owners.controller_of(entry.message.metadata)
-            if owner is not None and owner.kind == "Deployment":
-                keys[ReconcileKey(entry.key.namespace, owner.name)] = None
-    if update.new is not None and not keys:
-        labels = update.new.message.metadata.labels
-        for entry in view.list(RESOURCE, update.new.key.namespace):
-            if selectors.from_message(entry.message.spec.selector).matches(labels):
-                keys[ReconcileKey(*entry.key[1:])] = None
-    return keys
 
 
 def _pod_gone(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:

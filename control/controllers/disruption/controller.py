@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING, NamedTuple
 import holdfast.control.cache.served_kinds as served_kinds
 from holdfast.api import kinds
 from holdfast.api.errors import ApiError
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.objects import events, eviction, intorstring, owners, readiness
 from holdfast.control.controllers.pod_tally import PodTally, ReplicaState, TallySlot
 from holdfast.control.controllers.reconcile import (
@@ -34,6 +33,7 @@ from holdfast.control.controllers.reconcile import (
     set_count,
 )
 from holdfast.control.controllers.registration import ControllerRegistration, registered
+from holdfast.control.controllers.updates import event_about
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.registry.subresources import scale_of
 
@@ -102,10 +102,10 @@ class DisruptionController:
         intent = Intent(
             IntentVerb.UPDATE, *entry.key, message, "status", entry.revision, budget.metadata.uid
         )
-        should_warn = covered.has_unmanaged and _depends_on_scale(budget.spec)
-        return Decision(
-            [WriteAction(intent, self._unmanaged_event(budget) if should_warn else None)]
-        )
+        warning = None
+        if covered.has_unmanaged and _depends_on_scale(budget.spec):
+            warning = event_about(self._source, entry, "UnmanagedPods", UNMANAGED, warning=True)
+        return Decision([WriteAction(intent, warning)])
 
     def _covered_pods(self, view: ClusterView, budget: policy.PodDisruptionBudget) -> CoveredPods:
         selector, namespace = eviction.selector(budget), budget.metadata.namespace
@@ -147,11 +147,6 @@ class DisruptionController:
             for budget in budgets
             if any(eviction.covers(budget.message, e.labels) for e in entries)
         ]
-
-    def _unmanaged_event(self, budget: policy.PodDisruptionBudget) -> RecordedEvent:
-        involved = events.object_reference(kinds.by_resource(eviction.RESOURCE), budget)
-        content = events.EventInfo(events.EventSeverity.WARNING, "UnmanagedPods", UNMANAGED)
-        return RecordedEvent(involved, content, self._source)
 
 
 def compute_status(
@@ -244,11 +239,7 @@ def _depends_on_scale(spec: policy.PodDisruptionBudgetSpec) -> bool:
 
 def _is_healthy(view: ClusterView, namespace: str, name: str) -> bool:
     entry = view.get("pods", namespace, name)
-    return (
-        entry is not None
-        and readiness.pod_ready(entry.message)
-        and not entry.message.metadata.HasField("deletionTimestamp")
-    )
+    return entry is not None and readiness.pod_ready(entry.message) and not entry.is_deleting
 
 
 def _on_scale_change(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:

@@ -83,11 +83,8 @@ class EndpointSliceController:
             slice_entry.key.name: slice_entry for slice_entry in entries if _is_ours(slice_entry)
         }
         if entry is None:
-            return Decision(
-                [WriteAction(Intent.deletion_of(slice_entry)) for slice_entry in managed.values()][
-                    :WRITES_MAX
-                ]
-            )
+            deletions = [WriteAction(Intent.deletion_of(old)) for old in managed.values()]
+            return Decision(deletions[:WRITES_MAX])
         service: core.Service = entry.message
         if service.metadata.HasField("deletionTimestamp"):
             return NOTHING

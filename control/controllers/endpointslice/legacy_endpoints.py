@@ -29,6 +29,7 @@ from holdfast.control.controllers.reconcile import (
     ReconcileKey,
     WriteAction,
     accepts_new_objects,
+    own_key,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.registry.intents import Intent, IntentVerb
@@ -58,7 +59,7 @@ class EndpointsController:
         self.event_handlers: Mapping[str, EventHandler] = {
             SERVICES: _service_changed,
             SLICES: _slice_changed,
-            RESOURCE: _endpoints_changed,
+            RESOURCE: own_key,
         }
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, _now: float) -> Decision:
@@ -66,8 +67,7 @@ class EndpointsController:
         service_entry = view.get(SERVICES, key.namespace, key.name)
         existing = view.get(RESOURCE, key.namespace, key.name)
         if service_entry is None:
-            should_delete = existing is not None and (key.uid or _is_ours(existing.message))
-            if existing is None or not should_delete:
+            if existing is None or not (key.uid or _is_ours(existing.message)):
                 return NOTHING
             return Decision([WriteAction(Intent.deletion_of(existing))])
         service: core.Service = service_entry.message
@@ -102,10 +102,8 @@ def build_endpoints(
     Terminating pods are left out, unless the Service sets `publishNotReadyAddresses`.
     """
     result = core.Endpoints()
-    result.metadata.name, result.metadata.namespace = (
-        service.metadata.name,
-        service.metadata.namespace,
-    )
+    result.metadata.name = service.metadata.name
+    result.metadata.namespace = service.metadata.namespace
     labels = {key: text for key, text in service.metadata.labels.items() if key != HEADLESS}
     if service.spec.clusterIP == "None":
         labels[HEADLESS] = ""
@@ -178,14 +176,9 @@ def _is_ours(endpoints: core.Endpoints) -> bool:
 
 
 def _service_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    if update.new is not None:
-        return (ReconcileKey(update.new.key.namespace, update.new.key.name),)
-    assert update.old is not None
-    return (
-        ReconcileKey(
-            update.old.key.namespace, update.old.key.name, update.old.message.metadata.uid
-        ),
-    )
+    entry = update.entry
+    uid = entry.message.metadata.uid if update.new is None else ""
+    return (ReconcileKey(entry.key.namespace, entry.key.name, uid),)
 
 
 def _slice_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
@@ -194,10 +187,6 @@ def _slice_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[Reconcil
         for entry in (update.old, update.new)
         if entry is not None and (name := entry.message.metadata.labels.get(SERVICE_NAME, ""))
     }
-
-
-def _endpoints_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    return (ReconcileKey(update.entry.key.namespace, update.entry.key.name),)
 
 
 REGISTRATION = ControllerRegistration(

@@ -79,10 +79,7 @@ class ServiceMembers:
     def pod_changed(self, update: CacheUpdate) -> list[ServiceKey]:
         """Apply a pod update, and return the Services whose members it changed."""
         old, new = update.old, update.new
-        entry = new or old
-        if entry is None:
-            return []
-        namespace, name = entry.key.namespace, entry.key.name
+        _, namespace, name = update.entry.key
         label_index = self._by_label.get(namespace)
         if not label_index:
             return []

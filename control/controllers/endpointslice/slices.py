@@ -87,16 +87,8 @@ def plan(
         if endpoints:
             _plan_group(changes, group, endpoints, by_group[group])
             continue
-        kept_empty = [
-            existing_slice.name
-            for existing_slice in by_group[group]
-            if not existing_slice.endpoints
-        ][:1]
-        changes.deleted += [
-            existing_slice.name
-            for existing_slice in by_group[group]
-            if existing_slice.name not in kept_empty
-        ]
+        kept_empty = [old.name for old in by_group[group] if not old.endpoints][:1]
+        changes.deleted += [old.name for old in by_group[group] if old.name not in kept_empty]
         if not kept_empty:
             changes.created.append((group, []))
     return changes

@@ -10,7 +10,6 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -210,9 +209,4 @@ def _policy_limit(
             limits.append(math.ceil(at_period_start * (1 + policy.value / 100)))
         else:
             limits.append(int(at_period_start * (1 - policy.value / 100)))
-    return _select(limits, highest=scale_up != (rules.selectPolicy == LEAST))
-
-
-def _select(reached: Sequence[int], *, highest: bool) -> int:
-    """Return the highest replica count in `reached` if `highest` is set, else the lowest."""
-    return max(reached) if highest else min(reached)
+    return max(limits) if scale_up != (rules.selectPolicy == LEAST) else min(limits)

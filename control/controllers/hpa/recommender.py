@@ -80,21 +80,18 @@ def evaluate(
     scale_message = "the HPA controller was able to get the target's current scale"
     set_hpa_condition(status, ABLE, now, ("SucceededGetScale", scale_message))
     bounds = ReplicaBounds(spec.minReplicas, spec.maxReplicas, context.target.replicas)
-    if not bounds.current and not (
-        _is_scaled_to_zero(status) and (bounds.minimum or _may_scale_to_zero(spec))
-    ):
+    scaled_by_hpa = is_true(status.conditions, ZERO)  # and not by a user
+    if not bounds.current and not (scaled_by_hpa and (bounds.minimum or _may_scale_to_zero(spec))):
         message = "scaling is disabled since the replica count of the target is zero"
         set_hpa_condition(status, ACTIVE, now, ("ScalingDisabled", message), holds=False)
         return _set_counts(status, bounds.current, bounds.current, ())
     if not bounds.current and context.is_awaited:
         history.recommended[1] = now
-        return _record_rescale(hpa, status, context, HpaEvaluation(status, 1, WOKEN))
+        return _record_rescale(hpa, context, HpaEvaluation(status, 1, WOKEN))
     if bounds.current > bounds.maximum:
-        return _record_rescale(
-            hpa, status, context, HpaEvaluation(status, bounds.maximum, TOO_MANY)
-        )
+        return _record_rescale(hpa, context, HpaEvaluation(status, bounds.maximum, TOO_MANY))
     if 0 < bounds.current < bounds.minimum:
-        return _record_rescale(hpa, status, context, HpaEvaluation(status, bounds.minimum, TOO_FEW))
+        return _record_rescale(hpa, context, HpaEvaluation(status, bounds.minimum, TOO_FEW))
     if overlapping:
         names = ", ".join(overlapping)
         message = (
@@ -150,7 +147,7 @@ def _evaluate_metrics(
     _set_counts(status, bounds.current, bounds.current, proposals.statuses)
     if replicas == bounds.current:
         return HpaEvaluation(status, failures=failures)
-    return _record_rescale(hpa, status, context, HpaEvaluation(status, replicas, message, failures))
+    return _record_rescale(hpa, context, HpaEvaluation(status, replicas, message, failures))
 
 
 def _collect_proposals(hpa: Autoscaler, context: HpaContext) -> _Proposals:
@@ -183,10 +180,10 @@ def _tolerance(behavior: autoscaling.HorizontalPodAutoscalerBehavior) -> HpaTole
 
 
 def _record_rescale(
-    hpa: Autoscaler, status: Status, context: HpaContext, evaluation: HpaEvaluation
+    hpa: Autoscaler, context: HpaContext, evaluation: HpaEvaluation
 ) -> HpaEvaluation:
     """Update the status as it should be once the rescale has been committed."""
-    replicas, now = evaluation.replicas or 0, context.now
+    status, replicas, now = evaluation.status, evaluation.replicas or 0, context.now
     message = f"the HPA controller was able to update the target scale to {replicas}"
     set_hpa_condition(status, ABLE, now, ("SucceededRescale", message))
     if not replicas and _may_scale_to_zero(hpa.spec):
@@ -213,11 +210,6 @@ def _set_counts(
     del status.currentMetrics[:]
     status.currentMetrics.extend(statuses)
     return HpaEvaluation(status)
-
-
-def _is_scaled_to_zero(status: Status) -> bool:
-    """Return whether the HPA itself, and not a user, scaled the target to zero."""
-    return is_true(status.conditions, ZERO)
 
 
 def _may_scale_to_zero(spec: autoscaling.HorizontalPodAutoscalerSpec) -> bool:

@@ -15,7 +15,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import kinds, selectors
+from holdfast.api import kinds, multimaps, selectors
 from holdfast.api.batch.v1 import batch_pb2 as batch
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.messages import copy_of
@@ -92,12 +92,9 @@ class JobController:
         """Take the next step for a Job, or remove the finalizer of a pod whose Job is gone."""
         if key.resource == PODS:
             pod = view.get(PODS, key.namespace, key.name)
-            is_orphaned = pod is not None and _is_orphaned(view, pod)
-            return (
-                Decision([WriteAction(_remove_tracking_finalizer(pod))])
-                if pod is not None and is_orphaned
-                else NOTHING
-            )
+            if pod is None or not _is_orphaned(view, pod):
+                return NOTHING
+            return Decision([WriteAction(_remove_tracking_finalizer(pod))])
         entry = view.get(RESOURCE, key.namespace, key.name)
         if entry is None:
             self._failures.pop(key, None)
@@ -114,12 +111,9 @@ class JobController:
                 for pod_entry in owned
                 if pods.is_tracked(pod_entry.message)
             ]
-            requeue_at = now if len(removals) > WRITES_MAX else None
-            return (
-                Decision(removals[:WRITES_MAX], requeue_at)
-                if removals
-                else _apply_ttl(view, job, final_condition, now)
-            )
+            if not removals:
+                return _apply_ttl(view, entry, final_condition, now)
+            return Decision(removals[:WRITES_MAX], now if len(removals) > WRITES_MAX else None)
         owner = PodOwner(kinds.by_resource(RESOURCE), job, SOURCE)
         selector = selectors.from_message(job.spec.selector)
         actions = owner.claim_pods(
@@ -166,9 +160,7 @@ class JobController:
         if awaits_counting and new is not None:
             self._uncounted.setdefault(new.owner, {})[new.key.name] = None
         if old is not None and not (awaits_counting and new is not None and new.owner == old.owner):
-            names = self._uncounted.get(old.owner, {})
-            if names.pop(old.key.name, 0) is None and not names:
-                del self._uncounted[old.owner]
+            multimaps.discard(self._uncounted, old.owner, old.key.name)
 
     def _finish(
         self, view: ClusterView, owner: PodOwner, snapshot: JobSnapshot, status: batch.JobStatus
@@ -218,16 +210,9 @@ class JobController:
             if snapshot.by_index:  # the Job has a backoffLimitPerIndex
                 _carry_failure_counts(snapshot, index, template)
             actions += owner.create_pods(template, 1, f"-{index}")
-        due = [
-            due_at
-            for due_at in (steps.requeue_at, completion.deadline(snapshot))
-            if due_at is not None
-        ]
-        return Decision(
-            [*actions, *_write_status_if_changed(job, status)],
-            min(due, default=None),
-            pending_events,
-        )
+        actions += _write_status_if_changed(job, status)
+        due = [at for at in (steps.requeue_at, completion.deadline(snapshot)) if at is not None]
+        return Decision(actions, min(due, default=None), pending_events)
 
     def _record_failures(self, key: ReconcileKey, finished: Iterable[CacheEntry]) -> None:
         """Update the Job's count of failures since its last success."""
@@ -342,9 +327,10 @@ def _final_condition(status: batch.JobStatus) -> batch.JobCondition | None:
 
 
 def _apply_ttl(
-    view: ClusterView, job: batch.Job, final: batch.JobCondition | None, now: float
+    view: ClusterView, entry: CacheEntry, final: batch.JobCondition | None, now: float
 ) -> Decision:
     """Delete a finished Job once its `ttlSecondsAfterFinished` has passed."""
+    job: batch.Job = entry.message
     if final is None or not job.spec.HasField("ttlSecondsAfterFinished"):
         return NOTHING
     due = final.lastTransitionTime.seconds + job.spec.ttlSecondsAfterFinished
@@ -352,10 +338,7 @@ def _apply_ttl(
         return Decision(requeue_at=float(due))
     if final.type == "Complete" and is_awaited(view, job):
         return Decision(requeue_at=now + 1)
-    meta = job.metadata
-    return Decision(
-        [WriteAction(Intent(IntentVerb.DELETE, RESOURCE, meta.namespace, meta.name, uid=meta.uid))]
-    )
+    return Decision([WriteAction(Intent.deletion_of(entry))])
 
 
 def _remove_tracking_finalizer(entry: CacheEntry) -> Intent:

@@ -91,14 +91,8 @@ def ended_at(pod: core.Pod) -> int:
     sidecars = {
         container.name for container in pod.spec.initContainers if requests.is_sidecar(container)
     }
-    statuses = [
-        *pod.status.containerStatuses,
-        *(
-            container
-            for container in pod.status.initContainerStatuses
-            if container.name in sidecars
-        ),
-    ]
+    statuses = [status for status in pod.status.initContainerStatuses if status.name in sidecars]
+    statuses += pod.status.containerStatuses
     times = [status.state.terminated.finishedAt.seconds for status in statuses]
     if times and all(times):
         return int(max(times))

@@ -34,7 +34,6 @@ from holdfast.control.controllers.reconcile import (
     EventHandler,
     ReconcileKey,
     WriteAction,
-    own_key,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.registry.intents import Intent, IntentVerb
@@ -57,9 +56,9 @@ class ClaimBinder:
 
     def __init__(self) -> None:
         self.event_handlers: Mapping[str, EventHandler] = {
-            CLAIMS: _claim_changed,
+            CLAIMS: data_sources.claim_and_clones,
             VOLUMES: _volume_changed,
-            CLASSES: _class_changed,
+            CLASSES: _unbound_claims,
             kinds.CUSTOM: data_sources.affected_copies,
             "pods": _pod_changed,
             "nodes": _disk_changed,
@@ -78,11 +77,9 @@ class ClaimBinder:
             return NOTHING if in_use else updates.remove_finalizer(entry, claims.CLAIM_PROTECTION)
         if claims.is_bound(claim):
             return _sync_bound(view, entry, now)
-        return (
-            _bind_named_volume(view, entry)
-            if claim.spec.volumeName
-            else _bind_any_volume(view, entry, now)
-        )
+        if claim.spec.volumeName:
+            return _bind_named_volume(view, entry)
+        return _bind_any_volume(view, entry, now)
 
 
 def _sync_bound(view: ClusterView, entry: CacheEntry, now: float) -> Decision:
@@ -95,11 +92,8 @@ def _sync_bound(view: ClusterView, entry: CacheEntry, now: float) -> Decision:
     if not volume.message.spec.HasField("claimRef"):
         return _reserve(volume, claim)
     if volume.message.spec.claimRef.uid != claim.metadata.uid:
-        return _mark_lost(
-            entry,
-            "ClaimMisbound",
-            "Two claims are bound to the same volume, this one is bound incorrectly",
-        )
+        text = "Two claims are bound to the same volume, this one is bound incorrectly"
+        return _mark_lost(entry, "ClaimMisbound", text)
     if claims.is_builtin(volume.message) and (
         matching.capacity_bytes(volume.message) < matching.requested_bytes(claim)
     ):
@@ -419,10 +413,6 @@ def _pods_using(view: ClusterView, entry: CacheEntry) -> Iterable[CacheEntry]:
     return view.by_index("pods", CLAIM, f"{entry.key.namespace}/{entry.key.name}")
 
 
-def _claim_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    return (*own_key(view, update), *data_sources.affected_copies(view, update))
-
-
 def _volume_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
     """Yield the volume's claim, its clones and, if the volume is available, all unbound claims."""
     yield from data_sources.affected_copies(view, update)
@@ -431,7 +421,7 @@ def _volume_changed(view: ClusterView, update: CacheUpdate) -> Iterable[Reconcil
             reference = entry.message.spec.claimRef
             yield ReconcileKey(reference.namespace, reference.name)
     if update.new is not None and not update.new.message.spec.claimRef.uid:
-        yield from _unbound_claims(view)
+        yield from _unbound_claims(view, update)
 
 
 def _disk_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
@@ -450,11 +440,7 @@ def _disk_size(node: CacheEntry) -> Any:
     return node.message.status.capacity.get("ephemeral-storage")
 
 
-def _class_changed(view: ClusterView, _update: CacheUpdate) -> Iterable[ReconcileKey]:
-    return _unbound_claims(view)
-
-
-def _unbound_claims(view: ClusterView) -> Iterable[ReconcileKey]:
+def _unbound_claims(view: ClusterView, _update: CacheUpdate) -> Iterable[ReconcileKey]:
     return [
         updates.key_of(entry) for entry in view.list(CLAIMS) if not claims.is_bound(entry.message)
     ]

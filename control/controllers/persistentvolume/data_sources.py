@@ -100,6 +100,11 @@ def clones_in_progress(view: ClusterView, namespace: str, name: str) -> Sequence
     ]
 
 
+def claim_and_clones(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+    """Return an updated claim's key, and those of the claims that wait to clone it."""
+    return (updates.key_of(update.entry), *affected_copies(view, update))
+
+
 def affected_copies(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
     """Return the claims that wait for an updated claim, volume, snapshot or snapshot content."""
     entry = update.entry

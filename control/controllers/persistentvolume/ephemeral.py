@@ -10,8 +10,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
+from holdfast.api import kinds
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import readiness
+from holdfast.api.objects.owners import controller_reference
 from holdfast.api.objects.storage import claims
 from holdfast.control.cache.indexes import CLAIMS_AT
 from holdfast.control.controllers import updates
@@ -46,14 +48,10 @@ class EphemeralVolumeController:
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:  # noqa: ARG002
         """Create the pod's missing claims."""
         entry = view.get("pods", key.namespace, key.name)
-        if (
-            entry is None
-            or readiness.pod_finished(entry.message)
-            or not accepts_new_objects(view, key.namespace)
-        ):
+        if entry is None or not accepts_new_objects(view, key.namespace):
             return NOTHING
         pod: core.Pod = entry.message
-        if pod.metadata.HasField("deletionTimestamp"):
+        if not readiness.pod_active(pod):
             return NOTHING
         actions, pending_events = [], []
         for volume in pod.spec.volumes:
@@ -84,14 +82,7 @@ def _claim(pod: core.Pod, volume: core.Volume, name: str) -> core.PersistentVolu
     meta.name, meta.namespace = name, pod.metadata.namespace
     meta.labels.update(template.metadata.labels)
     meta.annotations.update(template.metadata.annotations)
-    meta.ownerReferences.add(
-        apiVersion="v1",
-        kind="Pod",
-        name=pod.metadata.name,
-        uid=pod.metadata.uid,
-        controller=True,
-        blockOwnerDeletion=True,
-    )
+    meta.ownerReferences.append(controller_reference(kinds.by_resource("pods"), pod))
     return claim
 
 

@@ -122,10 +122,7 @@ def _finalize(
     if claims.VOLUME_PROTECTION in finalizers:
         if claim is not None and claim.spec.volumeName == entry.key.name:
             return _set_phase(entry, "Bound", now)
-        if any(
-            attached_volume(attachment.message) == entry.key.name
-            for attachment in view.list(csi.ATTACHMENTS)
-        ):
+        if is_attached(view, entry.key.name):
             return NOTHING
         return updates.remove_finalizer(entry, claims.VOLUME_PROTECTION)
     if claims.NODE_DATA_FINALIZER in finalizers:
@@ -133,6 +130,11 @@ def _finalize(
         if is_retained or view.get("nodes", "", node_of(volume)) is None:
             return updates.remove_finalizer(entry, claims.NODE_DATA_FINALIZER)
     return NOTHING
+
+
+def is_attached(view: ClusterView, name: str) -> bool:
+    """Return whether a PersistentVolume has a VolumeAttachment."""
+    return any(attached_volume(entry.message) == name for entry in view.list(csi.ATTACHMENTS))
 
 
 def attached_volume(attachment: VolumeAttachment) -> str:
@@ -179,12 +181,10 @@ def _set_phase(entry: CacheEntry, phase: str, now: float, message: str = "") -> 
             copy.status.message = message
 
     decision = updates.update_object(entry, set_phase, "status")
-    pending_events = (
-        [updates.volume_event(entry, "VolumeFailedDelete", message, warning=True)]
-        if message
-        else []
-    )
-    return Decision(decision.actions, events=pending_events)
+    if not message:
+        return decision
+    event = updates.volume_event(entry, "VolumeFailedDelete", message, warning=True)
+    return Decision(decision.actions, events=[event])
 
 
 def _claim_of(
@@ -237,11 +237,7 @@ def _node_gone(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]
     """Return the volumes of a deleted node, which has no agent left to finalize them."""
     if update.new is not None or update.old is None:
         return ()
-    name = update.old.key.name
-    return [
-        ReconcileKey("", volume.key.name)
-        for volume in view.by_index(VOLUMES, "spec.nodeName", name)
-    ]
+    return map(updates.key_of, view.by_index(VOLUMES, "spec.nodeName", update.old.key.name))
 
 
 REGISTRATION = ControllerRegistration(

@@ -8,7 +8,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -46,7 +46,7 @@ from holdfast.control.controllers.updates import status_writes
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
-    from holdfast.control.cache import CacheEntry, CacheUpdate
+    from holdfast.control.cache import CacheUpdate
     from holdfast.control.controllers.history import RevisionHistory
     from holdfast.control.sessions.request_metrics import FinishedRequests
 
@@ -98,15 +98,8 @@ class StatefulSetController:
             view, owner, partial(_is_revision_name_of, stateful_set)
         ):
             return Decision(actions)
-        template, collisions = stateful_set.spec.template, stateful_set.status.collisionCount
-        revisions = history.load(view, stateful_set.metadata.uid, template)
-        if revisions.current is None and history.has_name_collision(
-            view, owner, template, collisions
-        ):
-            status = copy_of(stateful_set.status)
-            status.collisionCount += 1
-            return Decision(status_writes(RESOURCE, stateful_set, status))
-        if actions := history.sync_current(owner, revisions, template, collisions):
+        revisions, actions = history.sync_revisions(view, owner)
+        if actions:
             return Decision(actions)
         selector = selectors.from_message(stateful_set.spec.selector)
         is_member = lambda name: members.ordinal(stateful_set, name) >= 0  # noqa: E731
@@ -269,47 +262,22 @@ def _update_claim_owners(view: ClusterView, snapshot: StatefulSetSnapshot) -> li
     condemned = {pod.metadata.name: pod for pod in snapshot.condemned}
     for ordinal, pod in snapshot.pods.items():
         desired_owners = members.owners_of_claims(stateful_set, condemned.get(pod.metadata.name))
+        our_uids = (stateful_set.metadata.uid, pod.metadata.uid)
         for claim in stateful_set.spec.volumeClaimTemplates:
             name = members.claim_name(stateful_set, claim.metadata.name, ordinal)
             entry = view.get(CLAIMS, stateful_set.metadata.namespace, name)
-            if entry is None or _owners_are_settled(entry, desired_owners, stateful_set, pod):
+            if entry is None:
                 continue
+            references = entry.message.metadata.ownerReferences
+            our_owners = [owner for owner in references if owner.uid in our_uids]
+            other_owners = [owner for owner in references if owner.uid not in our_uids]
+            if our_owners == desired_owners or any(owner.controller for owner in other_owners):
+                continue  # the claim is up to date, or another object controls it
             copy: core.PersistentVolumeClaim = entry.copy_message()
-            other_owners = [
-                reference
-                for reference in copy.metadata.ownerReferences
-                if not _names_set_or_pod(reference, stateful_set, pod)
-            ]
             del copy.metadata.ownerReferences[:]
             copy.metadata.ownerReferences.extend([*other_owners, *desired_owners])
             actions.append(WriteAction(Intent.update_of(entry, copy)))
     return actions
-
-
-def _names_set_or_pod(reference: object, stateful_set: apps.StatefulSet, pod: core.Pod) -> bool:
-    """Return whether an owner reference names the StatefulSet or the member's pod."""
-    return getattr(reference, "uid", "") in (stateful_set.metadata.uid, pod.metadata.uid)
-
-
-def _owners_are_settled(
-    entry: CacheEntry,
-    desired_owners: Sequence[object],
-    stateful_set: apps.StatefulSet,
-    pod: core.Pod,
-) -> bool:
-    """Return whether a claim's owner references need no update.
-
-    That is so if they are the desired ones, or if another object controls the claim.
-    """
-    references = entry.message.metadata.ownerReferences
-    if any(
-        reference.controller and not _names_set_or_pod(reference, stateful_set, pod)
-        for reference in references
-    ):
-        return True
-    return [
-        reference for reference in references if _names_set_or_pod(reference, stateful_set, pod)
-    ] == desired_owners
 
 
 def _next_available_at(snapshot: StatefulSetSnapshot) -> float | None:

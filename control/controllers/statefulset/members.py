@@ -26,12 +26,9 @@ _ORDINAL = re.compile(r"(.*)-(\d+)", re.ASCII)
 def ordinal(stateful_set: apps.StatefulSet, name: str) -> int:
     """Return the ordinal in a pod's name, or -1 if the name does not belong to the set."""
     match = _ORDINAL.fullmatch(name)
-    is_member = (
-        match is not None
-        and match[1] == stateful_set.metadata.name
-        and str(int(match[2])) == match[2]
-    )
-    return int(match[2]) if match is not None and is_member else -1
+    if match and match[1] == stateful_set.metadata.name and str(int(match[2])) == match[2]:
+        return int(match[2])
+    return -1
 
 
 def pod_template(
