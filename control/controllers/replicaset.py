@@ -13,18 +13,19 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import kinds, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.backoff import backoff_s
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import copy_of
-from holdfast.api.objects import events, labels, last_good, readiness
+from holdfast.api.objects import completion, events, labels, last_good, owners, readiness
 from holdfast.api.objects.conditions import remove_conditions
-from holdfast.control.controllers import completed_replicas, scale_down
+from holdfast.api.rollout.status import revision_of
+from holdfast.control.controllers import scale_down
 from holdfast.control.controllers.ownership import PodOwner, pod_event_handler
-from holdfast.control.controllers.pod_tally import PodTally, ReplicaGroup, ReplicaState
+from holdfast.control.controllers.pod_tally import PodTally, ReplicaState
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     WRITES_MAX,
@@ -38,9 +39,14 @@ from holdfast.control.controllers.reconcile import (
     set_count,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
-from holdfast.control.controllers.updates import status_writes
+from holdfast.control.controllers.updates import event_about, status_writes, update_object
+
+if TYPE_CHECKING:
+    from holdfast.control.cache import CacheEntry
 
 RESOURCE = "replicasets.apps"
+_SOURCE = events.EventSource("replicaset-controller")
+SYNC_WAIT_S = 0.1
 INTERVAL_S = 0.025
 RETRY_MAX_S = 60.0
 """The longest backoff before failed pods are replaced."""
@@ -98,7 +104,7 @@ class ReplicaSetController:
         replica_set: apps.ReplicaSet = entry.message
         owner = PodOwner(kinds.by_resource(self._resource), replica_set, self._source)
         groups = self._tally.groups_of(replica_set.metadata.uid)
-        if completed := completed_replicas.count_completion(view, entry, groups, now):
+        if completed := _count_completion(view, entry, groups, now):
             return completed
         selector = selectors.from_message(replica_set.spec.selector)
         counts = count_replicas(groups, replica_set, now)
@@ -144,11 +150,7 @@ class ReplicaSetController:
         self._rejections[key] = message
 
     def _manage_replicas(
-        self,
-        view: ClusterView,
-        owner: PodOwner,
-        groups: Mapping[ReplicaGroup, Mapping[str, None]],
-        counts: ReplicaCounts,
+        self, view: ClusterView, owner: PodOwner, groups: scale_down.Groups, counts: ReplicaCounts
     ) -> tuple[list[WriteAction], bool]:
         """Return one batch of creations or deletions, and whether more are needed."""
         replica_set = owner.message
@@ -175,9 +177,7 @@ def _with_on_failure(
     return [replace(action, on_failure=on_failure) for action in actions]
 
 
-def retry_at(
-    view: ClusterView, namespace: str, groups: Mapping[ReplicaGroup, Mapping[str, None]]
-) -> float:
+def retry_at(view: ClusterView, namespace: str, groups: scale_down.Groups) -> float:
     """Return when the ReplicaSet may create its next pod, in Unix seconds.
 
     The delay grows with the number of failed pods. It is measured from the creation of the newest
@@ -196,7 +196,7 @@ def retry_at(
 
 
 def count_replicas(
-    groups: Mapping[ReplicaGroup, Mapping[str, None]], replica_set: apps.ReplicaSet, now: float
+    groups: scale_down.Groups, replica_set: apps.ReplicaSet, now: float
 ) -> ReplicaCounts:
     """Count the pods. A pod is available once it has been ready for `spec.minReadySeconds`."""
     active = labelled = ready = available = terminating = 0
@@ -257,6 +257,62 @@ def _pod_getter(view: ClusterView, namespace: str) -> Callable[[str], core.Pod |
         return entry.message if entry else None
 
     return pod_of
+
+
+def _count_completion(
+    view: ClusterView, replica_set: CacheEntry, groups: scale_down.Groups, now: float
+) -> Decision | None:
+    """Return the decision that counts one completed pod, or None if all are counted.
+
+    One commit marks the pod and takes a replica away from the ReplicaSet and its Deployment, so a
+    pod counts exactly once, and nothing runs again when the pod is deleted later.
+    """
+    if not completion.may_complete(replica_set.message.spec.template):
+        return None
+    namespace = replica_set.key.namespace
+    finished = (
+        view.get("pods", namespace, name)
+        for group, names in groups.items()
+        if group.state is ReplicaState.FINISHED
+        for name in names
+    )
+    pod = next((entry for entry in finished if entry and _is_uncounted(entry.message)), None)
+    if pod is None:
+        return None
+    actions = [*update_object(pod, _mark_completed).actions, *_remove_replica(replica_set, pod)]
+    owner = owners.controller_of(replica_set.message.metadata)
+    deployment = view.get("deployments.apps", namespace, owner.name) if owner else None
+    if deployment is not None and deployment.message.metadata.uid == replica_set.owner:
+        message = deployment.message
+        if message.status.observedGeneration < message.metadata.generation:
+            return Decision(requeue_at=now + SYNC_WAIT_S)  # It may be about to get a new revision.
+        if revision_of(message) == revision_of(replica_set.message):
+            actions += _remove_replica(deployment, pod)
+    return Decision(actions, requeue_at=now, atomic=True)
+
+
+def _is_uncounted(pod: core.Pod) -> bool:
+    # A server that is evicted or deleted can exit with 0 too, and must be replaced.
+    return (
+        pod.status.phase == "Succeeded"
+        and not pod.metadata.HasField("deletionTimestamp")
+        and completion.COMPLETED not in pod.metadata.annotations
+    )
+
+
+def _mark_completed(message: core.Pod | apps.ReplicaSet | apps.Deployment) -> None:
+    message.metadata.annotations[completion.COMPLETED] = "true"
+
+
+def _remove_replica(entry: CacheEntry, pod: CacheEntry) -> list[WriteAction]:
+    def change(workload: apps.ReplicaSet | apps.Deployment) -> None:
+        if workload.spec.replicas == 1:
+            _mark_completed(workload)
+        workload.spec.replicas = max(0, workload.spec.replicas - 1)
+
+    text = f"Pod {pod.key.name} exited with 0, so it is not replaced"
+    event = event_about(_SOURCE, entry, "ReplicaCompleted", text)
+    return [WriteAction(intent, event) for intent in update_object(entry, change).intents]
 
 
 REGISTRATION = ControllerRegistration(

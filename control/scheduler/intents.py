@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.messages import copy_of
 from holdfast.api.objects.conditions import condition, set_condition
 from holdfast.api.objects.pods.defaults import SCHEDULER
 from holdfast.control.registry.intents import Intent, IntentVerb
@@ -38,8 +39,7 @@ def mark_unschedulable(
 
     `nominated` is the node on which preemption is making room for the pod, if any.
     """
-    status = core.PodStatus()
-    status.CopyFrom(entry.message.status)
+    status = copy_of(entry.message.status)
     changed = set_condition(status.conditions, "PodScheduled", "False", now, "Unschedulable", text)
     if status.nominatedNodeName != nominated:
         changed = True
@@ -50,14 +50,8 @@ def mark_unschedulable(
         return None
     scheduled = condition(status.conditions, "PodScheduled")
     scheduled.observedGeneration = entry.message.metadata.generation
-    return Intent(
-        IntentVerb.UPDATE,
-        *entry.key,
-        core.Pod(status=status),
-        "status",
-        expect_revision=entry.revision,
-        uid=entry.message.metadata.uid,
-    )
+    message, uid = core.Pod(status=status), entry.message.metadata.uid
+    return Intent(IntentVerb.UPDATE, *entry.key, message, "status", entry.revision, uid)
 
 
 def report_group(group: CacheEntry, problem: str, now: float) -> Intent | None:
@@ -65,14 +59,11 @@ def report_group(group: CacheEntry, problem: str, now: float) -> Intent | None:
 
     `problem` says why the pods are not scheduled, and is "" if they are.
     """
-    status = type(group.message.status)()
-    status.CopyFrom(group.message.status)
+    status = copy_of(group.message.status)
     state, reason = ("False", "Unschedulable") if problem else ("True", "Scheduled")
     if not set_condition(status.conditions, "PodGroupScheduled", state, now, reason, problem):
         return None
-    message = type(group.message)(status=status)
-    uid = group.message.metadata.uid
-    return Intent(IntentVerb.UPDATE, *group.key, message, "status", uid=uid)
+    return Intent.status_of(GROUPS, group.message, status)
 
 
 def group_of(pod: core.Pod) -> tuple[str, str] | None:

@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import numpy as np
 import numpy.typing as npt
 
+from holdfast.api import multimaps
 from holdfast.api.objects.requests import CPU, MEMORY, PODS, STORAGE
 from holdfast.control.scheduler.affinity_index import AffinityIndex, NamespaceLabels
 from holdfast.control.scheduler.affinity_terms import NO_TRAITS, PodTraits
@@ -175,10 +176,7 @@ class NodeTable:
         node = self.nodes[slot]
         for image in node.status.images if node is not None else ():
             for name in image.names:
-                sizes = self.images.get(name, {})
-                sizes.pop(slot, None)
-                if not sizes:
-                    self.images.pop(name, None)
+                multimaps.discard(self.images, name, slot)
 
     def assume(
         self, pod: PodKey, node: str, shape: PodShape, traits: PodTraits = NO_TRAITS
@@ -247,9 +245,7 @@ class NodeTable:
             return False
         shape = self._pods_by_node[node].pop(pod)
         for claim in shape.claims:
-            self.claimed[claim].pop(pod, None)
-            if not self.claimed[claim]:
-                del self.claimed[claim]
+            multimaps.discard(self.claimed, claim, pod)
         if not self._pods_by_node[node]:
             del self._pods_by_node[node]
         slot = self.slots.get(node)
@@ -277,13 +273,10 @@ class NodeTable:
             if not owner_pods:
                 del self._owner_counts[shape.owner]
         if shape.ports:
-            used_ports = self.ports.setdefault(slot, {})
             if sign > 0:
-                used_ports[pod] = shape.ports
+                self.ports.setdefault(slot, {})[pod] = shape.ports
             else:
-                used_ports.pop(pod, None)
-            if not used_ports:
-                del self.ports[slot]
+                multimaps.discard(self.ports, slot, pod)
 
     def _ensure_row(self, resource: str, amounts: Ints) -> Ints:
         """Add a row for a resource that is seen for the first time, such as huge pages.

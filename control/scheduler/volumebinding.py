@@ -25,7 +25,7 @@ from holdfast.api.objects.pods import features
 from holdfast.api.objects.storage import claims, colocation, csi, csi_migration, matching
 from holdfast.api.objects.storage.claims import holding_move
 from holdfast.control.cache.indexes import CLAIM, FREE
-from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.registry.intents import Intent
 from holdfast.control.scheduler.filters import OLD_AGENT
 
 if TYPE_CHECKING:
@@ -112,10 +112,8 @@ def compute_constraints(
             source = volume.spec.persistentVolumeSource.csi
             drivers.setdefault(source.driver, set()).add(volume.metadata.name)
         elif _can_provision(view, claim):
-            constraints += [
-                *_topology_constraints(view, claim),
-                *_capacity_constraints(view, claim),
-            ]
+            constraints += _topology_constraints(view, claim)
+            constraints += _capacity_constraints(view, claim)
             drivers.setdefault(_provisioner(view, claim), set()).add(claims.volume_name_for(claim))
         else:
             static_claims.append(claim)
@@ -216,11 +214,7 @@ def _provisioner(view: StorageView, claim: core.PersistentVolumeClaim) -> str:
     the node (local-path, for example).
     """
     storage_class = view.get(claims.CLASSES, "", class_of(claim))
-    name = (
-        csi_migration.storage_class(storage_class.message).provisioner
-        if storage_class is not None
-        else ""
-    )
+    name = csi_migration.storage_class(storage_class.message).provisioner if storage_class else ""
     if not claims.is_driver(name):
         return ""
     has_csi_driver_object = view.get(csi.DRIVERS, "", name) is not None
@@ -303,12 +297,10 @@ def _topology_constraints(
     view: StorageView, claim: core.PersistentVolumeClaim
 ) -> Iterable[NodeConstraint]:
     storage_class = view.get(claims.CLASSES, "", class_of(claim))
+    if storage_class is None:
+        return
     terms = []
-    for topology in (
-        csi_migration.storage_class(storage_class.message).allowedTopologies
-        if storage_class
-        else ()
-    ):
+    for topology in csi_migration.storage_class(storage_class.message).allowedTopologies:
         term = core.NodeSelectorTerm()
         for expression in topology.matchLabelExpressions:
             term.matchExpressions.add(key=expression.key, operator="In", values=expression.values)
@@ -327,19 +319,14 @@ def _capacity_constraints(
     static_constraints = list(_static_volume_constraints(view, [claim]))
     if not static_constraints:
         return  # an existing volume is reachable from every node
-    terms, class_name, size = (
-        list(static_constraints[0].terms),
-        class_of(claim),
-        matching.requested_bytes(claim),
-    )
+    terms = list(static_constraints[0].terms)
+    class_name, size = class_of(claim), matching.requested_bytes(claim)
     for entry in view.list(csi.CAPACITIES):
         capacity = entry.message
         if capacity.storageClassName != class_name or not capacity.HasField("nodeTopology"):
             continue
-        if (
-            quantity.parse(capacity.maximumVolumeSize.string or capacity.capacity.string or "0")
-            >= size
-        ):
+        largest = capacity.maximumVolumeSize.string or capacity.capacity.string or "0"
+        if quantity.parse(largest) >= size:
             terms.append(_to_node_term(capacity.nodeTopology))
             if not terms[-1].matchExpressions:
                 return  # an empty selector matches every node, but an empty term matches none
@@ -403,8 +390,7 @@ def select_node(view: StorageView, binding: PodBinding) -> list[Intent]:
             continue
         copy: core.PersistentVolumeClaim = entry.copy_message()
         copy.metadata.annotations[claims.SELECTED_NODE] = binding.node
-        revision = entry.revision
-        intents.append(Intent(IntentVerb.UPDATE, *entry.key, copy, expect_revision=revision))
+        intents.append(Intent.update_of(entry, copy))
     return intents
 
 

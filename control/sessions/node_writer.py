@@ -19,7 +19,7 @@ import structlog
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import for_controller
-from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.registry.intents import Intent
 from holdfast.control.sessions import node_updates
 from holdfast.control.store.engine import StoreError
 
@@ -147,17 +147,7 @@ class NodeStateWriter:
                 continue
             updated = desired_node(entry.message, self._state_of(node), self._clock())
             if updated is not None:
-                intents.append(
-                    Intent(
-                        IntentVerb.UPDATE,
-                        "nodes",
-                        "",
-                        node,
-                        updated,
-                        subresource,
-                        expect_revision=entry.revision,
-                    )
-                )
+                intents.append(Intent.update_of(entry, updated, subresource))
         return intents
 
     async def _commit(self, intents: list[Intent]) -> list[str]:

@@ -364,11 +364,8 @@ class NodeSessions:
         if heartbeat.leaving and not self._draining.serves(heartbeat.leaving):
             session.ack(heartbeat.sequence, served=False)
         elif heartbeat.leaving:
-            _send_acks(
-                self._draining.wait_for(
-                    heartbeat.leaving, _PendingAck(session, heartbeat.sequence), now
-                )
-            )
+            ack = _PendingAck(session, heartbeat.sequence)
+            _send_acks(self._draining.wait_for(heartbeat.leaving, ack, now))
         if heartbeat.lease:
             self._leases.ask(session, heartbeat.sequence)
         session.subscription = self._subscriptions.message_for(session.node)
@@ -397,9 +394,8 @@ class NodeSessions:
         _send_acks(self._draining.slices_changed(updates))
 
     def _policies_changed(self, _updates: Sequence[CacheUpdate]) -> None:
-        if (
-            policies_exist := self._cache.count(network_policy.RESOURCE) > 0
-        ) != self._policies_exist:
+        policies_exist = self._cache.count(network_policy.RESOURCE) > 0
+        if policies_exist != self._policies_exist:
             self._policies_exist = policies_exist
             self._policy_status_changed.set()
 

@@ -9,20 +9,22 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import kinds, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
-from holdfast.api.objects import events, intorstring, owners, rollouts
-from holdfast.control.controllers.deployment import progress, replacement, revisions, sizes
+from holdfast.api.objects import events, intorstring, owners, readiness, rollouts
+from holdfast.api.objects.labels import LEAVING
+from holdfast.control.controllers.deployment import progress, revisions, sizes
 from holdfast.control.controllers.ownership import (
     OrphanIndex,
     PodOwner,
     controller_keys,
     find_adopters,
 )
+from holdfast.control.controllers.pod_tally import ready_since
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     WRITES_MAX,
@@ -42,9 +44,11 @@ from holdfast.control.controllers.supervision import (
     Supervision,
     effective_workload,
 )
+from holdfast.control.controllers.updates import update_object
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
+    from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.control.cache import CacheEntry, CacheUpdate
     from holdfast.control.sessions.request_metrics import FinishedRequests
 
@@ -203,7 +207,7 @@ def _replace_outdated(
     assert running is not None
     has_others = any(s.message.spec.replicas for s in rollout.all_sets if s is not running)
     desired = None if has_others else rollout.desired
-    return replacement.replace_pods(view, running.message, names, desired, now)[: WRITES_MAX - 1]
+    return _replace_pods(view, running.message, names, desired, now)[: WRITES_MAX - 1]
 
 
 def _supervised_sizes(view: ClusterView, rollout: DeploymentRollout, new_pods: int) -> sizes.Sizes:
@@ -399,6 +403,43 @@ def _pod_gone(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
     if deployment is None or deployment.message.spec.strategy.type != "Recreate":
         return ()
     return (ReconcileKey(namespace, set_owner.name),)
+
+
+def _replace_pods(
+    view: ClusterView,
+    replica_set: apps.ReplicaSet,
+    names: Collection[str],
+    desired: sizes.DesiredScale | None,
+    now: float,
+) -> list[WriteAction]:
+    """Return the next writes that replace the named pods, within the bounds of a rolling update.
+
+    That is needed when a revision is pinned to its last good configuration, or the pin ends.
+    `desired` is None while other ReplicaSets use up the bounds. Only unready pods go then.
+    """
+    owned = view.by_index("pods", "owner", replica_set.metadata.uid)
+    active = [pod for pod in owned if readiness.pod_active(pod.message)]
+    staying = [pod for pod in active if pod.message.metadata.labels.get(LEAVING) != "true"]
+    deletable = surge = 0
+    if desired is not None:
+        ready_by = now - replica_set.spec.minReadySeconds
+        available = sum(0 <= ready_since(pod.message) <= ready_by for pod in active)
+        deletable = min(available, desired.replicas) - desired.available_min
+        surge = desired.surge - (len(active) - len(staying))
+    actions: list[WriteAction] = []
+    for pod in (pod for pod in active if pod.key.name in names):
+        is_ready = readiness.pod_ready(pod.message)
+        if not is_ready or deletable > 0:
+            deletable -= is_ready
+            actions.append(WriteAction(Intent.deletion_of(pod)))
+        elif surge > 0 and (writes := update_object(pod, _mark_leaving).actions):
+            surge -= 1
+            actions += writes
+    return actions
+
+
+def _mark_leaving(pod: core.Pod) -> None:
+    pod.metadata.labels[LEAVING] = "true"
 
 
 REGISTRATION = ControllerRegistration(

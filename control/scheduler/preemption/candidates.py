@@ -242,11 +242,8 @@ def _victims_by_resources(
     spare = {}
     for resource, amount in shape.requests.items():
         free = int(table.free[table.rows[resource], slot])
-        spare[resource] = (
-            free
-            - amount
-            + sum(lower_pod.shape.requests.get(resource, 0) for lower_pod in lower_pods)
-        )
+        freed = sum(lower.shape.requests.get(resource, 0) for lower in lower_pods)
+        spare[resource] = free + freed - amount
         if spare[resource] < 0:
             return None
     clashing = set()

@@ -118,14 +118,7 @@ class Preemptor:
         """Return when an owner's replacement pods may start to preempt, or 0 for at once."""
         siblings = self._objects.by_index("pods", "owner", owner)
         times = (unreachable.replacing_since(sibling.message) for sibling in siblings)
-        return min(
-            (
-                replacing_since + REPLACEMENT_WAIT_S
-                for replacing_since in times
-                if replacing_since is not None
-            ),
-            default=0.0,
-        )
+        return min((at + REPLACEMENT_WAIT_S for at in times if at is not None), default=0.0)
 
     def _preempt_for_shape(
         self,
