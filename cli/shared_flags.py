@@ -44,3 +44,10 @@ container_pattern = click.option(
     default="*",
     help="Names of the containers to change. May contain wildcards, as in web-*.",
 )
+storage_classes = click.option(
+    "--storage-class",
+    "storage_classes",
+    metavar="OLD=NEW",
+    multiple=True,
+    help="Replace a storage class. May be repeated.",
+)

@@ -23,6 +23,7 @@ from holdfast.api.phrases import format_count
 from holdfast.cli import completers, programs, session
 from holdfast.cli.features.backups import repositories, specs
 from holdfast.cli.output import printer
+from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
@@ -83,9 +84,8 @@ def inspect(file: Path, output: str | None) -> None:
     summary = inspection.inspect(file)
     if output == "json":
         click.echo(json.dumps(inspection.to_json(file, summary), indent=4, ensure_ascii=False))
-        return
-    for line in inspection.format_text(file, summary):
-        click.echo(line)
+    else:
+        click.echo("\n".join(inspection.format_text(file, summary)))
 
 
 @command.command("restore")
@@ -102,12 +102,8 @@ def restore(file: Path, data_dir: Path, key: Path | None) -> NoReturn:
 
     No running cluster is needed.
     """
-    identity = (
-        "--cluster-id",
-        programs.successor_cluster_id(),
-        "--member",
-        str(secrets.randbits(62) or 1),
-    )
+    member = str(secrets.randbits(62) or 1)
+    identity = ("--cluster-id", programs.successor_cluster_id(), "--member", member)
     key_args = () if key is None else ("--key", str(key))
     restore_args = (*key_args, "--data-dir", str(data_dir.absolute()), "--", str(file))
     os.execv(
@@ -333,7 +329,6 @@ async def verify(client: Client, _target: ClusterTarget, name: str) -> None:
     The leader does the reading, and records the result in the backup's status.
     """
     from holdfast.api.features.backups import client as service
-    from holdfast.cli.progress import StatusLine
 
     async with StatusLine(f"reading backup {name}") as line:
         async for reply in service.verify(client, name):

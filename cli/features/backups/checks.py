@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import kinds
 from holdfast.api.client import Client
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import Reason, tolerating
 from holdfast.api.features.backups import backups, restores, standbys
 from holdfast.api.kinds.cells import duration
 from holdfast.api.objects import conditions, load_balancer_pool
@@ -72,13 +72,10 @@ async def survey(
     """Return the time of this cluster's newest backup of either kind, and `BackupFact.problems`."""
     listed: dict[str, list[Any]] = {}
     for resource in (backups.REPOSITORIES, backups.SCHEDULES, backups.BACKUPS):
-        try:
+        listed[resource] = []
+        # The control node may be too old, or the user may only see the time of `backup save`.
+        with tolerating(Reason.NOT_FOUND, Reason.NOT_BUILT, Reason.FORBIDDEN):
             listed[resource] = (await client.list(resource, stale=True)).objects
-        except ApiError as error:
-            # The control node is too old, or the user may only see the time of `backup save`.
-            if error.reason not in (Reason.NOT_FOUND, Reason.NOT_BUILT, Reason.FORBIDDEN):
-                raise
-            listed[resource] = []
     good = {item.metadata.name: item for item in listed[backups.BACKUPS] if backups.is_good(item)}
     problems: dict[str, str] = {}
     newest = {

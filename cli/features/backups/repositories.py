@@ -15,9 +15,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.backups import backups
 from holdfast.api.objects import conditions
+from holdfast.cli.progress import StatusLine
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRepository
@@ -169,8 +170,6 @@ async def _require_same(
 
 async def wait_until_ready(client: Client, name: str) -> None:
     """Wait until the leader has listed a repository. Raises ApiError, NOT_READY if it cannot."""
-    from holdfast.cli.progress import StatusLine
-
     async with StatusLine(f"opening repository {name}"):
         while True:
             repository = await client.get(backups.REPOSITORIES, name)
@@ -194,13 +193,9 @@ async def remove(client: Client, name: str) -> None:
 
 async def require_writable(client: Client, backup: Backup) -> None:
     """Raise ApiError if a backup is in a read-only repository, where it would be found again."""
-    name = backup.spec.repository
-    try:
+    name, is_read_only = backup.spec.repository, False
+    with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN):
         is_read_only = (await client.get(backups.REPOSITORIES, name)).spec.readOnly
-    except ApiError as error:
-        if error.reason not in (Reason.NOT_FOUND, Reason.FORBIDDEN):
-            raise
-        return
     if is_read_only and backup.status.id:
         message = f'backup "{backup.metadata.name}" is in the read-only repository "{name}"'
         raise ApiError(Reason.BAD_REQUEST, message)

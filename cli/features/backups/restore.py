@@ -18,7 +18,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.restore.objects import RestoreScope
 from holdfast.api.objects.storage import claims
-from holdfast.cli import session
+from holdfast.cli import session, shared_flags
 from holdfast.cli.features.backups import repositories
 from holdfast.cli.input.pending_references import PendingObject, correct_warnings
 from holdfast.cli.progress import StatusLine
@@ -81,13 +81,7 @@ class _Flags:
 )
 @click.option("--claim", metavar="NAME", help="Restore only this claim of the namespace.")
 @click.option("--to-claim", metavar="NAME", help="Restore the claim under this name.")
-@click.option(
-    "--storage-class",
-    "storage_classes",
-    metavar="OLD=NEW",
-    multiple=True,
-    help="Replace a storage class. May be repeated.",
-)
+@shared_flags.storage_classes
 @click.option(
     "--overwrite", is_flag=True, help="Replace existing objects, except claims, pods and Jobs."
 )
@@ -133,10 +127,8 @@ def command(target: ClusterTarget, **given: Any) -> None:
     scope = RestoreScope(
         namespaces, claim, classes, flags.overwrite, flags.reuse_volumes, flags.as_replacement
     )
-    secret_data = {}
-    if flags.url is not None:
-        secret_data = repositories.secret_data(flags.url, flags.credentials)
-    session.run(target, lambda client: _restore(client, flags, scope, secret_data), MANAGER)
+    secret = {} if flags.url is None else repositories.secret_data(flags.url, flags.credentials)
+    session.run(target, lambda client: _restore(client, flags, scope, secret), MANAGER)
 
 
 def _checked(flag: str, name: str, rule: Callable[[str], str]) -> str:
@@ -250,11 +242,8 @@ async def _class_warnings(client: Client, plan: RestorePlan) -> list[str]:
     created = plan.with_action(RestoreAction.CREATE)
     specs = [item.tree.get("spec", {}) for item in created if item.key.resource == claims.CLAIMS]
     missing = {spec.get("storageClassName") for spec in specs if not spec.get("volumeName")}
-    missing -= {
-        None,
-        "",
-        *(item.key.name for item in created if item.key.resource == claims.CLASSES),
-    }
+    restored = {item.key.name for item in created if item.key.resource == claims.CLASSES}
+    missing -= {None, "", *restored}
     if missing:
         try:
             missing -= {item.metadata.name for item in (await client.list(claims.CLASSES)).objects}

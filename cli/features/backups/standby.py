@@ -14,7 +14,7 @@ import click
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups, standbys
 from holdfast.api.features.backups.standbys import StandbyPhase, StandbyReason
-from holdfast.cli import session
+from holdfast.cli import session, shared_flags
 from holdfast.cli.features.backups import repositories
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.waits import duration_option
@@ -43,13 +43,7 @@ def command() -> None:
 @repositories.credential_flags
 @click.option("--schedule", metavar="NAME", help="Follow only the backups of this schedule.")
 @click.option("--namespaces", metavar="A,B", help="Restore only these namespaces.")
-@click.option(
-    "--storage-class",
-    "storage_classes",
-    metavar="OLD=NEW",
-    multiple=True,
-    help="Replace a storage class. May be repeated.",
-)
+@shared_flags.storage_classes
 @duration_option(
     "--max-age", default="26h", help="Report a problem when the restored backup is older."
 )

@@ -216,11 +216,8 @@ class ProjectStartup:
             if current.startswith(names.BUILT_IMAGE_PREFIX):
                 images[name] = current
             is_forced = options.build or services[name].get("pull_policy") == "build"
-            if (
-                name in self._selected
-                and not options.no_build
-                and (is_forced or name not in images)
-            ):
+            may_build = name in self._selected and not options.no_build
+            if may_build and (is_forced or name not in images):
                 missing.append(name)
         if missing:
             images |= await self._build(sorted(missing))

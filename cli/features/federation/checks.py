@@ -72,12 +72,9 @@ def check_federation(fact: FederationFact) -> list[CheckResult]:
         if problem
     ]
     if len(fact.problems) > 1 and len(fact.candidates) == 1:
-        problems.append(
-            warning(
-                f"no member could take over if the coordinator {fact.candidates[0]} were lost",
-                "in the coordinator, set spec.mayCoordinate of another FederationMember",
-            )
-        )
+        text = f"no member could take over if the coordinator {fact.candidates[0]} were lost"
+        fix = "in the coordinator, set spec.mayCoordinate of another FederationMember"
+        problems.append(warning(text, fix))
     return problems_or(f"members: {', '.join(fact.problems)}", problems)
 
 
@@ -100,13 +97,9 @@ async def collect_peer_nodes(scope: CheckScope) -> PeerNodesFact | None:
 def check_peer_nodes(fact: PeerNodesFact) -> list[CheckResult]:
     """Check that the pods of all those nodes can be routed."""
     fix = "correct the node's address or pod range in its own cluster"
-    return problems_or(
-        f"{fact.count} node(s) of other clusters",
-        (
-            warning(f"the pods of {name} are not routed: {reason}", fix)
-            for name, reason in fact.unrouted
-        ),
-    )
+    texts = (f"the pods of {name} are not routed: {reason}" for name, reason in fact.unrouted)
+    problems = (warning(text, fix) for text in texts)
+    return problems_or(f"{fact.count} node(s) of other clusters", problems)
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,10 +168,7 @@ def check_placements(fact: PlacementsFact) -> list[CheckResult]:
         for (namespace, name), cause in fact.stalled.items()
     ]
     if fact.orphans:
-        problems.append(
-            warning(
-                f"the coordinator has no template for {cells.joined(fact.orphans, NAMED_MAX)}",
-                "apply the templates in the coordinator, or delete the objects here",
-            )
-        )
+        text = f"the coordinator has no template for {cells.joined(fact.orphans, NAMED_MAX)}"
+        fix = "apply the templates in the coordinator, or delete the objects here"
+        problems.append(warning(text, fix))
     return problems_or("none is stalled, and no placed object is orphaned", problems)

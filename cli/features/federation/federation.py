@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import sys
 import time
 from collections.abc import Callable
@@ -9,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.federation.federation import RESOURCE, local_member
 from holdfast.cli import session
 from holdfast.cli.session import ClusterTarget
@@ -74,21 +75,20 @@ def _applicant(opts: dict[str, Any]) -> FederationApplicant:
     return applicant
 
 
-def _change(
-    target: ClusterTarget, method: str, request: Message, result: Callable[[FederationReply], str]
-) -> None:
-    """Call a method that changes the membership, and print the line that `result` returns."""
+def _change(target: ClusterTarget, method: str, request: Message) -> FederationReply:
+    """Call a method that changes the membership."""
     from holdfast.api.rpc.v1.federation_pb2 import FederationReply
 
-    async def work(client: Client) -> None:
-        reply = await session.call(
-            client, _SERVICE + method, request, FederationReply, "federation"
-        )
-        click.echo(result(reply))
-        if reply.warning:
-            session.warn(reply.warning)
+    async def work(client: Client) -> FederationReply:
+        return await session.call(client, _SERVICE + method, request, FederationReply, "federation")
 
-    session.run(target, work)
+    return session.run(target, work)
+
+
+def _report(reply: FederationReply, result: str) -> None:
+    click.echo(result)
+    if reply.warning:
+        session.warn(reply.warning)
 
 
 def _already_member(reply: FederationReply) -> str:
@@ -103,16 +103,9 @@ def init(target: ClusterTarget, **opts: Any) -> None:
     """Create a federation, with this cluster as its coordinator under the name NAME."""
     from holdfast.api.rpc.v1.federation_pb2 import FederationInitRequest
 
-    _change(
-        target,
-        "Init",
-        FederationInitRequest(cluster=_applicant(opts)),
-        lambda reply: (
-            f'cluster "{reply.name}" coordinates a new federation'
-            if reply.changed
-            else _already_member(reply)
-        ),
-    )
+    reply = _change(target, "Init", FederationInitRequest(cluster=_applicant(opts)))
+    created = f'cluster "{reply.name}" coordinates a new federation'
+    _report(reply, created if reply.changed else _already_member(reply))
 
 
 @command.command("token")
@@ -175,17 +168,10 @@ def join(target: ClusterTarget, token_file: Any, **opts: Any) -> None:
         text = token_file.read(_TARGET_CHARACTERS_MAX)
     if not text.strip():
         raise click.UsageError("the token is missing: pass the output of `federation token`")
-    _change(
-        target,
-        "Join",
-        FederationJoinRequest(cluster=applicant, target=text),
-        lambda reply: (
-            f'cluster "{reply.name}" joined the federation that '
-            f'"{reply.membership.coordinator}" coordinates'
-            if reply.changed
-            else _already_member(reply)
-        ),
-    )
+    reply = _change(target, "Join", FederationJoinRequest(cluster=applicant, target=text))
+    coordinator = reply.membership.coordinator
+    joined = f'cluster "{reply.name}" joined the federation that "{coordinator}" coordinates'
+    _report(reply, joined if reply.changed else _already_member(reply))
 
 
 @command.command("leave")
@@ -199,16 +185,9 @@ def leave(target: ClusterTarget, force: bool) -> None:
     """Take this cluster out of its federation. Its workloads keep running."""
     from holdfast.api.rpc.v1.federation_pb2 import FederationLeaveRequest
 
-    _change(
-        target,
-        "Leave",
-        FederationLeaveRequest(force=force),
-        lambda reply: (
-            f'cluster "{reply.name}" left the federation'
-            if reply.changed
-            else "this cluster is in no federation"
-        ),
-    )
+    reply = _change(target, "Leave", FederationLeaveRequest(force=force))
+    left = f'cluster "{reply.name}" left the federation'
+    _report(reply, left if reply.changed else "this cluster is in no federation")
 
 
 @command.command("takeover")
@@ -217,15 +196,9 @@ def takeover(target: ClusterTarget) -> None:
     """Make this cluster the coordinator. The previous one steps down when it learns of this."""
     from holdfast.api.rpc.v1.federation_pb2 import FederationTakeoverRequest
 
-    _change(
-        target,
-        "Takeover",
-        FederationTakeoverRequest(),
-        lambda reply: (
-            f'cluster "{reply.name}" is {"now" if reply.changed else "already"} the coordinator '
-            f"(epoch {reply.membership.epoch})"
-        ),
-    )
+    reply = _change(target, "Takeover", FederationTakeoverRequest())
+    when, epoch = "now" if reply.changed else "already", reply.membership.epoch
+    _report(reply, f'cluster "{reply.name}" is {when} the coordinator (epoch {epoch})')
 
 
 @command.command("remove")
@@ -247,8 +220,6 @@ async def remove(client: Client, _target: ClusterTarget, name: str) -> None:
 @session.flags
 def label(target: ClusterTarget, name: str, words: tuple[str, ...]) -> None:
     """Set or remove labels of the member NAME. Run this in the coordinator."""
-    import json
-
     from holdfast.cli.commands.label import split
 
     others, changes = split(words)
@@ -281,9 +252,6 @@ async def list_(client: Client, _target: ClusterTarget, wide: bool) -> None:
 
 
 async def _members(client: Client) -> list[FederationMember]:
-    try:
+    with tolerating(Reason.NOT_FOUND, Reason.NOT_BUILT):
         return (await client.list(RESOURCE)).objects
-    except ApiError as error:
-        if error.reason in (Reason.NOT_FOUND, Reason.NOT_BUILT):
-            raise session.unsupported(client, "federation") from None
-        raise
+    raise session.unsupported(client, "federation")

@@ -31,7 +31,9 @@ POLL_S = 0.1
 async def expose_host(client: Client, wanted: creation.NewObject, opts: dict[str, Any]) -> None:
     """Create the Ingress, and in the same transaction the Service unless a fitting one exists."""
     namespace, name = wanted.message.metadata.namespace, wanted.message.metadata.name
-    existing = await _get_or_none(client, "services", name, namespace)
+    existing = None
+    with tolerating(Reason.NOT_FOUND):
+        existing = await client.get("services", name, namespace)
     service = wanted if existing is None else wanted._replace(message=existing)
     port = _backend_port(wanted.message, existing, opts)
     ingress = creation.from_tree(_ingress(wanted.message, port, opts))
@@ -53,12 +55,6 @@ async def expose_host(client: Client, wanted: creation.NewObject, opts: dict[str
     click.echo(write_results.format_line(ingress.kind, name, "created", dry_run))
     if dry_run == "none":
         click.echo(await _directions(client, namespace, name, opts))
-
-
-async def _get_or_none(client: Client, resource: str, name: str, namespace: str) -> Any:
-    with tolerating(Reason.NOT_FOUND):
-        return await client.get(resource, name, namespace)
-    return None
 
 
 def _backend_port(wanted: Service, existing: Service | None, opts: dict[str, Any]) -> int:
@@ -125,12 +121,9 @@ def _ingress(service: Service, port: int, opts: dict[str, Any]) -> dict[str, Any
 
 async def _needs_built_in_class(client: Client) -> bool:
     """Return whether the gateway's class exists and none is the default, if the user may know."""
-    try:
+    classes = []
+    with tolerating(Reason.FORBIDDEN):
         classes = (await client.list(INGRESS_CLASSES)).objects
-    except ApiError as error:
-        if error.reason is not Reason.FORBIDDEN:
-            raise
-        return False
     exists = any(item.metadata.name == gateway.CLASS_NAME for item in classes)
     return exists and not any(map(is_default, classes))
 

@@ -40,22 +40,16 @@ def node_table(
             rows.append([used.name] + [UNKNOWN] * (len(header) - 1))
             continue
         amounts, size = used.amounts, sizes.get(used.name, {})
-        row = [used.name]
-        row += [
+        row = [
+            used.name,
             _millicores(amounts),
             _percentage(amounts.cpu_micros, size.get(requests.CPU, 0) * 1000),
-        ]
-        row += [
             _mebibytes(amounts.memory_bytes),
             _percentage(amounts.memory_bytes, size.get(requests.MEMORY, 0)),
         ]
         if wide:
-            storage = size.get(requests.STORAGE, 0)
-            row += [
-                _mebibytes(amounts.disk_bytes),
-                _percentage(amounts.disk_bytes, storage),
-                *_traffic(amounts),
-            ]
+            share = _percentage(amounts.disk_bytes, size.get(requests.STORAGE, 0))
+            row += [_mebibytes(amounts.disk_bytes), share, *_traffic(amounts)]
         rows.append(row)
     return header, rows
 

@@ -21,6 +21,7 @@ from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+    from holdfast.api.describe.table import Table
     from holdfast.api.rpc.v1 import usage_pb2 as wire
 
 
@@ -279,7 +280,7 @@ async def _show_history(
         sum=True,
     )
     reply = await session.call(client, _HISTORY_METHOD, request, UsageHistoryReply, "top --since")
-    table: tuple[list[str], list[list[str]]] = ([], [])
+    table: Table = ([], [])
     if reply.items and (reply.items[0].cpu_cores or reply.items[0].requests_s):
         period = f"LAST {cells.duration(request.since_s)}"
         table = history_tables.detail_table(reply.items[0], period, graphs=sys.stdout.isatty())
@@ -301,11 +302,7 @@ async def _show_advice(
 
 
 def _print_reply(
-    reply: Any,
-    table: tuple[list[str], list[list[str]]],
-    opts: dict[str, Any],
-    empty_message: str,
-    footer: Sequence[str] = (),
+    reply: Any, table: Table, opts: dict[str, Any], empty_message: str, footer: Sequence[str] = ()
 ) -> None:
     """Print a reply as JSON or as a table, and its warnings on standard error."""
     from holdfast.api.describe.table import format_table
@@ -343,16 +340,12 @@ async def _fetch_usage(
         label_selector=opts["selector"],
         field_selector=f"metadata.name={name}" if name else opts.get("field_selector", ""),
     )
-    return list(
-        (await session.call(client, _LIST_USAGE_METHOD, request, wire.UsageReply, "top")).items
-    )
+    reply = await session.call(client, _LIST_USAGE_METHOD, request, wire.UsageReply, "top")
+    return list(reply.items)
 
 
 def _show(
-    table: tuple[list[str], list[list[str]]],
-    items: Sequence[wire.Used],
-    opts: dict[str, Any],
-    empty_message: str,
+    table: Table, items: Sequence[wire.Used], opts: dict[str, Any], empty_message: str
 ) -> None:
     """Print the table, and explain on standard error why any usage is unknown."""
     from holdfast.api.describe.table import format_table

@@ -54,7 +54,7 @@ class _WarningDrainer(NodeDrainer):
                 if stranded := await _claims_on(client, node, pods, unused=False):
                     names = ", ".join(map("/".join, stranded[:_NAMED_CLAIMS_MAX]))
                     more = ", ..." if len(stranded) > _NAMED_CLAIMS_MAX else ""
-                    session.WarningPrinter().warn(
+                    session.warn(
                         f"the data of these claims stays on node/{node}: {names}{more}. To take "
                         "it to other nodes, add --move-volumes"
                     )

@@ -154,5 +154,5 @@ async def move_and_report(client: Client, namespace: str, spec: VolumeMoveSpec) 
         move = await volume_moves.follow(client, created, show)
     click.echo(move.status.message)
     if blocked := moves.waiting_message(move):
-        session.WarningPrinter().warn(f"the move is still {blocked}")
+        session.warn(f"the move is still {blocked}")
     return move
