@@ -17,7 +17,7 @@ from typing import Any
 from holdfast.api.feature_table import register_features
 from holdfast.cli.checks import facts, objects
 from holdfast.cli.checks.collectors.runner import Collector
-from holdfast.cli.checks.evaluators import cluster, installation, machine, security, versions
+from holdfast.cli.checks.evaluators import cluster, machine, security, versions
 from holdfast.cli.checks.results import HealthCheck
 
 _CORE: tuple[HealthCheck[Any], ...] = (
@@ -46,28 +46,28 @@ _CORE: tuple[HealthCheck[Any], ...] = (
         machine.check_sync_latency,
     ),
     HealthCheck(
-        "tools", "required programs and their versions", facts.ToolsFact, installation.check_tools
+        "tools", "required programs and their versions", facts.ToolsFact, machine.check_tools
     ),
     HealthCheck(
         "obstacles",
         "ports and address ranges in use, other clusters and their leftovers",
         facts.PreflightFact,
-        installation.check_conflicts,
+        machine.check_conflicts,
     ),
     HealthCheck(
         "programs",
         "whether Holdfast's programs are running",
         facts.ProgramsFact,
-        installation.check_programs,
+        machine.check_programs,
     ),
     HealthCheck(
-        "containerd", "whether it can start pods", facts.RuntimesFact, installation.check_runtimes
+        "containerd", "whether it can start pods", facts.RuntimesFact, machine.check_runtimes
     ),
     HealthCheck(
         "packet rules",
         "netproxy's rules in the kernel",
         facts.KernelRulesFact,
-        installation.check_kernel_rules,
+        machine.check_kernel_rules,
     ),
     HealthCheck(
         "files", "modes and owners of secrets and programs", facts.FilesFact, security.check_files

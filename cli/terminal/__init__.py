@@ -8,7 +8,6 @@ and keepalive pings therefore continue even if a pager or a frozen window blocks
 from __future__ import annotations
 
 from holdfast.cli.terminal.input import frames, size
-from holdfast.cli.terminal.modes import raw
-from holdfast.cli.terminal.output import LogWriter, ThreadedWriter, relay_output
+from holdfast.cli.terminal.output import LogWriter, ThreadedWriter, raw, relay_output
 
 __all__ = ["LogWriter", "ThreadedWriter", "frames", "raw", "relay_output", "size"]

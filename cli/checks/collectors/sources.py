@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any
 
 from holdfast.cli.checks import facts
-from holdfast.cli.checks.collectors import cluster, files, local, machine, preflight
+from holdfast.cli.checks.collectors import cluster, files, local, machine
 from holdfast.cli.checks.collectors.runner import Collector, run_collectors
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.checks.results import UnknownFact
@@ -23,7 +23,7 @@ MACHINE: dict[type, Collector] = {
     facts.DisksFact: machine.collect_disks,
     facts.SyncLatencyFact: machine.collect_sync_latency,
     facts.ToolsFact: machine.collect_tools,
-    facts.PreflightFact: preflight.collect_conflicts,
+    facts.PreflightFact: local.collect_conflicts,
     facts.ProgramsFact: local.collect_programs,
     facts.EtcdFact: local.collect_etcd,
     facts.RuntimesFact: local.collect_runtimes,

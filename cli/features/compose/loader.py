@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 
 from holdfast.api import codec
-from holdfast.cli.features.compose import documents, merge, projects, schema, variables
+from holdfast.cli.features.compose import documents, projects, schema, variables
 from holdfast.cli.features.compose.documents import ComposeDocument
 from holdfast.cli.features.compose.errors import invalid, located
 from holdfast.cli.features.compose.projects import ComposeProject
@@ -193,8 +193,8 @@ class _Loader:
                         name: self._extended(name, path, scope, bases, ())
                         for name in tree.get("services", {})
                     }
-                earlier = merge.without(model, document.resets)
-                model = merge.merge(earlier, tree | {"services": services})
+                earlier = documents.without(model, document.resets)
+                model = documents.merge(earlier, tree | {"services": services})
         if len(model["services"]) > SERVICES_MAX:
             raise invalid(paths[0], f"services: there are more than {SERVICES_MAX}")
         for name, service in model["services"].items():
@@ -237,8 +237,8 @@ class _Loader:
             environment = self.environment(scope.environment, directory, env_files)
             model = self.model(paths, _Scope(directory, environment, includers))
             sections = {key: model[key] for key in projects.SECTIONS if key in model}
-            included = merge.merge(included, sections)
-        merged: dict[str, Any] = merge.merge(included, tree)
+            included = documents.merge(included, sections)
+        merged: dict[str, Any] = documents.merge(included, tree)
         return merged
 
     def _extended(
@@ -267,8 +267,8 @@ class _Loader:
             raise invalid(key, f'{base_path} has no service "{extends["service"]}"')
         base = self._extended(extends["service"], base_path, scope, bases, (*chain, (path, name)))
         resets = [reset[2:] for reset in document.resets if reset[:2] == ("services", name)]
-        merged: dict[str, Any] = merge.merge(
-            merge.without(base, resets), service, ("services", name)
+        merged: dict[str, Any] = documents.merge(
+            documents.without(base, resets), service, ("services", name)
         )
         return merged
 

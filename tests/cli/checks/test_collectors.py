@@ -9,7 +9,7 @@ import pytest
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli.checks import facts
-from holdfast.cli.checks.collectors import cluster, files, local, preflight, runner, scope
+from holdfast.cli.checks.collectors import cluster, files, local, runner, scope
 from holdfast.cli.checks.collectors.runner import run_command
 from holdfast.cli.checks.collectors.scope import CheckScope, LocalProgram
 from holdfast.cli.checks.results import UnknownFact
@@ -117,7 +117,7 @@ async def test_preflight_reports_the_data_of_an_earlier_cluster(tmp_path: Path) 
     preflight_scope = replace(
         scope.local_scope(tmp_path), roles=frozenset({MachineRole.CONTROL}), preflight=True
     )
-    fact = await preflight.collect_conflicts(preflight_scope)
+    fact = await local.collect_conflicts(preflight_scope)
     assert fact is not None
     assert not fact.member
     assert any(str(tmp_path / "control") in conflict for conflict, _ in fact.conflicts)

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from holdfast.api import names
-from holdfast.api.features.gateway.ingress import directives, snippets, values
+from holdfast.api.features.gateway.ingress import directives, values
 from holdfast.api.features.gateway.ingress.problems import IngressProblem, IngressReason
 from holdfast.api.rpc.v1 import gateways_pb2 as routing
 
@@ -188,7 +188,7 @@ def known_annotations() -> list[str]:
     """Return the annotations that `parse_options` interprets, for the reference."""
     reader = _Reader({}, [])
     _read_all(reader, IngressOptions(), "")
-    return sorted(map(_full_name, {*reader.asked, *snippets.ANNOTATIONS}))
+    return sorted(map(_full_name, {*reader.asked, *directives.ANNOTATIONS}))
 
 
 def _read_all(reader: _Reader, options: IngressOptions, namespace: str) -> None:
@@ -211,11 +211,11 @@ def _read_all(reader: _Reader, options: IngressOptions, namespace: str) -> None:
 
 def _snippet_restriction(name: str, value: str) -> str:
     """Return why an annotation is a snippet that may restrict access, or "" if it is not one."""
-    if name.removeprefix(NGINX_PREFIX) not in snippets.ANNOTATIONS:
+    if name.removeprefix(NGINX_PREFIX) not in directives.ANNOTATIONS:
         return ""
-    if len(value) > snippets.CHARACTERS_MAX:
+    if len(value) > directives.CHARACTERS_MAX:
         return "is too long to be checked for access restrictions"
-    directive = snippets.access_directive(value)
+    directive = directives.access_directive(value)
     return f'restricts access with "{directive}"' if directive else ""
 
 

@@ -1,9 +1,7 @@
 """Serve the routes that a project declares in Traefik's labels with the built-in gateway.
 
-`proxy` reads the labels and Traefik's own settings, `rules` and `middlewares` translate the parts
-of a router, `routes` combines them, and `ingresses` creates the objects. What cannot be translated
-raises ValueError, and the service then gets no route at all, because the missing part may be what
-protects it.
+`proxy` reads the labels and Traefik's own settings, `rules` translates a router's rule, `routes`
+combines it with the router's middlewares, and `ingresses` builds the objects.
 
 Pure module: no I/O, clock or randomness.
 """
