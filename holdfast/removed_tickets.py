@@ -12,7 +12,7 @@ from holdfast.api.client import Client
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.extensions import node_hooks
-from holdfast.node.features.log_search.server import LogSearchServer
+from holdfast.node.features.log_search.setup import LogSearchServer
 from holdfast.node.features.usage import history_queries
 from holdfast.node.features.usage.history import NodeHistory
 from holdfast.node.features.volumes.moves import VolumeMover

@@ -23,9 +23,8 @@ from holdfast.netproxy import conntrack, snapshot
 from holdfast.netproxy.address_holder import held_by
 from holdfast.netproxy.cluster_state import ProxyState
 from holdfast.netproxy.config import NetproxyConfig, of_family
-from holdfast.netproxy.dns.resolvers import upstreams
 from holdfast.netproxy.dns.server import DnsServer
-from holdfast.netproxy.dns.upstream import UpstreamResolver
+from holdfast.netproxy.dns.upstream import UpstreamResolver, upstreams
 from holdfast.netproxy.dns.zone import DnsZone
 from holdfast.netproxy.filters import FilterError, PacketFilter, PortChanges
 from holdfast.netproxy.forwarding import (
@@ -182,12 +181,9 @@ class ProxyAgent:
                 continue
             self._set_problems("rules", [])
             backoff.reset()
-            if not self.ready.is_set() and await self._dns_was_tried():
-                self.ready.set()
-
-    async def _dns_was_tried(self) -> bool:
-        """Wait for the first attempt to start the DNS server, if there is one, and return True."""
-        return not self._config.dns_address or await self._dns_tried.wait()
+            if self._config.dns_address:
+                await self._dns_tried.wait()
+            self.ready.set()
 
     async def _sync(self) -> None:
         """Sync the rules, routes, addresses and health checks with the cluster state."""

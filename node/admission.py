@@ -24,7 +24,7 @@ from holdfast.node.machine.state import PodLifecycle
 from holdfast.node.specs import pod_dns, security
 from holdfast.node.specs.builder import host_ports
 from holdfast.node.specs.pod_dns import ClusterDns
-from holdfast.runtime.confinement import ProfileKind
+from holdfast.runtime.specs import ProfileKind
 
 # The safe sysctls, each with the first kernel version in which it affects only its own pod.
 _SAFE_SYSCTLS = {

@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from holdfast.node.specs import slices
 from holdfast.node.specs.limits import PERIOD_US, PodLimits
-from holdfast.runtime.leftovers import inits
+from holdfast.runtime.leftovers import tasks
 from holdfast.runtime.shims import CLEANING_S
 
 MOUNT = Path("/sys/fs/cgroup")
@@ -230,7 +230,7 @@ class CgroupManager:
                 try:
                     item.rmdir()
                 except OSError:
-                    inits.end_waiting(item, older_s)
+                    tasks.end_waiting_inits(item, older_s)
             all_removed = all_removed and not group.exists()
         return all_removed
 

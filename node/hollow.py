@@ -85,6 +85,13 @@ class HollowNode:
         self._timers = timers
         self._timings = timings
         self._rng = rng
+        self.writer = StatusWriter(
+            timers,
+            NodeEventRecorder(node_info.name),
+            node_info.internal_ip,
+            self._on_pod_gone,
+            node_info.additional_ips,
+        )
         self._handlers: dict[type, Callable[..., None]] = {
             instructions.RunSandbox: self._run_sandbox,
             instructions.EnsureImage: self._ensure_image,
@@ -99,15 +106,8 @@ class HollowNode:
             instructions.RemoveSandbox: self._remove_sandbox,
             instructions.RemoveContainer: self._remove_container,
             instructions.DeletePod: self._delete,
-            instructions.RecordPodEvent: self._record,
+            instructions.RecordPodEvent: self.writer.record,
         }
-        self.writer = StatusWriter(
-            timers,
-            NodeEventRecorder(node_info.name),
-            node_info.internal_ip,
-            self._on_pod_gone,
-            node_info.additional_ips,
-        )
         self.pods = PodManager(
             timers, self._execute, self.writer.changed, _new_pod_machine, node_info.allocatable
         )
@@ -248,13 +248,9 @@ class HollowNode:
         if instruction.init and container.restartPolicy != "Always":
             self._exit(machine, container.name, container_id, 0)
         elif duration_and_exit_code := simulated_run((*container.command, *container.args)):
+            run_s, exit_code = duration_and_exit_code
             self._timers.at(
-                now + duration_and_exit_code[0],
-                self._exit,
-                machine,
-                container.name,
-                container_id,
-                duration_and_exit_code[1],
+                now + run_s, self._exit, machine, container.name, container_id, exit_code
             )
 
     def _resize(self, machine: PodMachine, instruction: instructions.ResizeContainer) -> None:
@@ -318,9 +314,6 @@ class HollowNode:
 
     def _delete(self, machine: PodMachine, _: instructions.DeletePod) -> None:
         self.writer.delete(machine)
-
-    def _record(self, machine: PodMachine, event: instructions.RecordPodEvent) -> None:
-        self.writer.record(machine, event)
 
 
 def _new_pod_machine(pod: core.Pod, now: float) -> PodMachine:

@@ -24,7 +24,7 @@ from holdfast.api import host_ipv6
 from holdfast.runtime import containerd, hostports, shims
 from holdfast.runtime.cri import CriRuntime
 from holdfast.runtime.interface import ContainerRuntimeError
-from holdfast.runtime.leftovers import containers, sandboxes
+from holdfast.runtime.leftovers import containers
 from holdfast.runtime.runtime_config import missing_cni_plugins
 
 READY_TIMEOUT_S = 120.0
@@ -113,7 +113,7 @@ async def _remove_pods(socket: Path, grace_s: int | None) -> None:
     runtime = CriRuntime(socket)
     try:
         await containers.stop_all(runtime, await runtime.list_containers(), grace_s)
-        await sandboxes.remove_all(runtime)
+        await containers.remove_sandboxes(runtime)
         # No sandbox is left, so stop all shims, including those that this containerd does not know.
         for shim in await asyncio.to_thread(shims.list_shims, socket):
             shims.kill(shim)

@@ -157,15 +157,11 @@ class CriRuntime:
         """Return containerd's configuration and features. This only reads, and sets nothing up."""
         request = cri.StatusRequest(verbose=True)
         reply = await self._call(self._runtime.Status(request, timeout=5))
-        default_features = [
-            handler.features for handler in reply.runtime_handlers if not handler.name
-        ]
+        defaults = [handler.features for handler in reply.runtime_handlers if not handler.name]
         return runtime_config.parse(reply.info)._replace(
             strict_groups=reply.features.supplemental_groups_policy,
-            recursive_readonly=any(
-                features.recursive_read_only_mounts for features in default_features
-            ),
-            user_namespaces=any(features.user_namespaces for features in default_features),
+            recursive_readonly=any(features.recursive_read_only_mounts for features in defaults),
+            user_namespaces=any(features.user_namespaces for features in defaults),
         )
 
     async def remove_orphans(self, data: Path) -> int:
@@ -212,12 +208,8 @@ class CriRuntime:
         ips = [status.network.ip, *(entry.ip for entry in status.network.additional_ips)]
         # containerd lists IPv4 first, whichever family is the node's primary one.
         ips.sort(key=lambda ip: ip_families.family_of(ip) != self._primary_family)
-        other_family_ips = [
-            ip for ip in ips if ip_families.family_of(ip) != ip_families.family_of(ips[0])
-        ]
-        return translate.sandbox(status)._replace(
-            ip=ips[0], additional_ips=tuple(other_family_ips[:1])
-        )
+        others = [ip for ip in ips if ip_families.family_of(ip) != ip_families.family_of(ips[0])]
+        return translate.sandbox(status)._replace(ip=ips[0], additional_ips=tuple(others[:1]))
 
     async def stop_sandbox(self, sandbox_id: str) -> None:
         """Kill a sandbox's processes and release its address. This is idempotent."""

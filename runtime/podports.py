@@ -11,6 +11,7 @@ import asyncio
 import ctypes
 import os
 import socket
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -27,30 +28,28 @@ async def connect(process: int, port: int, address: str = "") -> Connection:
     `address` is the pod's IP. It is tried last, for servers that are bound only to it. Raises
     ContainerRuntimeError if nothing listens or the process is gone.
     """
-    thread = ThreadPoolExecutor(1, "holdfast-pod-port")
-    try:
-        loop, addresses = asyncio.get_running_loop(), (*_LOOPBACKS, *filter(None, [address]))
-        connection = await loop.run_in_executor(thread, _connect_in_netns, process, port, addresses)
-    except OSError as error:
-        message = f"cannot connect to port {port} of the pod: {error.strerror or error}"
-        raise ContainerRuntimeError(RuntimeErrorCode.FAILED, message) from None
-    finally:
-        thread.shutdown(wait=False)
+    addresses = (*_LOOPBACKS, *filter(None, [address]))
+    failure = f"cannot connect to port {port} of the pod"
+    connection = await _in_netns(process, lambda: _connect_to_any(addresses, port), failure)
     return await asyncio.open_connection(sock=connection)
 
 
 async def create_socket(process: int, family: socket.AddressFamily) -> socket.socket:
     """Return a TCP socket in the network namespace of a PID. Raises ContainerRuntimeError."""
+    failure = "cannot open a socket in the pod's network"
+    return await _in_netns(process, lambda: socket.socket(family), failure)
 
+
+async def _in_netns(process: int, new: Callable[[], socket.socket], failure: str) -> socket.socket:
     def create() -> socket.socket:
         _enter_netns(process)
-        return socket.socket(family)
+        return new()
 
     thread = ThreadPoolExecutor(1, "holdfast-pod-port")
     try:
         return await asyncio.get_running_loop().run_in_executor(thread, create)
     except OSError as error:
-        message = f"cannot open a socket in the pod's network: {error.strerror or error}"
+        message = f"{failure}: {error.strerror or error}"
         raise ContainerRuntimeError(RuntimeErrorCode.FAILED, message) from None
     finally:
         thread.shutdown(wait=False)
@@ -63,19 +62,14 @@ def _enter_netns(process: int) -> None:
             raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
 
 
-def _connect_in_netns(process: int, port: int, addresses: tuple[str, ...]) -> socket.socket:
-    """Enter the network namespace of the PID `process`, and connect to one of the addresses."""
-    _enter_netns(process)
-    first_error: OSError | None = None
+def _connect_to_any(addresses: tuple[str, ...], port: int) -> socket.socket:
+    errors = []
     for address in addresses:
         try:
             connection = socket.create_connection((address, port), CONNECT_S)
         except OSError as error:
-            first_error = (
-                first_error or error
-            )  # Keep the error for IPv4, on which most servers listen.
+            errors.append(error)
         else:
             connection.setblocking(False)
             return connection
-    assert first_error is not None
-    raise first_error
+    raise errors[0]  # That is the error for IPv4, on which most servers listen.

@@ -12,10 +12,36 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import NamedTuple
 
-from holdfast.runtime.confinement import RUNTIME_DEFAULT, SecurityProfile, SelinuxLabel
-
 USERNS_LENGTH = 1 << 16
 """The number of UIDs, and of GIDs, in a pod's user namespace."""
+
+
+class ProfileKind(StrEnum):
+    """The type of a seccomp or AppArmor profile."""
+
+    RUNTIME_DEFAULT = "RuntimeDefault"
+    UNCONFINED = "Unconfined"
+    LOCALHOST = "Localhost"
+
+
+class SecurityProfile(NamedTuple):
+    """A seccomp or AppArmor profile."""
+
+    kind: ProfileKind
+    name: str = ""
+    """For a Localhost profile, the seccomp file's absolute path or the AppArmor profile's name."""
+
+
+class SelinuxLabel(NamedTuple):
+    """Overrides for the runtime's default SELinux label. Empty fields keep the default."""
+
+    user: str = ""
+    role: str = ""
+    type: str = ""
+    level: str = ""
+
+
+RUNTIME_DEFAULT = SecurityProfile(ProfileKind.RUNTIME_DEFAULT)
 
 
 class PortMapping(NamedTuple):

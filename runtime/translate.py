@@ -13,7 +13,6 @@ from pathlib import Path
 
 from holdfast.api.containerd.v1 import events_pb2, tasks_pb2
 from holdfast.api.cri.v1 import cri_pb2 as cri
-from holdfast.runtime.confinement import RUNTIME_DEFAULT, ProfileKind, SecurityProfile, SelinuxLabel
 from holdfast.runtime.interface import (
     LABEL_CONTAINER,
     USERNS_LENGTH,
@@ -30,6 +29,7 @@ from holdfast.runtime.interface import (
     Sandbox,
     SandboxSpec,
 )
+from holdfast.runtime.specs import RUNTIME_DEFAULT, ProfileKind, SecurityProfile, SelinuxLabel
 
 _STATES = {
     cri.CONTAINER_CREATED: ContainerState.CREATED,

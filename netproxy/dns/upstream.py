@@ -8,8 +8,10 @@ of the list. The number of queries in flight is bounded.
 from __future__ import annotations
 
 import asyncio
+import ipaddress
 import secrets
 from collections.abc import Iterable, Sequence
+from pathlib import Path
 from typing import cast
 
 import structlog
@@ -28,6 +30,10 @@ SOCKET_QUERIES_MAX = 64
 """The queries after which a socket is replaced, so that a discovered port is soon useless."""
 
 log = structlog.get_logger()
+
+RESOLV_CONF_FILES = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
+SERVERS_MAX = 3
+"""The limit in resolv.conf(5)."""
 
 
 class _Socket(asyncio.DatagramProtocol):
@@ -182,3 +188,43 @@ class UpstreamResolver:
         if answer[:2] != identifier or not _is_response_to(answer, question):
             raise ConnectionError("the response does not match the query")
         return answer
+
+
+def servers_of(text: str) -> list[str]:
+    """Return the valid nameserver addresses in a resolv.conf, in order."""
+    servers = []
+    for line in text.splitlines():
+        words = line.split()
+        if len(words) >= 2 and words[0] == "nameserver" and _is_address(words[1]):
+            servers.append(words[1])
+    return servers
+
+
+def upstreams(ours: Sequence[str], files: Sequence[Path] = RESOLV_CONF_FILES) -> tuple[str, ...]:
+    """Return up to three upstream servers, which may be none. `ours` are this proxy's addresses.
+
+    They come from the first file that lists a server other than a loopback address, or else from
+    the first that lists any.
+
+    The proxy's own address is excluded, because it would cause a forwarding loop. If the file names
+    only a loopback stub (systemd-resolved), the stub's own server list is used, as the kubelet
+    does.
+    """
+    fallback: list[str] = []
+    for file in files:
+        try:
+            text = file.read_text(errors="replace")
+        except OSError:
+            continue
+        servers = [server for server in servers_of(text) if server not in ours]
+        fallback = fallback or servers
+        if any(not ipaddress.ip_address(server).is_loopback for server in servers):
+            return tuple(servers[:SERVERS_MAX])
+    return tuple(fallback[:SERVERS_MAX])
+
+
+def _is_address(text: str) -> bool:
+    try:
+        return not ipaddress.ip_address(text).is_unspecified
+    except ValueError:
+        return False

@@ -28,7 +28,6 @@ from holdfast.api.rpc.v1.usage_pb2 import Followed, NodeUsage
 from holdfast.node import admission, checkpoints, directories, host
 from holdfast.node.agent import reclaim, shutdown
 from holdfast.node.agent.cni import CniConfigurator, PodNetwork
-from holdfast.node.agent.completions import CompletionGuard, EventDelivery
 from holdfast.node.agent.executor import InstructionExecutor
 from holdfast.node.agent.image_maintenance import ImageMaintenance
 from holdfast.node.agent.observability import AgentObservability
@@ -36,6 +35,7 @@ from holdfast.node.agent.pleg import Inventory, Pleg, take_inventory
 from holdfast.node.agent.policy_gate import PolicyGate
 from holdfast.node.agent.proxy_listener import ProxyListener
 from holdfast.node.agent.settings import AgentSettings
+from holdfast.node.agent.shutdown import CompletionGuard, EventDelivery
 from holdfast.node.csi import csinode, layout
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.deviceplugins.manager import DeviceManager
@@ -230,13 +230,9 @@ class NodeAgent:
         )
 
     def _device_manager(self, data: Path, directories: Sequence[Path]) -> DeviceManager:
-        checkpoint_path, pod_plugin_directory = (
-            data / "devices.json",
-            layout.kubelet_dir(data) / "device-plugins",
-        )
         return DeviceManager(
-            [*directories, pod_plugin_directory],
-            checkpoint_path,
+            [*directories, layout.kubelet_dir(data) / "device-plugins"],
+            data / "devices.json",
             self._set_device_capacity,
             self._active_pod_uids,
         )
@@ -442,9 +438,8 @@ class NodeAgent:
     async def _learn_runtime_version(self) -> None:
         """Update the runtime version, which on a slow host is unknown when the agent is built."""
         runtime_version = await self._deps.runtime.version()
-        if (
-            version := f"{runtime_version.name}://{runtime_version.version}"
-        ) != self._node_info.runtime_version:
+        version = f"{runtime_version.name}://{runtime_version.version}"
+        if version != self._node_info.runtime_version:
             self._set_node_info(replace(self._node_info, runtime_version=version))
 
     async def _enforce_allocatable(self) -> None:
@@ -501,26 +496,20 @@ class NodeAgent:
         No event reports it, so poll often while it is not ready.
         """
         while True:
-            with contextlib.suppress(
-                ContainerRuntimeError
-            ):  # The PLEG reports a runtime that is down.
-                runtime = self._deps.runtime
-                not_ready_message = host.not_ready_message(await runtime.conditions())
-                runtime_config = await runtime.setup()
+            # The PLEG reports a runtime that is down.
+            with contextlib.suppress(ContainerRuntimeError):
+                message = host.not_ready_message(await self._deps.runtime.conditions())
+                runtime_config = await self._deps.runtime.setup()
                 self._network.detect_optional_plugins(runtime_config)
-                not_ready_message = not_ready_message or self._network.missing_plugins(
-                    runtime_config
-                )
-                if not_ready_message != self._not_ready_message:
-                    self._not_ready_message = not_ready_message
+                message = message or self._network.missing_plugins(runtime_config)
+                if message != self._not_ready_message:
+                    self._not_ready_message = message
                     self._update_conditions()
             await asyncio.sleep(UNREADY_EVERY_S if self._not_ready_message else HEALTH_EVERY_S)
 
-    async def _run_periodically(self, seconds: float, call: Callable[[], object]) -> None:
+    async def _run_periodically(self, seconds: float, call: Callable[[], Awaitable[None]]) -> None:
         while True:
-            result = call()
-            if asyncio.iscoroutine(result):
-                await result
+            await call()
             await asyncio.sleep(seconds)
 
     def _set_device_capacity(self, devices: Mapping[str, tuple[int, int]]) -> None:

@@ -19,7 +19,8 @@ import structlog
 
 from holdfast.api import atomic_files, host_ipv6, ip_families
 from holdfast.api.atomic_files import ORDINARY_MODE, Durability
-from holdfast.node.agent import bandwidth
+from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects.pods import bandwidth
 from holdfast.runtime.hostports import NETWORK
 from holdfast.runtime.leftovers.networks import RESULTS
 from holdfast.runtime.runtime_config import RuntimeConfig, missing_cni_plugins
@@ -36,6 +37,10 @@ MTU = 1500
 _EVERYWHERE = {ip_families.IPV4: "0.0.0.0/0", ip_families.IPV6: "::/0"}
 
 log = structlog.get_logger()
+
+BANDWIDTH_PLUGIN = "bandwidth"
+BANDWIDTH_CONFIGURATION = {"type": BANDWIDTH_PLUGIN, "capabilities": {"bandwidth": True}}
+"""The plugin's entry in a CNI configuration. It does nothing for a sandbox without limits."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +79,7 @@ class CniConfigurator:
 
     def detect_optional_plugins(self, setup: RuntimeConfig) -> None:
         """Use the bandwidth plugin if it is installed, and stop using it if it is gone."""
-        installed = self._plan is not None and bandwidth.is_installed(setup)
+        installed = self._plan is not None and has_bandwidth_plugin(setup)
         if installed == self._has_bandwidth and not self._ipv6_problem:
             return
         self._has_bandwidth = installed
@@ -153,7 +158,7 @@ def render_conflist(
             },
         },
         {"type": "portmap", "capabilities": {"portMappings": True}, "snat": True},
-        *([bandwidth.PLUGIN_CONFIGURATION] if limits_bandwidth else []),
+        *([BANDWIDTH_CONFIGURATION] if limits_bandwidth else []),
     ]
     tree = {"cniVersion": "0.4.0", "name": NETWORK, "plugins": plugins}
     return json.dumps(tree, indent=2) + "\n"
@@ -221,3 +226,27 @@ def _is_json(path: Path) -> bool:
     except ValueError:
         return False
     return True
+
+
+def has_bandwidth_plugin(setup: RuntimeConfig) -> bool:
+    """Return whether the bandwidth plugin is in a CNI plugin directory of the runtime `setup`.
+
+    The CNI bandwidth plugin is optional. containerd fails to start or remove any sandbox while its
+    CNI configuration names a plugin that is missing, so the plugin is listed only while it is
+    installed. Without it, a pod that asks for a limit runs unlimited and gets a warning.
+    """
+    return any((directory / BANDWIDTH_PLUGIN).exists() for directory in setup.plugins)
+
+
+def bandwidth_warning(pod: core.Pod, setup: RuntimeConfig) -> str:
+    """Return why the limits of a pod that has bandwidth annotations are not applied, or ""."""
+    if pod.spec.hostNetwork:
+        return "Bandwidth is not limited, because the pod uses the host's network"
+    if not has_bandwidth_plugin(setup):
+        directories = " or ".join(map(str, setup.plugins))
+        return (
+            f'Bandwidth is not limited, because the CNI plugin "{BANDWIDTH_PLUGIN}" is missing in'
+            f" {directories}; install it and recreate the pod"
+        )
+    invalid = sorted(bandwidth.requested_limits(pod).keys() - bandwidth.valid_limits(pod).keys())
+    return "; ".join(f"{key} is ignored: it {bandwidth.RULE}" for key in invalid)

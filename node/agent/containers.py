@@ -81,7 +81,6 @@ async def start(
         image = await deps.runtime.image_status(instruction.container.image)
         if image is None:
             return failed("CreateContainerError", f'image "{instruction.container.image}" is gone')
-        directory = deps.node_context.pod_directory(pod.metadata.uid)
         await mounter.remount_missing(pod, directory, deps.volume_sources)
         spec, sub_paths = await _spec(deps, pod, (ip, *additional_ips), instruction, image)
     except (ContainerConfigError, VolumeError, ApiError) as error:

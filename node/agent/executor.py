@@ -22,7 +22,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.http.client import Connector
 from holdfast.api.objects.pods.bandwidth import requested_limits as requested_bandwidth
 from holdfast.api.side_work import log_failure
-from holdfast.node.agent import bandwidth, containers, resize, sandboxes
+from holdfast.node.agent import cni, containers, resize, sandboxes
 from holdfast.node.agent.dependency_gate import DependencyGate
 from holdfast.node.agent.policy_gate import PolicyGate
 from holdfast.node.agent.step_reporter import StepReporter
@@ -33,7 +33,7 @@ from holdfast.node.machine.events import Event
 from holdfast.node.machine.instructions import Instruction
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle
-from holdfast.node.prober import hooks, pod_network, probes
+from holdfast.node.prober import hooks, probes
 from holdfast.node.specs.environment import ContainerConfigError
 from holdfast.node.uplink.writer import StatusWriter
 from holdfast.node.volumedata import pause
@@ -158,12 +158,8 @@ class InstructionExecutor:
                 machine, lambda text: self._deliver(machine.uid, events.DependenciesPending(text))
             )
         started_at = self.steps.begin(machine, instruction)
-        semaphore = self._semaphores.get(type(instruction))
-        if semaphore is None:
+        async with self._semaphores.get(type(instruction)) or contextlib.nullcontext():
             event = await self._handlers[type(instruction)](machine, instruction)
-        else:
-            async with semaphore:
-                event = await self._handlers[type(instruction)](machine, instruction)
         if event is not None:
             with log_failure("step not reported"):
                 self.steps.end(machine, instruction, event, started_at)
@@ -189,9 +185,8 @@ class InstructionExecutor:
     async def _run_sandbox(
         self, machine: PodMachine, instruction: instructions.RunSandbox
     ) -> Event:
-        if (
-            machine.lifecycle is PodLifecycle.ENDING
-        ):  # Skip a deleted pod, so that it does not delay others that wait for a sandbox.
+        # Skip a deleted pod, so that it does not delay others that wait for a sandbox.
+        if machine.lifecycle is PodLifecycle.ENDING:
             return events.SandboxFailed(
                 instruction.attempt, "the pod was deleted before its sandbox was created"
             )
@@ -216,7 +211,7 @@ class InstructionExecutor:
         """
         if not requested_bandwidth(machine.pod):
             return
-        if message := bandwidth.warning(machine.pod, await self._deps.runtime.setup()):
+        if message := cni.bandwidth_warning(machine.pod, await self._deps.runtime.setup()):
             event = instructions.RecordPodEvent("Warning", "BandwidthNotLimited", message)
             self._writer.record(machine, event)
 
@@ -336,7 +331,7 @@ class InstructionExecutor:
         """Return what connects from a pod's network, or None if that is the node's."""
         if machine.pod.spec.hostNetwork:
             return None
-        return partial(pod_network.connect, self._deps.runtime, machine.sandbox_id)
+        return partial(probes.connect_from_pod, self._deps.runtime, machine.sandbox_id)
 
     async def _clean(self, machine: PodMachine, _: instructions.CleanPod) -> Event:
         try:

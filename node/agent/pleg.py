@@ -146,10 +146,8 @@ class Pleg:
 
     def handle_event(self, event: RuntimeEvent) -> None:
         """Handle one runtime event."""
-        if not self._deps.owners.hold_if_starting(event):
-            self._dispatch(event)
-
-    def _dispatch(self, event: RuntimeEvent) -> None:
+        if self._deps.owners.hold_if_starting(event):
+            return
         owner = self._deps.owners.get(event.id)
         if owner is None or event.kind is RuntimeEventKind.STARTED:
             return
@@ -303,9 +301,7 @@ def _is_orphaned(
         and machine.lifecycle is not PodLifecycle.OVER
     ):
         return False
-    container = next(
-        (candidate for candidate in containers if candidate.id == cgroup.runtime_id), None
-    )
+    container = next((listed for listed in containers if listed.id == cgroup.runtime_id), None)
     if container is None or container.state is ContainerState.EXITED:
         return True
     record = machine.find(container.name)

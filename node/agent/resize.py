@@ -55,11 +55,8 @@ async def resize_pod_cgroup(
     Calls for one pod must not overlap. `completed_resize` is the instruction of a resize that has
     just been applied, whose new limits count as that container's actual ones. Raises OSError.
     """
-    name, resources = (
-        ("", None)
-        if completed_resize is None
-        else (completed_resize.name, completed_resize.container.resources)
-    )
+    name = completed_resize.name if completed_resize else ""
+    resources = completed_resize.container.resources if completed_resize else None
     actual = limits.pod_limits(pod_resize.actual_pod(machine, name, resources))
     combined = limits.max_limits(actual, limits.pod_limits(pod_resize.allocated_pod(machine)))
     await asyncio.to_thread(deps.cgroups.prepare, machine.uid, combined)

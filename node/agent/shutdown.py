@@ -9,14 +9,14 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
 from holdfast.api import podstop
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.node.machine import events
+from holdfast.node.machine import events, restarts
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle
 from holdfast.node.pod_manager import PodManager
@@ -31,6 +31,9 @@ KILL_S = 10.0
 """Time for the runtime to kill a container whose grace period is over."""
 WRITE_S = 3.0
 """The longest wait for the final status writes."""
+
+EventDelivery = Callable[[str, events.Event], None]
+"""Passes an event to the state machine of the pod with a UID."""
 
 
 class ShutdownStage(NamedTuple):
@@ -102,9 +105,7 @@ async def stop_pods(pods: PodManager, directory: Path, is_behind: Callable[[], b
                 podstop.write_progress(directory, podstop.StopProgress(running, deadline))
                 reported = (running, int(deadline))
             await asyncio.sleep(POLL_S)
-    running = tuple(
-        _name(pod_machine.pod) for pod_machine in machines.values() if pod_machine.busy()
-    )
+    running = tuple(_name(machine.pod) for machine in machines.values() if machine.busy())
     podstop.write_progress(directory, podstop.StopProgress(running, time.time()))
     await _wait_until(lambda: not is_behind(), WRITE_S)
     podstop.write_progress(directory, podstop.StopProgress(running, time.time(), done=True))
@@ -130,3 +131,42 @@ async def _wait_until(predicate: Callable[[], bool], timeout_s: float) -> None:
     # Polling is acceptable: there is no event to wait for, and this runs only at shutdown.
     while not predicate() and loop.time() < until:  # noqa: ASYNC110
         await asyncio.sleep(POLL_S)
+
+
+class CompletionGuard:
+    """Passes events on to the state machines. `is_shutting_down` may block.
+
+    systemd may signal a container before it signals the agent. A database then exits with 0, and
+    would be taken for a one-shot service that never has to run again.
+    """
+
+    def __init__(
+        self,
+        machines: Mapping[str, PodMachine],
+        deliver: EventDelivery,
+        is_shutting_down: Callable[[], bool],
+    ) -> None:
+        self._machines = machines
+        self._deliver = deliver
+        self._is_shutting_down = is_shutting_down
+
+    def deliver(self, uid: str, event: events.Event) -> None:
+        """Deliver an event. An exit that would complete its pod waits for the host's state."""
+        if isinstance(event, events.ContainerExited) and self._completes(uid, event):
+            check = asyncio.get_running_loop().run_in_executor(None, self._is_shutting_down)
+            check.add_done_callback(lambda done: self._deliver_exit(uid, event, done))
+        else:
+            self._deliver(uid, event)
+
+    def _completes(self, uid: str, event: events.ContainerExited) -> bool:
+        machine = self._machines.get(uid)
+        if machine is None or (record := machine.find(event.container)) is None:
+            return False
+        return restarts.completes(record, machine, event.exit_code)
+
+    def _deliver_exit(
+        self, uid: str, event: events.ContainerExited, is_shutting_down: asyncio.Future[bool]
+    ) -> None:
+        if is_shutting_down.result():
+            self._deliver(uid, events.ContainerDisrupted(event.container, event.id))
+        self._deliver(uid, event)

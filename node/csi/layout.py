@@ -30,11 +30,9 @@ def registration_dir(data: Path) -> Path:
 def host_path(path: str, data: Path) -> Path:
     """Translate a path as a pod names it into a path on this host."""
     pure_path = PurePosixPath(path)
-    return (
-        kubelet_dir(data) / pure_path.relative_to(KUBELET)
-        if pure_path.is_relative_to(KUBELET)
-        else Path(path)
-    )
+    if pure_path.is_relative_to(KUBELET):
+        return kubelet_dir(data) / pure_path.relative_to(KUBELET)
+    return Path(path)
 
 
 def publish_directory(data: Path, uid: str) -> Path:

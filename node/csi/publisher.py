@@ -14,12 +14,14 @@ from weakref import WeakValueDictionary
 
 import structlog
 
+from holdfast.api.client import Client, EventType
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.csi.v1 import csi_pb2 as wire
-from holdfast.api.errors import ApiError
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.messages import remove_where
 from holdfast.api.objects.storage import csi
 from holdfast.api.storage.v1 import storage_pb2 as storage
-from holdfast.node.csi import attachments, layout, records
+from holdfast.node.csi import layout, records
 from holdfast.node.csi.records import CsiVolumeRecord
 from holdfast.node.csi.registry import CsiDriver, CsiDriverRegistry
 from holdfast.node.csi.sockets import CsiRpcError
@@ -32,6 +34,9 @@ log = structlog.get_logger()
 STAGES, GROUPS = "STAGE_UNSTAGE_VOLUME", "VOLUME_MOUNT_GROUP"
 """The CSI node capabilities for staging volumes, and for applying fsGroup in the driver."""
 _ONE_NODE = frozenset({"ReadWriteOnce", "ReadWriteOncePod"})
+
+ATTACH_WAIT_S = 20.0
+"""How long to wait for the attachment. The mount then fails with an error, and is retried."""
 
 
 class PublishOptions(NamedTuple):
@@ -100,14 +105,11 @@ class CsiPublisher:
         source = volume.spec.persistentVolumeSource.csi
         folder = layout.publish_directory(self._data, pod.metadata.uid) / volume.metadata.name
         async with self._volume_lock(source.driver, source.volumeHandle):
-            existing_record = await asyncio.to_thread(records.read, folder)
-            if existing_record and (existing_record.driver, existing_record.handle) != (
-                source.driver,
-                source.volumeHandle,
-            ):
+            record = await asyncio.to_thread(records.read, folder)
+            if record and (record.driver, record.handle) != (source.driver, source.volumeHandle):
                 name = volume.metadata.name
                 raise VolumeError(f'the pod has another CSI volume named "{name}"')
-            if not await asyncio.to_thread(records.is_published, folder, existing_record):
+            if not await asyncio.to_thread(records.is_published, folder, record):
                 driver = self._driver(source.driver)
                 csi_driver = await self._objects.storage_driver(source.driver)
                 options = PublishOptions(driver, csi_driver, readonly, ephemeral)
@@ -125,17 +127,14 @@ class CsiPublisher:
         folder: Path,
         options: PublishOptions,
     ) -> None:
-        source, driver, csi_driver = (
-            volume.spec.persistentVolumeSource.csi,
-            options.driver,
-            options.csi_driver,
-        )
+        source = volume.spec.persistentVolumeSource.csi
+        driver, csi_driver = options.driver, options.csi_driver
         record = CsiVolumeRecord(source.driver, source.volumeHandle)
         publish_context: dict[str, str] = {}
         if csi.requires_attach(csi_driver) and not options.ephemeral:
             record = replace(record, attachment=csi.attachment_name(volume, self._node))
             await asyncio.to_thread(records.write, folder, record)
-            publish_context = await attachments.hold(
+            publish_context = await hold_attachment(
                 self._objects.require_client(), self._node, record.attachment
             )
         # `driver.node` is the set of capabilities of the driver's node service.
@@ -147,11 +146,8 @@ class CsiPublisher:
             group=str(fs_group) if driver_applies_fs_group else "",
         )
         if STAGES in driver.node and not options.ephemeral:
-            staging_path = (
-                layout.staging_directory(self._data, source.driver, source.volumeHandle)
-                / "globalmount"
-            )
-            record = replace(record, staged=str(staging_path))
+            directory = layout.staging_directory(self._data, source.driver, source.volumeHandle)
+            record = replace(record, staged=str(directory / "globalmount"))
         await asyncio.to_thread(records.write, folder, record)
         staging = await self._stage(volume, driver, record, capability, publish_context)
         await driver.socket.call(
@@ -272,7 +268,7 @@ class CsiPublisher:
                 await _call_ignoring_not_found(driver, "NodeUnstageVolume", unstage)
                 await asyncio.to_thread(_remove_staging, staging_path)
             if record.attachment:
-                await attachments.remove_finalizer(
+                await release_attachment(
                     self._objects.require_client(), self._node, record.attachment
                 )
         await asyncio.to_thread(records.remove, folder)
@@ -324,3 +320,48 @@ def _needs_fs_group(volume: core.PersistentVolume, csi_driver: storage.CSIDriver
         return policy == "File"
     fs_type = volume.spec.persistentVolumeSource.csi.fsType
     return bool(fs_type) and not _ONE_NODE.isdisjoint(volume.spec.accessModes)
+
+
+async def hold_attachment(client: Client, node: str, name: str) -> dict[str, str]:
+    """Wait for the attachment, add the finalizer and return the attachment metadata.
+
+    `name` is the VolumeAttachment's name, and `node` is this node's. Raises VolumeError or
+    ApiError.
+
+    The finalizer (`csi.ON_NODE`) keeps the volume from being detached.
+    """
+    attachment = await _wait_attached(client, node, name)
+    if csi.ON_NODE not in attachment.metadata.finalizers:
+        attachment.metadata.finalizers.append(csi.ON_NODE)
+        # This fails with a conflict if the object changed meanwhile.
+        await client.update(csi.ATTACHMENTS, attachment)
+    return dict(attachment.status.attachmentMetadata)
+
+
+async def _wait_attached(client: Client, node: str, name: str) -> storage.VolumeAttachment:
+    """Return the VolumeAttachment once it is attached. A timeout reports its last attach error."""
+    last_error = ""
+    try:
+        async with asyncio.timeout(ATTACH_WAIT_S):
+            async for batch in client.watch(csi.ATTACHMENTS, fields=f"spec.nodeName={node}"):
+                for event in batch:
+                    if event.type in (EventType.DELETED, EventType.BOOKMARK):
+                        continue
+                    attachment: storage.VolumeAttachment = event.object
+                    meta = attachment.metadata
+                    if meta.name == name and not meta.HasField("deletionTimestamp"):
+                        if attachment.status.attached:
+                            return attachment
+                        last_error = attachment.status.attachError.message
+    except TimeoutError:
+        reason = f": {last_error}" if last_error else ""
+        raise VolumeError(f"the volume is not attached to this node yet{reason}") from None
+    raise ApiError(Reason.UNAVAILABLE, "the control node ended the watch")
+
+
+async def release_attachment(client: Client, node: str, name: str) -> None:
+    """Remove the finalizer after the volume was unmounted. Raises ApiError."""
+    for attachment in (await client.list(csi.ATTACHMENTS, fields=f"spec.nodeName={node}")).objects:
+        if attachment.metadata.name == name and csi.ON_NODE in attachment.metadata.finalizers:
+            remove_where(attachment.metadata.finalizers, lambda finalizer: finalizer == csi.ON_NODE)
+            await client.update(csi.ATTACHMENTS, attachment)

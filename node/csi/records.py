@@ -88,11 +88,8 @@ def other_users(data: Path, folder: Path, record: CsiVolumeRecord) -> Iterator[P
     """Yield the directories through which pods use the volume of `record`, except `folder`."""
     pods = layout.kubelet_dir(data) / "pods"
     for path in pods.glob(f"*/volumes/kubernetes.io~csi/*/{layout.RECORD}"):
-        other_record = read(path.parent) if path.parent != folder else None
-        if other_record is not None and (other_record.driver, other_record.handle) == (
-            record.driver,
-            record.handle,
-        ):
+        other = read(path.parent) if path.parent != folder else None
+        if other is not None and (other.driver, other.handle) == (record.driver, record.handle):
             yield path.parent
 
 

@@ -26,7 +26,7 @@ from holdfast.api.objects.pods.resources import is_extended
 from holdfast.api.tls.credentials import write_private
 from holdfast.api.transport.channel import GrpcChannel
 from holdfast.api.transport.server import GrpcServer
-from holdfast.node.deviceplugins import run_options
+from holdfast.node.deviceplugins import allocations
 from holdfast.node.deviceplugins.allocations import (
     DeviceAllocation,
     DeviceAllocationRequest,
@@ -252,7 +252,7 @@ class DeviceManager:
                 except grpc.aio.AioRpcError as error:
                     text = f"device plugin PreStartContainer rpc failed with err: {error.details()}"
                     raise ContainerConfigError(text) from None
-        return run_options.apply_allocations(spec, (grant.response for grant in grants.values()))
+        return allocations.apply_allocations(spec, (grant.response for grant in grants.values()))
 
 
 class _Registration(calls.RegistrationServicer):

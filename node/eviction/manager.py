@@ -110,12 +110,9 @@ class EvictionManager:
                 self._image_directory = await self._deps.runtime.image_directory()
         now = self._clock()
         if self._state.met or now >= self._next_disk_and_pid_poll_at:
-            data, self._next_disk_and_pid_poll_at = (
-                self._deps.node_context.data,
-                now + DISK_AND_PID_POLL_S,
-            )
+            self._next_disk_and_pid_poll_at = now + DISK_AND_PID_POLL_S
             self._disk_and_pid_signals = await asyncio.to_thread(
-                disks_and_pids, data, self._image_directory
+                disks_and_pids, self._deps.node_context.data, self._image_directory
             )
         return {
             **await asyncio.to_thread(observe_memory, cgroup_reader, cgroups.top),
@@ -141,10 +138,7 @@ class EvictionManager:
         if pressure.CONDITIONS[threshold.signal] == DISK:
             await self._callbacks.reclaim_disk()
             observed = await self._observe()
-            if not any(
-                pressure.is_met(due_threshold, observed, with_minimum_reclaim=True)
-                for due_threshold in due
-            ):
+            if not any(pressure.is_met(each, observed, with_minimum_reclaim=True) for each in due):
                 return
             await self._stats.count_files(force=True)
         await self._evict(threshold, observed[threshold.signal])
@@ -200,11 +194,9 @@ class EvictionManager:
         max_grace_s, pod_grace_s = self._settings.grace_s_max, machine.spec_grace_s()
         if not threshold.grace_s:
             return IMMEDIATE_GRACE_S
-        return (
-            pod_grace_s
-            if max_grace_s < 0
-            else max(IMMEDIATE_GRACE_S, min(max_grace_s, pod_grace_s))
-        )
+        if max_grace_s < 0:
+            return pod_grace_s
+        return max(IMMEDIATE_GRACE_S, min(max_grace_s, pod_grace_s))
 
 
 def observe_memory(groups: CgroupReader, pods: str) -> dict[EvictionSignal, SignalObservation]:

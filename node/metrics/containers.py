@@ -165,10 +165,8 @@ def resource_text(measurements: Iterable[CgroupMeasurement], now: float) -> byte
     for subject, _, values, _, _ in measurements:
         pod_labels = format_labels(namespace=subject.namespace, pod=subject.pod)
         if subject.container:
-            scope, labels = (
-                "container",
-                f"{format_labels(container=subject.container)},{pod_labels}",
-            )
+            scope = "container"
+            labels = f"{format_labels(container=subject.container)},{pod_labels}"
             text.add(_FAMILIES["start_time_seconds"], subject.started_at, labels)
         elif subject.pod:
             scope, labels = "pod", pod_labels

@@ -8,13 +8,16 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import socket
 
+import grpc
 import h11
+from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.http.client import Connector
 from holdfast.api.ip_families import host_port
-from holdfast.node.prober import grpc_health
+from holdfast.api.transport.channel import GrpcChannel
 from holdfast.node.prober.httpget import ProbeRequest, describe_error
 from holdfast.node.specs import environment
 from holdfast.runtime.interface import ContainerRuntimeError, Runtime, RuntimeErrorCode
@@ -51,7 +54,7 @@ async def run_probe(
         return None, error.message
     if handler.HasField("grpc"):
         address = host_port(ip, handler.grpc.port)
-        failure = await grpc_health.check(address, handler.grpc.service, timeout_s)
+        failure = await check_grpc_health(address, handler.grpc.service, timeout_s)
         return not failure, failure
     return None, "this type of probe is not supported"
 
@@ -112,9 +115,8 @@ async def _probe_tcp(
     except TimeoutError:
         return False, f"dial tcp {host_port(host, port)}: no answer within {timeout_s:g} s"
     except OSError as error:
-        return _result_for_error(
-            error
-        ), f"dial tcp {host_port(host, port)}: connect: {describe_error(error)}"
+        message = f"dial tcp {host_port(host, port)}: connect: {describe_error(error)}"
+        return _result_for_error(error), message
     return True, ""
 
 
@@ -160,3 +162,60 @@ def _result_for_status(code: int, body: bytearray) -> ProbeResult:
 
 def _result_for_error(error: OSError) -> bool | None:
     return None if error.errno in _LOCAL_ERRNOS else False
+
+
+async def check_grpc_health(address: str, service: str, timeout_s: float) -> str:
+    """Return why the service at "host:port" is not serving, or "" if it is."""
+    channel = GrpcChannel(address)
+    stub = health_pb2_grpc.HealthStub(channel)
+    request = health_pb2.HealthCheckRequest(service=service)
+    try:
+        reply = await stub.Check(request, timeout=timeout_s)
+    except grpc.aio.AioRpcError as error:
+        return _describe_grpc_error(error, timeout_s)
+    finally:
+        await channel.close()
+    if reply.status == health_pb2.HealthCheckResponse.SERVING:
+        return ""
+    try:
+        name = health_pb2.HealthCheckResponse.ServingStatus.Name(reply.status)
+    except ValueError:
+        name = str(reply.status)
+    return f'service unhealthy (responded with "{name}")'
+
+
+def _describe_grpc_error(error: grpc.aio.AioRpcError, timeout_s: float) -> str:
+    if error.code() is grpc.StatusCode.UNIMPLEMENTED:
+        return (
+            "error: this server does not implement the grpc health protocol"
+            f" (grpc.health.v1.Health): {error.details()}"
+        )
+    if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
+        return f"timeout: health rpc did not complete within {timeout_s:g} s"
+    return f"error: health rpc probe failed: {error.code().name}: {error.details()}"
+
+
+async def connect_from_pod(
+    runtime: Runtime, sandbox_id: str, host: str, port: int
+) -> socket.socket:
+    """Return a socket to the first address that accepts. Raises OSError, ContainerRuntimeError.
+
+    NetworkPolicies admit a pod's node, and the node reaches what listens on its loopback address. A
+    pod must not borrow that position, so such a connection is the pod's own (promise I15). The name
+    is resolved on the node, as the kubelet does.
+    """
+    loop, errors = asyncio.get_running_loop(), []
+    for family, _, _, _, address in await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM):
+        connection = await runtime.create_socket(sandbox_id, family)
+        try:
+            connection.setblocking(False)
+            await loop.sock_connect(connection, address)
+        except OSError as error:
+            connection.close()
+            errors.append(error)
+        except BaseException:
+            connection.close()
+            raise
+        else:
+            return connection
+    raise errors[0]

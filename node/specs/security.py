@@ -14,8 +14,8 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.pods import sysctls
 from holdfast.api.objects.pods.security import annotated_apparmor, apparmor_annotations
 from holdfast.node.specs.environment import ContainerConfigError
-from holdfast.runtime.confinement import RUNTIME_DEFAULT, ProfileKind, SecurityProfile, SelinuxLabel
 from holdfast.runtime.interface import ContainerSecurity, RuntimeImage
+from holdfast.runtime.specs import RUNTIME_DEFAULT, ProfileKind, SecurityProfile, SelinuxLabel
 
 
 def container_security(

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
+import shutil
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import NamedTuple, Protocol
@@ -23,7 +25,7 @@ from holdfast.node.machine.containers import ContainerStage
 from holdfast.node.machine.events import Event, PodEvicted
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle, SandboxState
-from holdfast.node.stats import counters, disks, host_stats, kernel, storage_limits
+from holdfast.node.stats import counters, disks, kernel, storage_limits
 from holdfast.node.stats.cgroup_stats import CgroupReader, CgroupUsage, read
 from holdfast.node.stats.counters import PodCounters, PodDiskUsage, StatsSample, UsageCounters
 from holdfast.node.stats.disks import DiskUsageCache, PodDirectories
@@ -37,6 +39,8 @@ IMMEDIATE_GRACE_S = 1
 """The grace period for an immediate eviction."""
 
 log = structlog.get_logger()
+
+_TICKS_A_SECOND = os.sysconf("SC_CLK_TCK")
 
 
 class PodStatsSource(NamedTuple):
@@ -233,9 +237,7 @@ def take_sample(
         if pod_cgroup is None:
             continue
         pod_disk_usage = disk_usage(source.directories)
-        received, sent = host_stats.traffic_of(
-            groups.process(source.sandbox) if source.sandbox else 0
-        )
+        received, sent = traffic_of(groups.process(source.sandbox) if source.sandbox else 0)
         total = _counters(pod_cgroup, source.since, pod_disk_usage.total_bytes)
         pods[source.uid] = PodCounters(
             total._replace(received_bytes=received, sent_bytes=sent),
@@ -243,7 +245,7 @@ def take_sample(
             pod_disk_usage,
             groups.processes(source.path),
         )
-    return StatsSample(now, host_stats.read_counters(data), pods)
+    return StatsSample(now, read_host_counters(data), pods)
 
 
 def _containers(
@@ -258,3 +260,38 @@ def _containers(
 
 def _counters(group: CgroupUsage, started_at: float, disk_bytes: int) -> UsageCounters:
     return UsageCounters(started_at, group.cpu_us, group.memory_bytes, disk_bytes)
+
+
+def read_host_counters(data: Path) -> UsageCounters:
+    """Return the host's counters.
+
+    Disk usage is that of the file system that holds `data`, the agent's data directory. Network
+    traffic is that of the default route's interface. Raises OSError.
+    """
+    busy_s, booted_at = kernel.parse_cpu_time(read("/proc/stat"), _TICKS_A_SECOND)
+    link = kernel.default_route_interface(read("/proc/net/route"))
+    received, sent = kernel.parse_network_bytes(read("/proc/net/dev"), link)
+    meminfo = read("/proc/meminfo")
+    memory = kernel.parse_meminfo(meminfo)
+    free_bytes = kernel.parse_value(meminfo, "MemFree:") << 10
+    return UsageCounters(
+        since=booted_at,
+        cpu_us=round(busy_s * 1e6),
+        memory_bytes=memory.used_bytes,
+        disk_bytes=shutil.disk_usage(data).used,
+        received_bytes=received,
+        sent_bytes=sent,
+        memory_with_cache_bytes=memory.total_bytes - free_bytes,
+        rss_bytes=kernel.parse_value(meminfo, "AnonPages:") << 10,
+    )
+
+
+def traffic_of(process: int) -> tuple[int, int]:
+    """Return the bytes received and sent in the network namespace of the PID `process`.
+
+    Both are 0 if the PID is 0 or the process is gone.
+    """
+    try:
+        return kernel.parse_network_bytes(read(f"/proc/{process}/net/dev")) if process else (0, 0)
+    except OSError:
+        return 0, 0

@@ -71,9 +71,7 @@ class MetricsScraper:
             async with gate:
                 return await self._scrape_pod(uid, target)
 
-        results = await asyncio.gather(
-            *(scrape_pod(uid, target) for uid, target in targets.items())
-        )
+        results = await asyncio.gather(*map(scrape_pod, targets, targets.values()))
         self.results = dict(zip(targets, results, strict=True))
 
     async def _scrape_pod(self, uid: str, target: ScrapeTarget) -> ScrapeResult:

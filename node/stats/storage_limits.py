@@ -33,13 +33,11 @@ def exceeded_limit(pod: core.Pod, disk_usage: PodDiskUsage) -> str:
         return f"Pod ephemeral local storage usage exceeds the total limit of containers {text}. "
     for container in pod.spec.containers:
         quantity_limit = container.resources.limits.get(requests.STORAGE)
-        limit_bytes = quantity.to_int(quantity_limit.string) if quantity_limit is not None else 0
-        if (
-            quantity_limit is not None
-            and limit_bytes
-            and disk_usage.containers.get(container.name, 0) > limit_bytes
-        ):
-            limit = quantity_limit.string
+        if quantity_limit is None:
+            continue
+        limit = quantity_limit.string
+        limit_bytes = quantity.to_int(limit)
+        if limit_bytes and disk_usage.containers.get(container.name, 0) > limit_bytes:
             return (
                 f'Container {container.name} exceeded its local ephemeral storage limit "{limit}". '
             )

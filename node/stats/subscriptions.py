@@ -81,9 +81,8 @@ class SubscriptionReporter:
         self._report = report
         self._subscriptions: tuple[MetricsSubscription, ...] = ()
         self._interval_s = 0.0
-        self._has_subscriptions = (
-            asyncio.Event()
-        )  # Set while there are subscriptions. All loops wait for it.
+        # Set while there are subscriptions. All loops wait for it.
+        self._has_subscriptions = asyncio.Event()
         self._readings: deque[StatsSample] = deque()  # The samples of the last WINDOW_S.
         self._scraper = MetricsScraper(clock)
         self._histograms = HistogramScraper(clock)
@@ -138,9 +137,7 @@ class SubscriptionReporter:
         """Take one sample, and send a report if there is an earlier one."""
         now, selected = self._clock(), list(select_pods(self._machines, self._subscriptions))
         try:
-            pods = await self._count(
-                [subscribed.machine for subscribed in selected if subscribed.usage]
-            )
+            pods = await self._count([pod.machine for pod in selected if pod.usage])
         except (OSError, ValueError) as error:
             log.warning("failed to measure subscribed pods", why=str(error))
             return

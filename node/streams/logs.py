@@ -235,10 +235,7 @@ class LogReader:
 
     def _records(self, block: bytes) -> Iterator[CriLogLine]:
         *records, self._incomplete_record = (self._incomplete_record + block).split(b"\n")
-        for record in records:
-            line = parse(record)
-            if line is not None:
-                yield line
+        yield from filter(None, map(parse, records))
 
     def _filter_lines(self, lines: Iterator[CriLogLine]) -> Iterator[tuple[bytes, bytes]]:
         since, stamped = self._options.since, self._options.timestamps

@@ -24,6 +24,7 @@ import structlog
 
 from holdfast.api.client import Client, Event, EventType, Reflector, Write, WriteVerb
 from holdfast.api.client.backoff import JitteredBackoff
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import unreachable
@@ -257,11 +258,7 @@ class Uplink:
         """Write the node's status whenever it changes, and periodically."""
         backoff = JitteredBackoff()
         while True:
-            try:
-                async with asyncio.timeout(STATUS_EVERY_S):
-                    await self._status_changed.wait()
-            except TimeoutError:
-                pass
+            await wait_for_event(self._status_changed, STATUS_EVERY_S)
             self._status_changed.clear()
             if not self.session.connected:
                 continue  # The next Welcome triggers the write.

@@ -129,10 +129,8 @@ class MirrorPodSyncer:
         if self._sent.get(meta.uid) != data:
             self._sent[meta.uid] = data
             status_update = core.Pod(status=pod_status)
-            status_update.metadata.namespace, status_update.metadata.name = (
-                meta.namespace,
-                meta.name,
-            )
+            status_update.metadata.namespace = meta.namespace
+            status_update.metadata.name = meta.name
             yield Write(
                 WriteVerb.UPDATE, "pods", message=status_update, subresource="status", uid=meta.uid
             )

@@ -73,8 +73,7 @@ class NodeEventRecorder:
         """
         if not self._admit(event, now):
             return False
-        reference = copy_of(involved)
-        self._queue(reference, event, now)
+        self._queue(copy_of(involved), event, now)
         return True
 
     def record_for_pod(self, pod: core.Pod, event: RecordPodEvent, now: float) -> bool:

@@ -136,11 +136,9 @@ def check_not_held(volume: core.PersistentVolume, link: Path) -> None:
 def limit_size(volume: core.PersistentVolume, data: Path) -> SizeLimitState | None:
     """Apply a built-in volume's size, or return None if it has no directory. Raises OSError."""
     path = volumes_dir(data) / volume.spec.persistentVolumeSource.local.path
-    return (
-        project_quotas.enforce(path, int(matching.capacity_bytes(volume)))
-        if path.is_dir()
-        else None
-    )
+    if not path.is_dir():
+        return None
+    return project_quotas.enforce(path, int(matching.capacity_bytes(volume)))
 
 
 async def _create_and_record(client: Client, name: str, path: Path) -> None:
@@ -177,14 +175,11 @@ def link_volume(volume: core.PersistentVolume, link: Path, data: Path) -> None:
     source = volume.spec.persistentVolumeSource
     # Built-in volumes have a relative path. For an absolute one, pathlib discards `root(data)`.
     path = volumes_dir(data) / (source.hostPath.path or source.local.path)
+    subject = f'the path "{path}" of the volume "{volume.metadata.name}"'
     if source.HasField("local") and not path.exists():
-        raise VolumeError(
-            f'the path "{path}" of the volume "{volume.metadata.name}" does not exist'
-        )
+        raise VolumeError(f"{subject} does not exist")
     if is_device(volume) and not path.is_block_device():
-        raise VolumeError(
-            f'the path "{path}" of the volume "{volume.metadata.name}" is not a block device'
-        )
+        raise VolumeError(f"{subject} is not a block device")
     link_to(link, path)
 
 

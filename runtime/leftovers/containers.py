@@ -1,4 +1,4 @@
-"""Stop containers gracefully when there is no agent to do it, using their annotations.
+"""Stop containers gracefully, using their annotations, and remove sandboxes without an agent.
 
 Ordinary pods stop before critical ones. Within a pod, sidecars stop last, the newest first. Only
 exec preStop hooks are run, because the other kinds need the Pod object.
@@ -22,6 +22,7 @@ from holdfast.runtime.interface import (
     Runtime,
     RuntimeContainer,
 )
+from holdfast.runtime.shims import CLEANING_S
 
 DEFAULT_GRACE_S = 30
 """The grace period of containers without a grace annotation, which an older Holdfast started."""
@@ -30,6 +31,9 @@ AFTER_HOOK_S = 2
 
 It applies even if the grace period is used up.
 """
+
+STOPPING_MAX = 16
+RETRY_S = 0.25
 
 
 async def stop_all(
@@ -77,3 +81,35 @@ async def _stop(runtime: Runtime, container: RuntimeContainer, deadline: float) 
             await runtime.exec_sync(container.id, tuple(json.loads(hook)), remaining_s())
     with contextlib.suppress(ContainerRuntimeError):
         await runtime.stop_container(container.id, remaining_s())
+
+
+async def remove_sandboxes(runtime: Runtime, timeout_s: float = CLEANING_S) -> None:
+    """Stop and remove every sandbox, retrying failures for `timeout_s`.
+
+    The runtime may still be starting a sandbox that the agent requested, and cannot remove that
+    sandbox until the start has finished. Raises ContainerRuntimeError if a sandbox remains, after
+    removing the others.
+    """
+    gate, time = asyncio.Semaphore(STOPPING_MAX), asyncio.get_running_loop().time
+
+    async def remove(sandbox_id: str) -> ContainerRuntimeError | None:
+        async with gate:
+            try:
+                await runtime.stop_sandbox(sandbox_id)
+                await runtime.remove_sandbox(sandbox_id)
+            except ContainerRuntimeError as error:
+                return error
+        return None
+
+    async def remove_listed() -> ContainerRuntimeError | None:
+        sandboxes = await runtime.list_sandboxes()
+        errors = await asyncio.gather(*(remove(sandbox.id) for sandbox in sandboxes))
+        return next(filter(None, errors), None)
+
+    error = await remove_listed()
+    ends_at = time() + timeout_s
+    while error is not None:
+        if time() >= ends_at:
+            raise error
+        await asyncio.sleep(RETRY_S)
+        error = await remove_listed()

@@ -8,7 +8,7 @@ from typing import Protocol
 
 from holdfast.runtime import shims
 from holdfast.runtime.interface import RuntimeContainer, Sandbox
-from holdfast.runtime.leftovers import namespaces, networks, tasks
+from holdfast.runtime.leftovers import networks, tasks
 from holdfast.runtime.runtime_config import RuntimeConfig
 
 
@@ -44,24 +44,17 @@ async def remove_orphans(runtime: SweptRuntime, socket: Path, data: Path, begun_
         networks.release_orphans, known_ids, created_before, data, runtime_config.plugins
     )
     netns_dir = runtime_config.namespaces
-    unused = (
-        await asyncio.to_thread(namespaces.find_unused, netns_dir, created_before)
-        if netns_dir
-        else set()
-    )
-    if netns_dir and unused:
+    if netns_dir and await asyncio.to_thread(
+        networks.find_unused_namespaces, netns_dir, created_before
+    ):
         # Keep the namespace of every listed sandbox. Even one that was listed as ready may be
         # stopping by now, so that its namespace looks unused, and containerd removes that itself.
         listed_netns = {await runtime.network_namespace(entry.id) for entry in sandboxes}
         removed += await asyncio.to_thread(
-            namespaces.remove_orphans, netns_dir, listed_netns, created_before
+            networks.remove_orphaned_namespaces, netns_dir, listed_netns, created_before
         )
-    state_dir = runtime_config.state
-    for path in (
-        await asyncio.to_thread(tasks.find_stale, state_dir, known_ids, created_before)
-        if state_dir
-        else ()
-    ):
-        if not await runtime.has_container(tasks.container_of(path)):
-            removed += await asyncio.to_thread(tasks.remove, path)
+    if state_dir := runtime_config.state:
+        for path in await asyncio.to_thread(tasks.find_stale, state_dir, known_ids, created_before):
+            if not await runtime.has_container(tasks.container_of(path)):
+                removed += await asyncio.to_thread(tasks.remove, path)
     return removed

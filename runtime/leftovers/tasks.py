@@ -8,16 +8,24 @@ does not know, so its directories can be removed no matter who created it.
 from __future__ import annotations
 
 import contextlib
+import os
 import shutil
+import signal
 import subprocess
+import time
 from collections.abc import Container
 from pathlib import Path
+
+from holdfast.runtime import shims
 
 NAMESPACE = "k8s.io"
 BUNDLES = Path("io.containerd.runtime.v2.task", NAMESPACE)
 STATES = Path("runc", NAMESPACE)
 RUNC_S = 30.0
 """The timeout for `runc delete`."""
+
+_INIT_NAME = b"runc:["
+"""The prefix of the process name until it executes the container's program: `runc:[2:INIT]`."""
 
 
 def find_stale(state: Path, known: Container[str], before: float) -> list[Path]:
@@ -76,3 +84,22 @@ def _remove_bundle(path: Path) -> None:
             shutil.rmtree(work.readlink(), ignore_errors=True)
         path.rename(hidden)
         shutil.rmtree(hidden)
+
+
+def end_waiting_inits(group: Path, older_s: float) -> None:
+    """Kill the `runc init` processes in the cgroup `group`, where nothing should start any more.
+
+    Processes younger than `older_s` seconds are spared, because they may belong to a container that
+    is being started and that the caller does not know of yet.
+
+    Cancelling a CRI call kills `runc create`, whose `runc init` then waits forever. Neither runc
+    nor containerd has a record of it. It can be found only through its cgroup, which it keeps from
+    being removed.
+    """
+    started_before = time.time() - older_s
+    with contextlib.suppress(OSError):  # The cgroup is being removed.
+        for pid in map(int, (group / "cgroup.procs").read_text().split()):
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # It has exited.
+                is_init = Path(f"/proc/{pid}/comm").read_bytes().startswith(_INIT_NAME)
+                if is_init and shims.ticks_to_unix(shims.started(pid)) <= started_before:
+                    os.kill(pid, signal.SIGKILL)

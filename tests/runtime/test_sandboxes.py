@@ -10,7 +10,7 @@ import pytest
 from holdfast.runtime.hollow import INSTANT, HollowMachine, consecutive_addresses
 from holdfast.runtime.hollow_runtime import HollowRuntime
 from holdfast.runtime.interface import ContainerRuntimeError, RuntimeErrorCode, SandboxSpec
-from holdfast.runtime.leftovers import sandboxes
+from holdfast.runtime.leftovers import containers
 
 
 class BusyRuntime(HollowRuntime):
@@ -33,12 +33,12 @@ class BusyRuntime(HollowRuntime):
 
 async def test_failed_removal_is_retried() -> None:
     runtime = BusyRuntime()
-    await sandboxes.remove_all(runtime)
+    await containers.remove_sandboxes(runtime)
     assert not await runtime.list_sandboxes()
 
 
 async def test_one_failed_removal_is_reported_and_does_not_block_the_others() -> None:
     runtime = BusyRuntime()
     with pytest.raises(ContainerRuntimeError, match="starting state"):
-        await sandboxes.remove_all(runtime, timeout_s=0)
+        await containers.remove_sandboxes(runtime, timeout_s=0)
     assert len(await runtime.list_sandboxes()) == 1

@@ -6,8 +6,8 @@ import pytest
 
 from holdfast.api.cri.v1 import cri_pb2 as cri
 from holdfast.runtime import translate
-from holdfast.runtime.confinement import ProfileKind, SecurityProfile
 from holdfast.runtime.interface import ContainerMount, ContainerSecurity, ContainerSpec, SandboxSpec
+from holdfast.runtime.specs import ProfileKind, SecurityProfile
 
 SANDBOX = SandboxSpec("web", "default", "u", 0)
 

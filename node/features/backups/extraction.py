@@ -14,6 +14,9 @@ regular file always come from the snapshot, and an entry that no longer matches 
 from __future__ import annotations
 
 import contextlib
+import ctypes
+import errno
+import itertools
 import os
 import stat
 import threading
@@ -25,7 +28,7 @@ from pathlib import Path
 from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
 from holdfast.api.features.backups.restic.repository import DATA, Restic
 from holdfast.api.rpc.v1.volume_files_pb2 import SupplementedFile
-from holdfast.node.features.backups import holes, supplement
+from holdfast.node.features.backups import supplement
 from holdfast.node.volumedata import directories, inodes
 from holdfast.node.volumedata.context import ReportBytes, VolumeContext
 from holdfast.node.volumedata.threads import run_to_end
@@ -33,6 +36,13 @@ from holdfast.node.volumedata.threads import run_to_end
 STREAMED_PATHS_MAX = 100
 """Each streamed file takes a run of restic, and each of its paths an argument."""
 STREAMED_HOLE_BYTES_MIN = 1 << 20
+
+BLOCK_BYTES = 4096
+CHUNK_BYTES = 1024 * BLOCK_BYTES
+"""How much of a file is in memory at once."""
+_ZEROS = bytes(BLOCK_BYTES)
+_FALLOC_FL_KEEP_SIZE, _FALLOC_FL_PUNCH_HOLE = 1, 2
+_LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 async def extract(
@@ -97,9 +107,9 @@ class _Extraction:
                 async with contextlib.aclosing(self._restic.dump(self._snapshot, path)) as chunks:
                     async for chunk in chunks:
                         pending += chunk
-                        if len(pending) >= holes.CHUNK_BYTES:
-                            await self._append(copy, bytes(pending[: holes.CHUNK_BYTES]))
-                            del pending[: holes.CHUNK_BYTES]
+                        if len(pending) >= CHUNK_BYTES:
+                            await self._append(copy, bytes(pending[:CHUNK_BYTES]))
+                            del pending[:CHUNK_BYTES]
             except ResticError as error:
                 if error.cause is ResticCause.UNREACHABLE:
                     raise
@@ -108,7 +118,7 @@ class _Extraction:
             return os.fstat(copy).st_size == file.size_bytes
 
     async def _append(self, copy: int, data: bytes) -> None:
-        await run_to_end(partial(holes.append, copy, data))
+        await run_to_end(partial(append_sparse, copy, data))
         self._streamed_bytes += len(data)
         self._report(self._streamed_bytes, 0)
 
@@ -140,7 +150,7 @@ class _Extraction:
                 return
             if file.hole_bytes:
                 with inodes.opened(inodes.path_of(handle), os.O_RDWR) as descriptor:
-                    holes.punch(descriptor, self._stop)
+                    punch_holes(descriptor, self._stop)
             del metadata.attributes[:]
             metadata.attributes.extend(file.metadata.attributes)
             inodes.write_metadata(handle, metadata)
@@ -178,3 +188,40 @@ class _Extraction:
 def _remove_scratch(path: Path) -> None:
     with inodes.keeping_times(path.parent):
         path.rmdir()
+
+
+def append_sparse(descriptor: int, data: bytes) -> None:
+    """Append to a file whose size is a multiple of `BLOCK_BYTES`, without writing zero blocks."""
+    offset = os.fstat(descriptor).st_size
+    # XFS allocates ahead of a write that extends a file, which would fill the next hole.
+    os.ftruncate(descriptor, offset + len(data))
+    for start, end in _runs(data, of_zeros=False):
+        position = start
+        while position < min(end, len(data)):
+            position += os.pwrite(descriptor, data[position:end], offset + position)
+
+
+def punch_holes(descriptor: int, stop: threading.Event) -> None:
+    """Free a file's zero blocks if its file system can, until `stop` is set."""
+    mode = _FALLOC_FL_PUNCH_HOLE | _FALLOC_FL_KEEP_SIZE
+    for offset in range(0, os.fstat(descriptor).st_size, CHUNK_BYTES):
+        if stop.is_set():
+            return
+        for start, end in _runs(os.pread(descriptor, CHUNK_BYTES, offset), of_zeros=True):
+            extent = ctypes.c_int64(offset + start), ctypes.c_int64(end - start)
+            if _LIBC.fallocate64(descriptor, mode, *extent):
+                if (error_number := ctypes.get_errno()) == errno.ENOTSUP:
+                    return
+                raise OSError(error_number, os.strerror(error_number))
+
+
+def _runs(data: bytes, *, of_zeros: bool) -> Iterator[tuple[int, int]]:
+    """Yield the start and end of each run of zero or other blocks. A short block counts in full."""
+
+    def is_zero(start: int) -> bool:
+        return _ZEROS.startswith(data[start : start + BLOCK_BYTES])
+
+    for are_zero, run in itertools.groupby(range(0, len(data), BLOCK_BYTES), is_zero):
+        if are_zero == of_zeros:
+            starts = list(run)
+            yield starts[0], starts[-1] + BLOCK_BYTES

@@ -1,5 +1,5 @@
 """Carries out Operations in this node's pods, at most once each.
 
-`executor` acts, and `journal` keeps the records on disk. Whose turn it is, and whether it is
+`executor` acts, and keeps the records on disk. Whose turn it is, and whether it is
 allowed, is decided on the leader, in `holdfast.control.features.operations`.
 """

@@ -8,12 +8,16 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
+import time
 from collections.abc import Awaitable, Callable, Mapping
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import structlog
+from google.protobuf.message import DecodeError
 
-from holdfast.api import names
+from holdfast.api import atomic_files, names
+from holdfast.api.atomic_files import ORDINARY_MODE, Durability
 from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.operations.operations import (
@@ -23,7 +27,6 @@ from holdfast.api.features.operations.operations import (
 )
 from holdfast.api.rpc.v1.sessions_pb2 import OperationReply, OperationRequest
 from holdfast.node.dependencies import NodeDependencies
-from holdfast.node.features.operations import journal
 from holdfast.node.machine import events
 from holdfast.node.machine.containers import ContainerRecord, ContainerStage
 from holdfast.node.machine.pod import PodMachine
@@ -34,6 +37,9 @@ from holdfast.runtime.interface import (
     ExecCommand,
     RuntimeErrorCode,
 )
+
+if TYPE_CHECKING:
+    from pathlib import Path
 
 POLL_S = 0.05
 STARTS_MAX = 4
@@ -49,6 +55,11 @@ _POD_ENDED = "the pod is no longer running"
 _NO_ANSWER = (RuntimeErrorCode.UNAVAILABLE, RuntimeErrorCode.TIMEOUT)
 
 log = structlog.get_logger()
+
+FOLDER = "operations"
+RECORDS_MAX = 4096
+"""The most records of one pod."""
+INTERRUPTED = "the node agent stopped after the start, and before it knew the result"
 
 
 class _Work(NamedTuple):
@@ -107,7 +118,7 @@ class OperationExecutor:
             request.operation_uid,
             self._deps.node_context.pod_directory(request.pod_uid),
         )
-        if (recorded := await asyncio.to_thread(journal.read, directory, uid)) is not None:
+        if (recorded := await asyncio.to_thread(read_record, directory, uid)) is not None:
             return recorded
         machines = self._machines()
         if machines is None:
@@ -124,7 +135,7 @@ class OperationExecutor:
             if machine.lifecycle is not PodLifecycle.LIVE:  # Its directory may be gone.
                 return OperationReply(result=PodResult.SKIPPED, message=_POD_ENDED)
             try:
-                await asyncio.to_thread(journal.record_start, directory, uid, request.keep_s)
+                await asyncio.to_thread(record_start, directory, uid, request.keep_s)
             except OSError as error:
                 message = f"not started, because the node cannot record it: {error.strerror}"
                 return OperationReply(result=PodResult.FAILED, message=message)
@@ -135,7 +146,7 @@ class OperationExecutor:
         else:
             reply = await self._finish(request, machine, record, container_id, started, hang_up)
         try:
-            await asyncio.to_thread(journal.record_result, directory, uid, reply, request.keep_s)
+            await asyncio.to_thread(record_result, directory, uid, reply, request.keep_s)
         except OSError as error:
             log.warning("cannot record the result of an Operation", why=str(error))
         return reply
@@ -250,3 +261,55 @@ async def _await_command(
         with contextlib.suppress(ContainerRuntimeError):
             await process.close()
     return reply
+
+
+def read_record(pod_directory: Path, uid: str) -> OperationReply | None:
+    """Return the recorded result, which is Unknown after only a start, or None without a record."""
+    try:
+        data = (pod_directory / FOLDER / uid).read_bytes()
+    except FileNotFoundError:
+        return None
+    with contextlib.suppress(DecodeError):  # A damaged record still proves that there was a start.
+        if (reply := OperationReply.FromString(data)).result:
+            return reply
+    return OperationReply(result=PodResult.UNKNOWN, message=INTERRUPTED)
+
+
+def record_start(pod_directory: Path, uid: str, keep_s: int) -> None:
+    """Record a start so that it survives a power cut. It fails if there is a record already.
+
+    A record is a file in the pod's directory, named after the Operation's UID. It is empty from the
+    start until it holds the result. Its modification time is when it may be removed. The functions
+    for records block, and raise OSError.
+    """
+    folder = pod_directory / FOLDER
+    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if _remove_expired(folder) >= RECORDS_MAX:
+        raise OSError(errno.EDQUOT, f"the pod has had {RECORDS_MAX} recent Operations")
+    _write_record(folder / uid, b"", keep_s, exclusive=True)
+    atomic_files.sync(pod_directory, pod_directory.parent)
+
+
+def record_result(pod_directory: Path, uid: str, reply: OperationReply, keep_s: int) -> None:
+    """Replace the record of a start with the result."""
+    _write_record(pod_directory / FOLDER / uid, reply.SerializeToString(), keep_s, exclusive=False)
+
+
+def _write_record(path: Path, data: bytes, keep_s: int, *, exclusive: bool) -> None:
+    expires_ns = time.time_ns() + keep_s * 10**9
+    with atomic_files.replacing(
+        path, Durability.NEW, ORDINARY_MODE, modified_ns=expires_ns, exclusive=exclusive
+    ) as file:
+        file.write(data)
+
+
+def _remove_expired(folder: Path) -> int:
+    """Remove the records that have expired, and return how many are left."""
+    now, kept = time.time(), 0
+    for path in folder.glob("[!.]*"):
+        with contextlib.suppress(FileNotFoundError):
+            if path.stat().st_mtime < now:
+                path.unlink()
+            else:
+                kept += 1
+    return kept

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from holdfast.netproxy.dns.resolvers import servers_of, upstreams
+from holdfast.netproxy.dns.upstream import servers_of, upstreams
 
 TEXT = """# a comment
 search example.org

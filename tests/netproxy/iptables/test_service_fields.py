@@ -14,9 +14,8 @@ from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, NODES, SERVICES, Pr
 from holdfast.netproxy.dns.zone import DnsZone
 from holdfast.netproxy.filters import FilterError
 from holdfast.netproxy.forwarding import Forwarding, ports_of
-from holdfast.netproxy.iptables.backend import IptablesFilter
+from holdfast.netproxy.iptables.backend import PROBE_CHAIN, IptablesFilter
 from holdfast.netproxy.iptables.fake import FakeIptables
-from holdfast.netproxy.iptables.sctp import PROBE_CHAIN
 from holdfast.netproxy.iptables.trace import Packet, PacketAction
 from tests.netproxy.builders import SITE, endpoints, node, service
 from tests.netproxy.iptables.examples import NODE, OUTSIDE, POD, applied, trace_packet

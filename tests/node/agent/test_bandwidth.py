@@ -10,7 +10,7 @@ import pytest
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.pods.bandwidth import ANNOTATIONS, valid_limits
-from holdfast.node.agent import bandwidth, cni
+from holdfast.node.agent import cni
 from holdfast.runtime.runtime_config import RuntimeConfig
 from tests.control.controllers import world
 
@@ -28,14 +28,14 @@ async def test_invalid_rate_is_rejected(text: str) -> None:
 def test_warning_says_why_a_limit_is_not_applied(tmp_path: Path) -> None:
     pod, config = core.Pod(), RuntimeConfig(plugins=(tmp_path,))
     pod.metadata.annotations[INGRESS] = "1Mi"
-    assert f'"bandwidth" is missing in {tmp_path}' in bandwidth.warning(pod, config)
+    assert f'"bandwidth" is missing in {tmp_path}' in cni.bandwidth_warning(pod, config)
     (tmp_path / "bandwidth").touch()
-    assert bandwidth.warning(pod, config) == ""
+    assert cni.bandwidth_warning(pod, config) == ""
     pod.metadata.annotations[EGRESS] = "fast"
-    assert bandwidth.warning(pod, config).startswith(f"{EGRESS} is ignored")
+    assert cni.bandwidth_warning(pod, config).startswith(f"{EGRESS} is ignored")
     assert valid_limits(pod) == {INGRESS: "1048576"}
     pod.spec.hostNetwork = True
-    assert "host's network" in bandwidth.warning(pod, config)
+    assert "host's network" in cni.bandwidth_warning(pod, config)
 
 
 def test_plugin_is_configured_only_while_it_is_installed(tmp_path: Path) -> None:

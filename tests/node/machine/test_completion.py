@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from holdfast.node.agent.completions import CompletionGuard
+from holdfast.node.agent.shutdown import CompletionGuard
 from holdfast.node.machine import events
 from holdfast.runtime.interface import ContainerState
 from tests.node.machine.driver import PodDriver, pod

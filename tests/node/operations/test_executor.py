@@ -10,7 +10,7 @@ import pytest
 
 from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1.sessions_pb2 import OperationReply, OperationRequest
-from holdfast.node.features.operations import journal
+from holdfast.node.features.operations import executor
 from holdfast.node.features.operations.executor import OperationExecutor
 from holdfast.node.machine import events
 from holdfast.runtime.interface import ContainerSpec, SandboxSpec
@@ -64,7 +64,7 @@ async def test_every_request_gets_the_result_of_the_first(tmp_path: Path) -> Non
 
 async def test_a_start_without_a_result_is_unknown(tmp_path: Path) -> None:
     node = Node(tmp_path)
-    journal.record_start(node.pod_directory, "op", 600)
+    executor.record_start(node.pod_directory, "op", 600)
     assert (await node.ask()).result == "Unknown"
 
 
@@ -92,8 +92,8 @@ async def test_an_invalid_uid_is_rejected(tmp_path: Path) -> None:
 
 def test_records_are_removed_once_they_expire(tmp_path: Path) -> None:
     for uid, keep_s in (("expired", -10), ("kept", 600), ("new", 600)):
-        journal.record_start(tmp_path, uid, keep_s)
-    assert {path.name for path in (tmp_path / journal.FOLDER).iterdir()} == {"kept", "new"}
+        executor.record_start(tmp_path, uid, keep_s)
+    assert {path.name for path in (tmp_path / executor.FOLDER).iterdir()} == {"kept", "new"}
 
 
 def test_restarts_leave_services_first_and_never_back_off() -> None:

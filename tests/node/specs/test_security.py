@@ -8,8 +8,8 @@ import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.node.specs import security
-from holdfast.runtime.confinement import ProfileKind, SecurityProfile, SelinuxLabel
 from holdfast.runtime.interface import RuntimeImage
+from holdfast.runtime.specs import ProfileKind, SecurityProfile, SelinuxLabel
 
 IMAGE = RuntimeImage("sha256:0", ("i",), (), 1)
 LOCAL = core.SeccompProfile(type="Localhost", localhostProfile="web/strict.json")

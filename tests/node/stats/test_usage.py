@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from holdfast.node.stats import counters, disks, host_stats, kernel
+from holdfast.node.stats import collector, counters, disks, kernel
 from holdfast.node.stats.cgroup_stats import CgroupReader, CgroupUsage
 from holdfast.node.stats.counters import PodCounters, StatsSample, UsageCounters
 from holdfast.node.stats.disks import DiskUsageCache, PodDirectories
@@ -123,7 +123,7 @@ def test_rates(before, now, micros):
 
 
 def test_the_totals_of_this_host(tmp_path):
-    host = host_stats.read_counters(tmp_path)
+    host = collector.read_host_counters(tmp_path)
     totals = counters.host_totals(StatsSample(200.5, host, {}))
     assert (totals.measured_at, totals.cpu_ns) == (200, host.cpu_us * 1000)
     assert totals.memory_bytes >= host.memory_bytes
