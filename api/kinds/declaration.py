@@ -135,7 +135,7 @@ class BuiltinKind(Kind):
     `KindRules` itself if the rules for metadata are enough."""
     validated_with_cel: bool = False
     """Set instead of `rules` if validation compiles CEL, which is server-only code. The server then
-    finds the rules in its `cel_kinds` package."""
+    finds the rules in its `cel_kinds` module."""
     field_support: FieldSupport = field(default_factory=FieldSupport)
     indexes: Callable[[], CacheIndexes] = CacheIndexes
     """Returns the cache indexes other than the one by owner, which every kind has."""

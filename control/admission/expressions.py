@@ -10,7 +10,8 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.control import cel
-from holdfast.control.admission import authorizer, jsonpatch
+from holdfast.control.admission import authorizer
+from holdfast.control.cel.functions.library import CelLibrary, traversal_cost
 from holdfast.control.cel.types import BOOL, DYN, STRING, CelType, list_of, map_of, object_of
 
 if TYPE_CHECKING:
@@ -50,6 +51,14 @@ _REQUEST = object_of(
         "options": DYN,
     },
 )
+library = CelLibrary()
+"""The CEL `jsonpatch` library, with which mutations build JSON patch paths."""
+
+
+@library.function("jsonpatch.escapeKey", "string -> string", cost=traversal_cost)
+def escape_key(name: str) -> str:
+    """Escape a key for use in a JSON pointer (RFC 6901)."""
+    return name.replace("~", "~0").replace("/", "~1")
 
 
 class _AnyFields(Mapping[str, CelType]):
@@ -128,7 +137,7 @@ def compile_expression(
     """
     declared = declarations(environment)
     if environment.mutating:
-        libraries = (authorizer.library, jsonpatch.library)
+        libraries = (authorizer.library, library)
         return cel.compile(source, declared, result, objects=_CONSTRUCTIBLE, libraries=libraries)
     return cel.compile(source, declared, result, libraries=(authorizer.library,))
 

@@ -9,12 +9,11 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from holdfast.api import selectors
-from holdfast.control.admission import versions
+from holdfast.control.admission.request import AdmissionAttributes, other_versions
 
 if TYPE_CHECKING:
     from holdfast.api.admissionregistration.v1 import admissionregistration_pb2 as api
     from holdfast.api.kinds import Kind
-    from holdfast.control.admission.request import AdmissionAttributes
 
 EQUIVALENT = "Equivalent"
 EXEMPT = frozenset(
@@ -53,7 +52,7 @@ def matching_version(
     ]
     if not version_lists:
         return ""
-    for version in (kind.version, *(versions.other_versions(kind) if equivalent else ())):
+    for version in (kind.version, *(other_versions(kind) if equivalent else ())):
         if any(_includes(api_versions, version) for api_versions in version_lists):
             return version
     return ""
@@ -78,10 +77,8 @@ def is_selected(
 
     `matcher` is a webhook, or the match resources of a policy or binding.
     """
-    labels, ns_selector = (
-        request.namespace_labels,
-        selectors.from_message(matcher.namespaceSelector),
-    )
+    labels = request.namespace_labels
+    ns_selector = selectors.from_message(matcher.namespaceSelector)
     if labels is not None and not ns_selector.matches(labels):
         return False
     selector = selectors.from_message(matcher.objectSelector)

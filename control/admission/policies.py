@@ -114,10 +114,8 @@ def conditions_match(
     first_error: cel.EvaluationError | None = None
     for condition in conditions:
         try:
-            if (
-                activation.evaluate(compile_expression(condition.expression, environment, BOOL))
-                is not True
-            ):
+            program = compile_expression(condition.expression, environment, BOOL)
+            if activation.evaluate(program) is not True:
                 return False
         except cel.EvaluationError as error:
             first_error = first_error or error
@@ -166,10 +164,8 @@ def evaluate_policy(
         except (cel.CompileError, cel.EvaluationError) as error:
             _record_error(result, spec, str(error))
             continue
-        if value is not None and str(value).strip():
-            result.audit_annotations[f"{policy.metadata.name}/{annotation.key}"] = str(
-                value
-            ).strip()
+        if value is not None and (text := str(value).strip()):
+            result.audit_annotations[f"{policy.metadata.name}/{annotation.key}"] = text
     return result
 
 

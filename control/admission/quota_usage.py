@@ -87,12 +87,9 @@ def _of_pod(pod: core.Pod) -> QuotaUsage:
 
 def _of_service(spec: core.ServiceSpec) -> Amounts:
     is_load_balancer = spec.type == "LoadBalancer"
+    is_explicit = spec.HasField("allocateLoadBalancerNodePorts")
     ports = 0
-    if (
-        is_load_balancer
-        and spec.HasField("allocateLoadBalancerNodePorts")
-        and not (spec.allocateLoadBalancerNodePorts)
-    ):
+    if is_load_balancer and is_explicit and not spec.allocateLoadBalancerNodePorts:
         ports = sum(1 for port in spec.ports if port.nodePort)
     elif is_load_balancer or spec.type == "NodePort":
         ports = len(spec.ports)

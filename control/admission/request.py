@@ -1,17 +1,20 @@
-"""An API request as admission policies and webhooks see it.
+"""An API request as admission policies and webhooks see it, in the version that they match.
 
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Literal
 
+from holdfast.api import codec
+from holdfast.api.crd.kind import CustomKind
 from holdfast.api.identity import Identity
 from holdfast.api.kinds import Kind
-from holdfast.control.admission import versions
+from holdfast.api.kinds.kind import split_version
+from holdfast.api.kinds.table import conversion
 
 Tree = dict[str, Any]
 Operation = Literal["CREATE", "UPDATE", "DELETE", "CONNECT"]
@@ -76,7 +79,7 @@ class AdmissionAttributes:
         if version in (self.version or self.kind.version, "") or self.subresource == "scale":
             return self
         new, old = (
-            None if tree is None else versions.to_version(tree, self.kind, version)
+            None if tree is None else to_version(tree, self.kind, version)
             for tree in (self.new, self.old)
         )
         return replace(self, new=new, old=old, version=version)
@@ -117,3 +120,30 @@ class AdmissionAttributes:
     def _resource(self, version: str) -> Tree:
         version = version or self.kind.version
         return {"group": self.kind.group, "version": version, "resource": self.kind.plural}
+
+
+def other_versions(kind: Kind) -> Iterable[str]:
+    """Return the kind's other served versions."""
+    if isinstance(kind, CustomKind):
+        return (version for version in kind.served_versions if version != kind.version)
+    return kind.older
+
+
+def to_version(tree: Tree, kind: Kind, version: str) -> Tree:
+    """Convert an object from the kind's own version to `version`.
+
+    A custom resource that needs a conversion webhook is returned unconverted.
+    """
+    if isinstance(kind, CustomKind) and kind.webhook:
+        return tree
+    if isinstance(kind, CustomKind):
+        return {**tree, "apiVersion": f"{kind.group}/{version}"}
+    return conversion(kind, *split_version(version, kind.group)).from_stored(tree)
+
+
+def from_version(tree: Tree, kind: Kind, version: str) -> Tree:
+    """Convert an object from `version` back to the kind's own version."""
+    if isinstance(kind, CustomKind):
+        return {**tree, "apiVersion": kind.api_version}
+    message, _ = conversion(kind, *split_version(version, kind.group)).to_stored(tree)
+    return codec.to_json(message, kind)

@@ -158,15 +158,10 @@ def denial_error(webhook: str, status: Tree, request: AdmissionAttributes) -> Ap
 
 def _reason(reported: str | None, code: int) -> Reason:
     """Return the reason that the webhook gave, or else the one for its HTTP code."""
-    reason = next(
-        (
-            candidate
-            for candidate in Reason
-            if candidate == reported and candidate not in _RESERVED_REASONS
-        ),
-        None,
-    )
-    return reason or _REASONS_BY_CODE.get(code, Reason.BAD_REQUEST)
+    for reason in Reason:
+        if reason == reported and reason not in _RESERVED_REASONS:
+            return reason
+    return _REASONS_BY_CODE.get(code, Reason.BAD_REQUEST)
 
 
 def _cause(reported: Tree) -> Cause:

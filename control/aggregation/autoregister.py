@@ -93,11 +93,8 @@ class AutoRegisterController:
 
     def _on_api_service(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         """Enqueue a changed APIService, and remember if the built-in metrics one was deleted."""
-        if (
-            update.new is None
-            and update.old
-            and update.old.key == (RESOURCE, "", name_of(*_METRICS))
-        ):
+        is_metrics = update.entry.key.name == name_of(*_METRICS)
+        if is_metrics and update.new is None and update.old:
             self._metrics_deleted = not update.old.message.spec.HasField("service")
         return own_key(view, update)
 
@@ -124,12 +121,9 @@ def _versions(entry: CacheEntry | None) -> set[tuple[str, str]]:
 
 def _on_namespace(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
     """Enqueue the built-in APIs when kube-system appears, in case no APIService exists yet."""
-    is_kube_system = update.new and update.new.key.name == "kube-system"
-    return (
-        [ReconcileKey("", name_of(*group_version)) for group_version in _built_in_priorities()]
-        if is_kube_system
-        else ()
-    )
+    if not update.new or update.new.key.name != "kube-system":
+        return ()
+    return [ReconcileKey("", name_of(*group_version)) for group_version in _built_in_priorities()]
 
 
 def _desired_api_service(group: str, version: str) -> APIService:

@@ -12,6 +12,7 @@ import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from http import HTTPStatus
+from operator import attrgetter
 from typing import NamedTuple
 
 from holdfast.api.apiregistration.v1.apiregistration_pb2 import APIService, APIServiceSpec
@@ -81,20 +82,13 @@ class DiscoveryCatalog:
     def latest_result(self, item: APIService) -> DiscoveryResult | None:
         """Return the latest result for an APIService's current server, or None if there is none."""
         monitor = self._monitors.get(item.metadata.name)
-        return (
-            monitor.result
-            if monitor and _server_identity(monitor.item) == _server_identity(item)
-            else None
-        )
+        return monitor.result if monitor and _has_same_server(monitor.item, item) else None
 
     def available_result(self, item: APIService) -> DiscoveryResult | None:
         """Return the latest result if the API is available, and otherwise None."""
         result = self.latest_result(item)
-        return (
-            result
-            if result and result.reason == PASSED and not apiservice_status.unavailable_reason(item)
-            else None
-        )
+        passed = result is not None and result.reason == PASSED
+        return result if passed and not apiservice_status.unavailable_reason(item) else None
 
     async def run(self) -> None:
         """Run the checks until cancelled."""
@@ -115,9 +109,7 @@ class DiscoveryCatalog:
             item.metadata.name: item for item in apiservice_status.list_aggregated(self._cache)
         }
         for name, monitor in list(self._monitors.items()):
-            if name not in wanted or _server_identity(wanted[name]) != _server_identity(
-                monitor.item
-            ):
+            if name not in wanted or not _has_same_server(wanted[name], monitor.item):
                 self._monitors.stop(name)
             elif wanted[name] != monitor.item:
                 monitor.item = wanted[name]
@@ -146,9 +138,8 @@ class DiscoveryCatalog:
             monitor.due.clear()
             result = await self._check(monitor.item.spec)
             failures = failures + 1 if result.reason == FAILED else 0
-            if not 0 < failures < FAILURES_MAX or apiservice_status.unavailable_reason(
-                monitor.item
-            ):
+            is_tolerated = 0 < failures < FAILURES_MAX
+            if not is_tolerated or apiservice_status.unavailable_reason(monitor.item):
                 monitor.result = result
                 self.checked.set()
             await asyncio.sleep(PAUSE_S)
@@ -179,7 +170,7 @@ class DiscoveryCatalog:
         return document
 
 
-def _server_identity(item: APIService) -> tuple[object, ...]:
-    """Return the fields that identify an APIService's server. A change invalidates its result."""
-    spec = item.spec
-    return item.metadata.uid, spec.service, spec.caBundle, spec.insecureSkipTLSVerify
+def _has_same_server(item: APIService, other: APIService) -> bool:
+    """Return whether two APIServices have the same server. A change invalidates a result."""
+    read = attrgetter("metadata.uid", "spec.service", "spec.caBundle", "spec.insecureSkipTLSVerify")
+    return read(item) == read(other)

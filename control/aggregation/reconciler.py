@@ -68,14 +68,15 @@ class ApiServiceReconciler:
         checked = self._catalog.checked  # an event, set after each availability check
         while True:
             checked.clear()
-            await _wait(checked, is_done=await self._write(list(self._status_updates())))
+            is_written = await self._write(list(self._status_updates()))
+            await wait_for_event(checked, None if is_written else RETRY_S)
 
     def _status_updates(self) -> Iterator[Intent]:
         for entry in self._cache.list(RESOURCE):
             if (result := self._catalog.latest_result(entry.message)) is not None:
                 new = APIService(status=entry.message.status)
                 if _set_conditions(new.status.conditions, result, self._clock()):
-                    yield _status_update(entry, new)
+                    yield Intent.update_of(entry, new, "status")
 
     async def _empty_namespaces(self) -> None:
         """Keep deleting the objects of aggregated APIs from terminating namespaces.
@@ -86,17 +87,14 @@ class ApiServiceReconciler:
         with subscribed(self._cache, lambda _: changed.set(), "namespaces", RESOURCE):
             while True:
                 changed.clear()
-                terminating = (
-                    self._terminating_namespaces()
-                    if apiservice_status.with_content(self._cache)
-                    else []
-                )
+                has_content = apiservice_status.with_content(self._cache)
+                terminating = self._terminating_namespaces() if has_content else []
                 for start in range(0, len(terminating), NAMESPACES_MAX):
                     await asyncio.gather(
                         *map(self._clean_namespace, terminating[start : start + NAMESPACES_MAX])
                     )
                 await asyncio.sleep(PAUSE_S)
-                await _wait(changed, is_done=not terminating)
+                await wait_for_event(changed, RETRY_S if terminating else None)
 
     def _terminating_namespaces(self) -> list[CacheEntry]:
         """Return the terminating namespaces that may still hold objects of aggregated APIs."""
@@ -127,7 +125,7 @@ class ApiServiceReconciler:
         if set_condition(
             conditions, apiservice_status.REMAINING, status, self._clock(), reason, remaining
         ):
-            await self._write([_status_update(entry, new)])
+            await self._write([Intent.update_of(entry, new, "status")])
 
     async def _write(self, intents: Sequence[Intent]) -> bool:
         """Commit the intents (write requests), and return whether all succeeded."""
@@ -153,12 +151,3 @@ def _set_conditions(conditions: Any, result: DiscoveryResult, now: float) -> boo
             conditions, apiservice_status.CONTENT, str(has_content), now, "Discovered"
         )
     return changed
-
-
-def _status_update(entry: CacheEntry, new: Any) -> Intent:
-    return Intent.update_of(entry, new, "status")
-
-
-async def _wait(changed: asyncio.Event, *, is_done: bool) -> None:
-    """Wait for the event. Unless `is_done`, wait no longer than RETRY_S."""
-    await wait_for_event(changed, None if is_done else RETRY_S)

@@ -11,8 +11,8 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from holdfast.control.cel.budget import CostBudget
 from holdfast.control.cel.errors import BudgetError, CompileError, EvaluationError
+from holdfast.control.cel.evaluator import CostBudget
 
 # `compile` shadows the builtin on purpose, as `re.compile` does.
 from holdfast.control.cel.program import (

@@ -11,8 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from holdfast.control.cel import comprehensions
-from holdfast.control.cel.budget import CostBudget
-from holdfast.control.cel.errors import EvaluationError
+from holdfast.control.cel.errors import BudgetError, EvaluationError
 from holdfast.control.cel.functions.library import CelFunction, Functions
 from holdfast.control.cel.functions.optionals import require_optional
 from holdfast.control.cel.literals import CONVERSIONS
@@ -33,6 +32,21 @@ from holdfast.control.cel.values import NOTHING, CelOptional, LazyObject, Value,
 
 BIND_COST, LIST_COST, MAP_COST, OBJECT_COST = 4, 10, 30, 40
 """The costs of an `optMap` call, and of building a list, map or object literal."""
+
+
+class CostBudget:
+    """The remaining budget in Kubernetes' cost units. One step costs about one unit."""
+
+    __slots__ = ("left",)
+
+    def __init__(self, remaining: int) -> None:
+        self.left = remaining
+
+    def spend(self, cost: int) -> None:
+        """Subtract `cost`, and raise BudgetError if the budget is exceeded."""
+        self.left -= cost
+        if self.left < 0:
+            raise BudgetError("the expression exceeds its cost budget")
 
 
 class Activation:
@@ -227,17 +241,13 @@ class StepBuilder:
     ) -> tuple[tuple[int, ...], list[Step | None]]:
         """Allocate slots for `names`, and build `nodes` with those variables in scope."""
         outer = dict(self.visible)
-        first = len(outer) + self._shadowed_count(outer)
+        first = max(outer.values(), default=-1) + 1  # shadowed variables keep their slots
         slots = tuple(range(first, first + len(names)))
         self.visible.update(zip(names, slots, strict=True))
         self.slots = max(self.slots, first + len(names))
         steps = [self.build(node) if node is not None else None for node in nodes]
         self.visible = outer
         return slots, steps
-
-    def _shadowed_count(self, outer: dict[str, int]) -> int:
-        """Return the number of slots held by shadowed variables."""
-        return max(outer.values(), default=-1) + 1 - len(outer)
 
     def _loop(self, node: ComprehensionExpr) -> Step:
         collection = self.build(node.over)

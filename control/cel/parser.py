@@ -1,22 +1,26 @@
 """Parse a CEL expression into a syntax tree, using precedence climbing.
 
+Macros, whose arguments are expressions to apply to each element, are expanded into syntax nodes.
+
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable
+from collections.abc import Callable, Container, Iterable
 
 from holdfast.control.cel.errors import CompileError
 from holdfast.control.cel.lexer import RESERVED, CelToken, tokenize
-from holdfast.control.cel.macros import MACROS
 from holdfast.control.cel.syntax import (
+    BindExpr,
     CallExpr,
+    ComprehensionExpr,
     ConditionalExpr,
     IdentExpr,
     ListExpr,
     LiteralExpr,
     LogicalExpr,
+    Macro,
     MapExpr,
     Node,
     SelectExpr,
@@ -39,6 +43,8 @@ _TYPE_NAMES = frozenset({
 })  # fmt: skip
 _FINAL_SEGMENTS = frozenset(name.rpartition(".")[2] for name in _TYPE_NAMES)
 """The last part of each dotted type name. It lets the parser rule out most names cheaply."""
+Expand = Callable[[str, int, Node, tuple[Node, ...]], Node]
+"""Builds a macro's node from the source text, the call's offset, its receiver and its arguments."""
 
 
 def parse(source: str, functions: Container[str], variables: Iterable[str] = ()) -> Node:
@@ -134,12 +140,10 @@ class _Parser:
         decides = token.kind == "||"
         operands: list[Node] = []
         for operand in (left, right):
-            same_operator = isinstance(operand, LogicalExpr) and operand.decides is decides
-            operands += (
-                operand.operands
-                if same_operator and isinstance(operand, LogicalExpr)
-                else [operand]
-            )
+            if isinstance(operand, LogicalExpr) and operand.decides is decides:
+                operands += operand.operands
+            else:
+                operands.append(operand)
         return LogicalExpr(token.at, tuple(operands), decides)
 
     def unary(self) -> Node:
@@ -177,7 +181,7 @@ class _Parser:
                 node = CallExpr(offset, operator, (node, self.expression()))
                 self.expect("]")
             elif self.token.kind == "{" and (type_name := qualified_name(node)):
-                node = self.object_of(type_name)
+                node = self.map_of(self.take().at, type_name)
             else:
                 return node
 
@@ -240,11 +244,8 @@ class _Parser:
         arguments = self.arguments()
         if name.text != "has":
             return CallExpr(name.at, name.text, arguments)
-        if (
-            len(arguments) == 1
-            and isinstance(argument := arguments[0], SelectExpr)
-            and not argument.optional
-        ):
+        argument = arguments[0] if len(arguments) == 1 else None
+        if isinstance(argument, SelectExpr) and not argument.optional:
             return SelectExpr(argument.at, argument.operand, argument.field, test=True)
         raise self.error("has() takes a field, as in has(object.spec)", name.at)
 
@@ -260,31 +261,84 @@ class _Parser:
                 self.expect(",")
         return ListExpr(offset, tuple(elements), frozenset(optional))
 
-    def map_of(self, offset: int) -> Node:
-        """Parse a map literal, after its opening brace."""
+    def map_of(self, offset: int, type_name: str = "") -> Node:
+        """Parse a map literal, or an object literal with this type name, after the brace."""
         entries: list[tuple[Node, Node]] = []
         optional = set()
         while not self.accept("}"):
             if self.accept("?"):
                 optional.add(len(entries))
-            key = self.expression()
+            field = self.expect("name") if type_name else None
+            key = self.expression() if field is None else LiteralExpr(field.at, field.text)
             self.expect(":")
             entries.append((key, self.expression()))
             if self.token.kind != "}":
                 self.expect(",")
-        return MapExpr(offset, tuple(entries), frozenset(optional))
-
-    def object_of(self, type_name: str) -> Node:
-        """Parse an object literal such as `Object{spec: …}`, after its type name."""
-        offset = self.expect("{").at
-        entries: list[tuple[Node, Node]] = []
-        optional = set()
-        while not self.accept("}"):
-            if self.accept("?"):
-                optional.add(len(entries))
-            field = self.expect("name")
-            self.expect(":")
-            entries.append((LiteralExpr(field.at, field.text), self.expression()))
-            if self.token.kind != "}":
-                self.expect(",")
         return MapExpr(offset, tuple(entries), frozenset(optional), type_name)
+
+
+def _variable_name(source: str, node: Node) -> str:
+    if not isinstance(node, IdentExpr):
+        raise CompileError("a macro's variable must be a simple name", source, node.at)
+    return node.name
+
+
+def _loop(macro: Macro, variable_count: int, *, filters: bool, transforms: bool) -> Expand:
+    """Return the expander of a comprehension. `variable_count` is its number of loop variables.
+
+    The variables are followed by a predicate if `filters` is set, and by a transform if
+    `transforms` is set.
+    """
+
+    def expand(source: str, offset: int, collection: Node, arguments: tuple[Node, ...]) -> Node:
+        variables = tuple(
+            _variable_name(source, argument) for argument in arguments[:variable_count]
+        )
+        if len(set(variables)) < variable_count:
+            raise CompileError(f"{variables[0]!r} is the name of two variables", source, offset)
+        condition = arguments[variable_count] if filters else None
+        return ComprehensionExpr(
+            offset, macro, collection, variables, condition, arguments[-1] if transforms else None
+        )
+
+    return expand
+
+
+def _bind(*, flat: bool) -> Expand:
+    """Return the expander of `optMap`, or of `optFlatMap` if `flat` is set."""
+
+    def expand(source: str, offset: int, optional: Node, arguments: tuple[Node, ...]) -> Node:
+        return BindExpr(offset, optional, _variable_name(source, arguments[0]), arguments[1], flat)
+
+    return expand
+
+
+def _sort_by(source: str, offset: int, collection: Node, arguments: tuple[Node, ...]) -> Node:
+    keys = ComprehensionExpr(
+        offset, "map", collection, (_variable_name(source, arguments[0]),), None, arguments[1]
+    )
+    return CallExpr(offset, "@sortByAssociatedKeys", (collection, keys), member=True)
+
+
+MACROS: dict[tuple[str, int], Expand] = {
+    ("all", 2): _loop("all", 1, filters=True, transforms=False),
+    ("exists", 2): _loop("exists", 1, filters=True, transforms=False),
+    ("exists_one", 2): _loop("exists_one", 1, filters=True, transforms=False),
+    ("filter", 2): _loop("filter", 1, filters=True, transforms=False),
+    ("map", 2): _loop("map", 1, filters=False, transforms=True),
+    ("map", 3): _loop("map", 1, filters=True, transforms=True),
+    ("all", 3): _loop("all", 2, filters=True, transforms=False),
+    ("exists", 3): _loop("exists", 2, filters=True, transforms=False),
+    ("exists_one", 3): _loop("exists_one", 2, filters=True, transforms=False),
+    ("existsOne", 3): _loop("exists_one", 2, filters=True, transforms=False),
+    ("transformList", 3): _loop("map", 2, filters=False, transforms=True),
+    ("transformList", 4): _loop("map", 2, filters=True, transforms=True),
+    ("transformMap", 3): _loop("transformMap", 2, filters=False, transforms=True),
+    ("transformMap", 4): _loop("transformMap", 2, filters=True, transforms=True),
+    ("transformMapEntry", 3): _loop("transformMapEntry", 2, filters=False, transforms=True),
+    ("transformMapEntry", 4): _loop("transformMapEntry", 2, filters=True, transforms=True),
+    ("optMap", 2): _bind(flat=False),
+    ("optFlatMap", 2): _bind(flat=True),
+    ("sortBy", 2): _sort_by,
+}
+"""The macro expanders, by name and argument count."""

@@ -7,10 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from holdfast.control.cel.budget import CostBudget
 from holdfast.control.cel.checker import TypeChecker
 from holdfast.control.cel.errors import CompileError
-from holdfast.control.cel.evaluator import Activation, StepBuilder
+from holdfast.control.cel.evaluator import Activation, CostBudget, StepBuilder
 from holdfast.control.cel.functions import FUNCTIONS, STANDARD
 from holdfast.control.cel.functions.library import CelLibrary, merge_libraries
 from holdfast.control.cel.parser import parse

@@ -10,6 +10,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import orjson
@@ -23,8 +24,14 @@ from holdfast.api.managedfields.fieldsets import NONE, Fields
 from holdfast.api.managedfields.owners import APPLY, UPDATE, FieldOwner, FieldOwners, OwnedFields
 from holdfast.api.managedfields.shapes import shape_of
 from holdfast.api.objects.labels import LAST_APPLIED
-from holdfast.control.fieldmanager.conflicts import ApplyConflictError, conflict_error
-from holdfast.control.fieldmanager.updater import Convert, FieldWriter, Tree, apply_config
+from holdfast.control.fieldmanager.updater import (
+    ApplyConflictError,
+    Convert,
+    FieldWriter,
+    Tree,
+    apply_config,
+    conflict_error,
+)
 
 BEFORE = derived.UNKNOWN_MANAGER
 """The placeholder manager of fields that were written before ownership was tracked."""
@@ -84,23 +91,18 @@ def apply(
     Raises ApiError: Conflict, naming each field of another manager that would change, or BadRequest
     if list elements have missing or duplicate keys.
     """
-    if writer.manager != KUBECTL_MANAGER or writer.subresource:
-        return _apply(live, config, field_owners, writer, kind, force=force, convert=convert)
+    merge = partial(apply_config, writer=writer, shape=shape_of(kind), convert=convert)
+    is_kubectl = writer.manager == KUBECTL_MANAGER and not writer.subresource
     try:
-        tree, new_owners = apply_config(
-            live, config, field_owners, writer, shape_of(kind), force=force, convert=convert
-        )
+        tree, new_owners = merge(live, config, field_owners, force=force)
     except ApplyConflictError as error:
-        applied = _last_applied(live, kind)
-        remaining = {owner: conflicting - applied for owner, conflicting in error.conflicts.items()}
-        if any(remaining.values()):
-            conflicts = {
-                owner: conflicting for owner, conflicting in remaining.items() if conflicting
-            }
+        applied = _last_applied(live, kind) if is_kubectl else NONE
+        remaining = {owner: fields - applied for owner, fields in error.conflicts.items()}
+        if conflicts := {owner: fields for owner, fields in remaining.items() if fields}:
             raise conflict_error(conflicts, kind.kind, live["metadata"].get("name", "")) from None
-        tree, new_owners = _apply(
-            live, config, field_owners, writer, kind, force=True, convert=convert
-        )
+        tree, new_owners = merge(live, config, field_owners, force=True)
+    if not is_kubectl:
+        return tree, new_owners
     client_side_owners = [
         o for o in new_owners if o.operation == UPDATE and ANNOTATION in new_owners[o].fields
     ]
@@ -108,29 +110,12 @@ def apply(
         # Take over the client-side managers' fields, then apply again to remove those that this
         # manifest no longer lists.
         new_owners = _migrate_client_side(new_owners, client_side_owners, writer)
-        tree, new_owners = _apply(
-            tree, config, new_owners, writer, kind, force=force, convert=convert
-        )
+        try:
+            tree, new_owners = merge(tree, config, new_owners, force=force)
+        except ApplyConflictError as error:
+            name = tree["metadata"].get("name", "")
+            raise conflict_error(error.conflicts, kind.kind, name) from None
     return _update_last_applied(tree, config), new_owners
-
-
-def _apply(
-    live: Tree,
-    config: Tree,
-    field_owners: FieldOwners,
-    writer: FieldWriter,
-    kind: Kind,
-    *,
-    force: bool,
-    convert: Convert | None = None,
-) -> tuple[Tree, FieldOwners]:
-    try:
-        return apply_config(
-            live, config, field_owners, writer, shape_of(kind), force=force, convert=convert
-        )
-    except ApplyConflictError as error:
-        name = live["metadata"].get("name", "")
-        raise conflict_error(error.conflicts, kind.kind, name) from None
 
 
 def _last_applied(live: Tree, kind: Kind) -> Fields:
@@ -185,11 +170,8 @@ def _update_last_applied(tree: Tree, config: Tree) -> Tree:
         config_meta["annotations"] = {
             key: text for key, text in sent_annotations.items() if key != LAST_APPLIED
         }
-    text = (
-        orjson.dumps({**config, "metadata": config_meta}, option=orjson.OPT_SORT_KEYS).decode()
-        + "\n"
-    )
-    new_annotations = {**annotations, LAST_APPLIED: text}
+    data = orjson.dumps({**config, "metadata": config_meta}, option=orjson.OPT_SORT_KEYS)
+    new_annotations = {**annotations, LAST_APPLIED: data.decode() + "\n"}
     if sum(len(key) + len(value) for key, value in new_annotations.items()) > ANNOTATIONS_BYTES_MAX:
         del new_annotations[LAST_APPLIED]
     return {**tree, "metadata": {**metadata, "annotations": new_annotations}}

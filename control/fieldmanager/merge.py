@@ -75,11 +75,9 @@ def _in_order(live: list[str], applied: list[str]) -> Iterator[tuple[str, int | 
             if step == applied[applied_index]:
                 emitted.add(step)
                 yield step, None
-                live_index, applied_index, next_shared = (
-                    live_index + 1,
-                    applied_index + 1,
-                    next(shared, None),
-                )
+                live_index += 1
+                applied_index += 1
+                next_shared = next(shared, None)
                 continue
             if step in wanted and next_shared is not None and next_shared != step:
                 live_index += 1

@@ -16,9 +16,10 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from holdfast.api.errors import ApiError, Cause, CauseReason, Reason
 from holdfast.api.managedfields import fieldsets
 from holdfast.api.managedfields.comparison import FieldComparison, compare, fields_of
-from holdfast.api.managedfields.fieldsets import Fields
+from holdfast.api.managedfields.fieldsets import Fields, Path
 from holdfast.api.managedfields.owners import (
     APPLY,
     UPDATE,
@@ -28,7 +29,6 @@ from holdfast.api.managedfields.owners import (
     cap_updaters,
 )
 from holdfast.api.managedfields.shapes import MergeShape
-from holdfast.control.fieldmanager.conflicts import ApplyConflictError, Conflicts
 from holdfast.control.fieldmanager.merge import merge_values, remove_fields
 
 Tree = dict[str, Any]
@@ -57,6 +57,7 @@ _SUBRESOURCE_FIELDS = {
     "resize": ("f:spec", {"f:resources", "f:resizePolicy"}),
 }
 """The subresources that write only a few fields, as (top-level field, writable fields below it)."""
+Conflicts = dict[FieldOwner, Fields]
 
 
 class FieldWriter(NamedTuple):
@@ -205,15 +206,8 @@ def _prune_across_versions(
     pruned = remove_fields(full_tree, previous, shape)
     for version in dict.fromkeys(owned_fields.api_version for owned_fields in all_owners.values()):
         version_tree, version_shape = convert(tree, version)
-        owned = _owned_paths(
-            (
-                version_fields
-                for version_fields in all_owners.values()
-                if version_fields.api_version == version
-            ),
-            version_shape,
-        )
-        retained = _paths_in(*convert(pruned, version)) | owned
+        in_version = (owned for owned in all_owners.values() if owned.api_version == version)
+        retained = _owned_paths(in_version, version_shape) | _paths_in(*convert(pruned, version))
         pruned = remove_fields(
             version_tree, _paths_in(version_tree, version_shape) - retained, version_shape
         )
@@ -231,3 +225,48 @@ def _owned_paths(field_owners: Iterable[OwnedFields], shape: MergeShape) -> Fiel
     return fieldsets.with_parents(
         fieldsets.NONE.union(*(owned.fields for owned in field_owners)), shape
     )
+
+
+class ApplyConflictError(Exception):
+    """An apply would change other managers' fields. `conflicts` lists them by owner."""
+
+    def __init__(self, conflicts: Conflicts) -> None:
+        super().__init__(conflicts)
+        self.conflicts = conflicts
+
+
+def conflict_error(conflicts: Conflicts, kind: str, name: str) -> ApiError:
+    """Return the Conflict error, worded exactly as in Kubernetes because tools parse it."""
+    owned_paths = [
+        (_describe_owner(owner), fieldsets.format_path(path))
+        for owner in sorted(conflicts, key=lambda owner: (owner.manager, owner))
+        for path in sorted(conflicts[owner], key=_sort_key)
+    ]
+    causes = tuple(
+        Cause(CauseReason.FIELD_MANAGER, path, f"conflict with {manager}")
+        for manager, path in owned_paths
+    )
+    if len(owned_paths) == 1:
+        manager, path = owned_paths[0]
+        message = f"Apply failed with 1 conflict: conflict with {manager}: {path}"
+    else:
+        lines: list[str] = []
+        previous_manager = ""
+        for manager, path in owned_paths:
+            if manager != previous_manager:
+                lines.append(f"conflicts with {manager}:")
+            lines.append(f"- {path}")
+            previous_manager = manager
+        message = f"Apply failed with {len(owned_paths)} conflicts: " + "\n".join(lines)
+    return ApiError(Reason.CONFLICT, message, kind, name, causes)
+
+
+def _describe_owner(owner: FieldOwner) -> str:
+    part = f' with subresource "{owner.subresource}"' if owner.subresource else ""
+    version = f" using {owner.api_version}" if owner.operation == UPDATE else ""
+    return f'"{owner.manager}"{part}{version}'
+
+
+def _sort_key(path: Path) -> list[tuple[bool, str]]:
+    """Return a sort key that puts leaf fields before nested fields at the same depth."""
+    return [(depth < len(path), step) for depth, step in enumerate(path, 1)]

@@ -70,9 +70,8 @@ def _parameter(parameter: Tree) -> bytes:
     """Encode a body, query or path parameter."""
     if parameter["in"] == "body":
         encoded = _texts(parameter, {"description": 1, "name": 2, "in": 3})
-        encoded += _bool_field(4, parameter.get("required")) + _field(
-            5, _schema(parameter["schema"])
-        )
+        encoded += _bool_field(4, parameter.get("required"))
+        encoded += _field(5, _schema(parameter["schema"]))
         return _field(1, _field(1, encoded))
     location = _LOCATIONS[parameter["in"]]
     type_field_number = 6 if location == _LOCATIONS["query"] else 5
@@ -93,12 +92,10 @@ def _schema(schema: Tree) -> bytes:
     encoded = _texts(schema, {"$ref": 1, "format": 2, "description": 4, "required": 19})
     if "additionalProperties" in schema:
         additional = schema["additionalProperties"]
-        encoded += _field(
-            21,
-            _bool_field(2, additional)
-            if isinstance(additional, bool)
-            else (_field(1, _schema(additional))),
-        )
+        if isinstance(additional, bool):
+            encoded += _field(21, _bool_field(2, additional))
+        else:
+            encoded += _field(21, _field(1, _schema(additional)))
     if "type" in schema:
         encoded += _field(22, _text(1, schema["type"]))
     if "items" in schema:

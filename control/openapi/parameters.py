@@ -90,11 +90,7 @@ def of_options(descriptor: Descriptor) -> list[Parameter]:
     """Return a query parameter for each field of an options message, such as PodLogOptions."""
     parameters = []
     for name, field in json_fields(descriptor).items():
-        is_scalar = field.many is Cardinality.ONE and field.form in (
-            JsonForm.BOOLEAN,
-            JsonForm.INTEGER,
-        )
-        parameters.append(
-            _query(name, str(field.form) if is_scalar else "string", f"{name} of the request.")
-        )
+        is_typed = field.form in (JsonForm.BOOLEAN, JsonForm.INTEGER)
+        type_ = str(field.form) if is_typed and field.many is Cardinality.ONE else "string"
+        parameters.append(_query(name, type_, f"{name} of the request."))
     return parameters

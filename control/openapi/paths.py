@@ -87,22 +87,17 @@ def paths_of(kind: Kind) -> dict[str, Path]:
     schema, gvk = _object_schema_ref(kind), (kind.group, kind.version, kind.kind)
     context = _PathContext(kind, "Namespaced" * kind.namespaced, "", gvk, schema, schema)
     scope_params = [parameters.NAMESPACE] * kind.namespaced
+    collection_params = [*scope_params, parameters.PRETTY]
+    object_path, object_params = f"{collection}/{{name}}", [parameters.NAME, *collection_params]
     paths = {
-        collection: _path(
-            context, _verbs(kind, collection=True), [*scope_params, parameters.PRETTY]
-        ),
-        f"{collection}/{{name}}": _path(
-            context,
-            _verbs(kind, collection=False),
-            [parameters.NAME, *scope_params, parameters.PRETTY],
-        ),
+        collection: _path(context, _verbs(kind, collection=True), collection_params),
+        object_path: _path(context, _verbs(kind, collection=False), object_params),
     }
     if kind.namespaced and "list" in kind.verbs:
         everywhere = context._replace(scope="", suffix="ForAllNamespaces")
         paths[f"{root}/{kind.plural}"] = _path(everywhere, ("list",), [parameters.PRETTY])
     for name in kind.subresources:
-        path_params = [parameters.NAME, *scope_params, parameters.PRETTY]
-        paths[f"{collection}/{{name}}/{name}"] = _subresource(context, name, path_params)
+        paths[f"{object_path}/{name}"] = _subresource(context, name, [*object_params])
     return {address: path for address, path in paths.items() if path}
 
 
@@ -135,11 +130,8 @@ def _subresource(parent: _PathContext, name: str, path_params: list[parameters.P
         gvk = (subresource.group, subresource.version, subresource.kind)
         context = context._replace(gvk=gvk)
     if subresource.connects:
-        return _connections(
-            context,
-            subresource,
-            [parameter for parameter in path_params if parameter is not parameters.PRETTY],
-        )
+        path_params = [parameter for parameter in path_params if parameter is not parameters.PRETTY]
+        return _connections(context, subresource, path_params)
     if subresource.kind:
         message: Any = kinds.subresource_message(parent.kind, name).DESCRIPTOR
         context = context._replace(

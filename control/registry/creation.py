@@ -26,10 +26,9 @@ from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.metadata import validate as validate_metadata
 from holdfast.api.objects.pods import security
 from holdfast.api.protowire import first_field_end
-from holdfast.control.registry.drafts import Draft, RequestContext
+from holdfast.control.registry.drafts import Draft, RequestContext, serialize
 from holdfast.control.registry.intents import Intent
 from holdfast.control.registry.reference_warnings import WriteWarner
-from holdfast.control.registry.sizes import serialize
 from holdfast.control.registry.strategies.generic import has_spec
 from holdfast.control.registry.strategies.namespaces import terminating_error
 from holdfast.control.store.commands import ABSENT, Key, StoreWrite

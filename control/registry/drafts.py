@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from holdfast.api.errors import ApiError, Reason, conflict
 from holdfast.api.identity import Identity
+from holdfast.api.kinds import Kind
 from holdfast.control.registry.intents import Intent, WriteResult
 from holdfast.control.store.commands import Key, StoreWrite
 
@@ -32,6 +33,8 @@ if TYPE_CHECKING:
 
 IMPOSSIBLE_REVISION = 1 << 62
 """A revision that no object ever has. A write that expects it is always rejected."""
+OBJECT_BYTES_MAX = 1_572_864
+"""1.5 MiB, the limit of etcd and therefore of Kubernetes."""
 
 
 class RegistryView(Protocol):
@@ -170,3 +173,19 @@ def concurrent_write_error(resource: str, name: str, reason: str) -> ConcurrentW
     return ConcurrentWriteError(
         Reason.CONFLICT, conflict(resource, name, reason).message, resource, name
     )
+
+
+def serialize(message: Any, kind: Kind, rest: bytes = b"") -> bytes:
+    """Serialize an object deterministically. Raises ApiError RequestEntityTooLarge.
+
+    `rest` is appended. It holds already serialized fields that come after those of `message`.
+    """
+    data: bytes = message.SerializeToString(deterministic=True) + rest
+    if len(data) > OBJECT_BYTES_MAX:
+        name = message.metadata.name
+        text = (
+            f'{kind.kind} "{name}" is too large: {len(data):,} bytes, '
+            f"at most {OBJECT_BYTES_MAX:,} (1.5 MiB)"
+        )
+        raise ApiError(Reason.TOO_LARGE, text, kind.kind, name)
+    return data

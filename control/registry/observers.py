@@ -11,13 +11,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.control.store.commands import StoreWriteOutcome
+from holdfast.api.meta.v1.meta_pb2 import PartialObjectMetadata
+from holdfast.control.registry.drafts import IMPOSSIBLE_REVISION, Draft, RegistryView
+from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.store.commands import ABSENT, StoreWrite, StoreWriteOutcome
 
 if TYPE_CHECKING:
     from holdfast.api.identity import Identity
     from holdfast.control.registry.commit_request import WriteBatch
-    from holdfast.control.registry.drafts import Draft
-    from holdfast.control.registry.intents import Intent
     from holdfast.control.registry.outcomes import WriteOutcome
 
 
@@ -69,3 +70,24 @@ CommitObserver = Callable[[ObservedCommit], None]
 
 It must not await. If it raises, the error is logged and the write succeeds.
 """
+
+
+def describe_prepared(
+    writes: Sequence[StoreWrite], subresource: str, view: RegistryView
+) -> tuple[list[Intent], list[Draft]]:
+    """Rebuild the intents and drafts of an API worker's writes, before they are committed.
+
+    Only the intent of a new pod has a message, with just the metadata.
+    """
+    intents, drafts = [], []
+    for write in writes:
+        key, value, expect = write
+        verb, base, message = IntentVerb.CREATE, None, None
+        if expect != ABSENT:
+            verb = IntentVerb.UPDATE
+            base = None if expect == IMPOSSIBLE_REVISION else view.get(*key)
+        elif key.resource == "pods" and value:
+            message = PartialObjectMetadata.FromString(value)
+        intents.append(Intent(verb, *key, message, subresource))
+        drafts.append(Draft(key, (write,), value or b"", base))
+    return intents, drafts

@@ -25,7 +25,7 @@ from holdfast.api.kinds import is_custom
 from holdfast.api.objects.quotas.names import QUOTAS
 from holdfast.api.side_work import log_failure
 from holdfast.control.cache import Cache, CacheEntry
-from holdfast.control.registry import batch_preparation, batches, outcomes, plugins, prepared
+from holdfast.control.registry import batch_preparation, batches, outcomes, plugins
 from holdfast.control.registry.addresses.ranges import AddressRanges
 from holdfast.control.registry.addresses.services import ip_pool
 from holdfast.control.registry.admission import AdmissionChain
@@ -36,7 +36,7 @@ from holdfast.control.registry.drafts import Draft, RequestContext, probe, rejec
 from holdfast.control.registry.ids import IdGenerator
 from holdfast.control.registry.intents import CREATING, Intent, WriteResult
 from holdfast.control.registry.metadata import MANAGER_CHARACTERS_MAX
-from holdfast.control.registry.observers import CommitObserver, ObservedCommit
+from holdfast.control.registry.observers import CommitObserver, ObservedCommit, describe_prepared
 from holdfast.control.registry.outcomes import ATTEMPTS_MAX, WriteOutcome
 from holdfast.control.registry.preparation import key_of, needs_own_commit
 from holdfast.control.registry.quotas.enforcement import QuotaEnforcer, QuotaTicket
@@ -205,7 +205,7 @@ class Registry:
 
         They reach the engine before this awaits anything. They must need no quota or address.
         """
-        intents, drafts = prepared.describe(commit.writes, subresource, self._cache)
+        intents, drafts = describe_prepared(commit.writes, subresource, self._cache)
         context = self._new_context(b"", "", caller)
         keys, positions = [draft.key for draft in drafts], range(len(drafts))
         request = WriteBatch(intents, keys, context, commit.term, commit.id, False, commit.atomic)

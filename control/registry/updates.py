@@ -22,11 +22,10 @@ from holdfast.api import codec
 from holdfast.api.crd.kind import CustomKind
 from holdfast.api.errors import ApiError, Reason, conflict, invalid, not_found
 from holdfast.api.kinds import Kind
-from holdfast.control.registry.drafts import Draft, RequestContext, unchanged
+from holdfast.control.registry.drafts import Draft, RequestContext, serialize, unchanged
 from holdfast.control.registry.intents import Intent
 from holdfast.control.registry.ownership import managed_fields
 from holdfast.control.registry.reference_warnings import WriteWarner
-from holdfast.control.registry.sizes import serialize
 from holdfast.control.store.commands import StoreWrite
 from holdfast.control.validation import objects
 
@@ -44,13 +43,10 @@ class WriteTarget:
     __slots__ = ("entry", "key", "old", "pinned")
 
     def __init__(self, intent: Intent, kind: Kind, context: RequestContext) -> None:
-        sent_metadata = None if intent.message is None else intent.message.metadata
-        name = (
-            intent.name
-            if sent_metadata is None
-            else metadata.resolve_name(kind, intent, sent_metadata)
-        )
-        namespace = intent.namespace or ("" if sent_metadata is None else sent_metadata.namespace)
+        namespace, name = intent.namespace, intent.name
+        if intent.message is not None:
+            sent = intent.message.metadata
+            namespace, name = namespace or sent.namespace, metadata.resolve_name(kind, intent, sent)
         metadata.check_scope(kind, namespace)
         if not name:
             raise ApiError(Reason.BAD_REQUEST, f"a name is required for {kind.resource}")
@@ -122,9 +118,8 @@ def update(intent: Intent, kind: Kind, context: RequestContext) -> Draft:
         codec.normalize(new)
     # A pod's spec was validated on create. If only the metadata has changed, only that is validated
     # again, as when a Job removes its finalizer from thousands of pods.
-    content_changed = _content(kind, new) is None or _content(kind, new) != _content(
-        kind, target.old
-    )
+    content = _content(kind, new)
+    content_changed = content is None or content != _content(kind, target.old)
     if content_changed:
         objects.default(kind, new)
     if context.for_mutation:  # Mutating admission gets the object before it is validated.

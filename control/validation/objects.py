@@ -12,9 +12,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-import pkgutil
 from functools import partial
-from importlib import import_module
 from typing import TYPE_CHECKING
 
 from holdfast.api.crd import objects as crd_objects
@@ -35,9 +33,7 @@ if TYPE_CHECKING:
 
 
 def _load() -> dict[str, KindRules]:
-    rules: dict[str, KindRules] = {}
-    for module in pkgutil.iter_modules(cel_kinds.__path__, f"{cel_kinds.__name__}."):
-        rules |= import_module(module.name).RULES
+    rules = cel_kinds.RULES
     declared = {kind.resource for kind in declarations() if kind.validated_with_cel}
     mismatched = rules.keys() ^ declared
     assert not mismatched, f"need both `validated_with_cel` and rules in cel_kinds: {mismatched}"

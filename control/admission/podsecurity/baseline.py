@@ -101,11 +101,9 @@ def host_paths(pod: PodUnderCheck) -> PodSecurityViolation | None:
     forbidden = [
         volume.name for volume in pod.spec.volumes if volume.volumeSource.HasField("hostPath")
     ]
-    return (
-        PodSecurityViolation("hostPath volumes", format_names("volume", forbidden))
-        if forbidden
-        else None
-    )
+    if not forbidden:
+        return None
+    return PodSecurityViolation("hostPath volumes", format_names("volume", forbidden))
 
 
 def host_ports(pod: PodUnderCheck) -> PodSecurityViolation | None:
@@ -150,12 +148,10 @@ def probe_hosts(pod: PodUnderCheck) -> PodSecurityViolation | None:
 
 def check_privileged(pod: PodUnderCheck) -> PodSecurityViolation | None:
     offenders = [name for name, value in container_settings(pod.spec, "privileged") if value]
+    if not offenders:
+        return None
     detail = "must not set securityContext.privileged=true"
-    return (
-        PodSecurityViolation("privileged", f"{format_names('container', offenders)} {detail}")
-        if offenders
-        else None
-    )
+    return PodSecurityViolation("privileged", f"{format_names('container', offenders)} {detail}")
 
 
 def proc_mount(pod: PodUnderCheck) -> PodSecurityViolation | None:

@@ -36,11 +36,9 @@ def check_privilege_escalation(pod: PodUnderCheck) -> PodSecurityViolation | Non
     ]
     detail = "must set securityContext.allowPrivilegeEscalation=false"
     reason = "allowPrivilegeEscalation != false"
-    return (
-        PodSecurityViolation(reason, f"{format_names('container', offenders)} {detail}")
-        if offenders
-        else None
-    )
+    if not offenders:
+        return None
+    return PodSecurityViolation(reason, f"{format_names('container', offenders)} {detail}")
 
 
 def check_capabilities(pod: PodUnderCheck) -> PodSecurityViolation | None:
@@ -101,13 +99,10 @@ def check_run_as_user(pod: PodUnderCheck) -> PodSecurityViolation | None:
     offenders = [
         name for name, value in security_context_values(pod.spec, "runAsUser") if value == 0
     ]
-    return (
-        PodSecurityViolation(
-            "runAsUser=0", f"{format_subjects(offenders)} must not set runAsUser=0"
-        )
-        if offenders
-        else None
-    )
+    if not offenders:
+        return None
+    detail = f"{format_subjects(offenders)} must not set runAsUser=0"
+    return PodSecurityViolation("runAsUser=0", detail)
 
 
 def check_seccomp(pod: PodUnderCheck) -> PodSecurityViolation | None:

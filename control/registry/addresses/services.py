@@ -115,10 +115,8 @@ def _allocate_ips(new: Any, old: Any, context: RequestContext, owner: str) -> li
         spec.ClearField("clusterIPs")
         return _free_ips(old, (), context)
     old_spec = None if old is None or old.spec.type == EXTERNAL_NAME else old.spec
-    spec.clusterIP, spec.clusterIPs[:] = (
-        _canonical(spec.clusterIP),
-        map(_canonical, spec.clusterIPs),
-    )
+    spec.clusterIP = _canonical(spec.clusterIP)
+    spec.clusterIPs[:] = [_canonical(address) for address in spec.clusterIPs]
     if old_spec is not None and old_spec.clusterIP not in ("", spec.clusterIP):
         raise _invalid(new, "spec.clusterIP", "field is immutable: a service keeps its address")
     errors = FieldErrors()

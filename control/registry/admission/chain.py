@@ -64,10 +64,8 @@ class AdmissionChain:
         self._cache = cache
         self._policies = ValidatingPolicies(cache, self._authorize)
         self._mutating_policies = BoundPolicies(cache, MUTATING_POLICIES, MUTATING_BINDINGS)
-        self._mutating, self._validating = (
-            AdmissionWebhooks(cache, MUTATING),
-            AdmissionWebhooks(cache, VALIDATING),
-        )
+        self._mutating = AdmissionWebhooks(cache, MUTATING)
+        self._validating = AdmissionWebhooks(cache, VALIDATING)
         self.dispatcher = WebhookDispatcher(self._authorize, uid, caller)
 
     @property
@@ -180,10 +178,8 @@ class AdmissionChain:
                     continue
                 kind = self._kind(draft.key.resource)
                 match_key = (kind, operation_of(draft, intent), subresource_of(intent))
-                bound_policies, webhooks = (
-                    self._policies.candidates(*match_key),
-                    self._validating_webhooks(*match_key),
-                )
+                bound_policies = self._policies.candidates(*match_key)
+                webhooks = self._validating_webhooks(*match_key)
                 if bound_policies or webhooks:
                     request = request_of(draft, intent, context.for_intent(intent), dry_run=dry_run)
                     draft.warnings += await self._policies.validate(bound_policies, request)

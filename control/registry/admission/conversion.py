@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -22,6 +22,7 @@ from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.crd.kind import CustomKind
 from holdfast.api.errors import ApiError, Reason, invalid
 from holdfast.api.kinds import is_custom
+from holdfast.api.messages import copy_of
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.admission import conversions as reviews
 from holdfast.control.cache import served_kinds
@@ -29,7 +30,6 @@ from holdfast.control.registry.admission.transport import WebhookCallError, Webh
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.registry.ownership import server_side_apply
-from holdfast.control.registry.ownership.versions import ApplyConversions, ConversionNeededError
 from holdfast.control.registry.updates import stale_version_error
 from holdfast.control.store.commands import Key
 from holdfast.control.validation.crd import custom_resources as custom_validation
@@ -157,7 +157,7 @@ class WebhookConverter:
         assert isinstance(kind, CustomKind) and crd_entry and intent.applied, (
             "the resource is served"
         )
-        versions = ApplyConversions(definitions.read(crd_entry.data), kind, key)
+        versions = server_side_apply.ApplyConversions(definitions.read(crd_entry.data), kind, key)
         if entry is not None:
             context = replace(context, converted={key: await self._entry_in(kind, entry)})
         resolved = None
@@ -165,7 +165,7 @@ class WebhookConverter:
             self._require_unchanged(key, entry)
             try:
                 resolved = server_side_apply.resolve(intent, key, kind, context, versions.convert)
-            except ConversionNeededError as error:  # names an object and the version it needs
+            except server_side_apply.ConversionNeededError as error:
                 versions.add(error, *await self.convert(error.kind, [error.message]))
         message = resolved.message
         if kind.version != storage_kind.version:
@@ -188,8 +188,7 @@ class WebhookConverter:
         sent = intent.message
         kind = served_kinds.by_resource(self._cache, intent.resource, sent.version)
         assert isinstance(kind, CustomKind), "every version of a custom kind is custom"
-        message = type(sent)()
-        message.CopyFrom(sent)
+        message = copy_of(sent)
         crd_objects.default(kind, message)
         message.version = kind.version
         field_errors = FieldErrors()
@@ -211,12 +210,10 @@ class WebhookConverter:
                 uncached_positions.append(position)
             else:
                 converted[position] = cached
-        for chunk in _batches(uncached_positions):
-            for position, message in zip(
-                chunk,
-                await self._call(kind, [converted[position] for position in chunk]),
-                strict=True,
-            ):
+        for start in range(0, len(uncached_positions), OBJECTS_MAX):
+            chunk = uncached_positions[start : start + OBJECTS_MAX]
+            results = await self._call(kind, [converted[position] for position in chunk])
+            for position, message in zip(chunk, results, strict=True):
                 converted[position] = message
                 if len(serialized[position]) <= CACHED_BYTES_MAX:
                     self._results[kind, serialized[position]] = message
@@ -260,9 +257,3 @@ class WebhookConverter:
         message: Any = decoded
         message.version = kind.version
         return message
-
-
-def _batches(positions: Sequence[int]) -> Iterator[Sequence[int]]:
-    """Split a list of indexes into batches, one for each webhook call."""
-    for start in range(0, len(positions), OBJECTS_MAX):
-        yield positions[start : start + OBJECTS_MAX]

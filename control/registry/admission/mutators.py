@@ -10,9 +10,14 @@ from holdfast.api import codec, patches
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
 from holdfast.control import cel
-from holdfast.control.admission import matching, policies, versions
+from holdfast.control.admission import matching, policies
 from holdfast.control.admission.mutations import MutationError, PolicyMutations
-from holdfast.control.admission.request import SUBRESOURCE_KINDS, AdmissionAttributes, Tree
+from holdfast.control.admission.request import (
+    SUBRESOURCE_KINDS,
+    AdmissionAttributes,
+    Tree,
+    from_version,
+)
 from holdfast.control.cache import Cache
 from holdfast.control.registry.admission.bound_policies import (
     BoundPolicy,
@@ -160,7 +165,7 @@ def to_storage_form(request: AdmissionAttributes, tree: Tree, *, strict: bool = 
         return tree
     kind = request.kind
     if request.version and request.version != kind.version:
-        tree = versions.from_version(tree, kind, request.version)
+        tree = from_version(tree, kind, request.version)
     message = decode(kind, tree, strict=strict)
     objects.default(kind, message)
     return codec.to_json(message, kind)

@@ -8,7 +8,6 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable
 from itertools import islice
 from typing import Any
@@ -71,14 +70,10 @@ def check(
         message = f'violates PodSecurity "{levels.enforce}": {format_violations(violations)}'
         raise ApiError(Reason.FORBIDDEN, f'pods "{name}" is forbidden: {message}', "Pod", name)
     if violations := evaluate(levels.audit, pod):
-        message = f'would violate PodSecurity "{levels.audit}": {format_violations(violations)}'
+        failure = format_violations(violations)
+        message = f'would violate PodSecurity "{levels.audit}": {failure}'
         annotate("pod-security.kubernetes.io/audit-violations", message)
-        log.info(
-            "admission",
-            level=str(levels.audit),
-            failure=format_violations(violations),
-            of=f"{resource}/{name}",
-        )
+        log.info("admission", level=str(levels.audit), failure=failure, of=f"{resource}/{name}")
     if violations := evaluate(levels.warn, pod):
         return (f'would violate PodSecurity "{levels.warn}": {format_violations(violations)}',)
     return ()
@@ -117,34 +112,25 @@ def _check_existing_pods(
 ) -> tuple[str, ...]:
     """Return warnings about existing pods that violate a new level. The pods keep running."""
     entries = view.list("pods", namespace)
-    first_pod_by_reason: dict[str, str] = {}
-    counts: Counter[str] = Counter()
+    pods_by_reason: dict[str, list[str]] = {}
     for entry in islice(entries, PODS_MAX):
         violations = evaluate(level, PodUnderCheck(entry.message.metadata, entry.message.spec))
         if violations:
             reason = ", ".join(violation.reason for violation in violations)
-            first_pod_by_reason[reason] = min(
-                first_pod_by_reason.get(reason, entry.key.name), entry.key.name
-            )
-            counts[reason] += 1
+            pods_by_reason.setdefault(reason, []).append(entry.key.name)
     warnings = []
     if len(entries) > PODS_MAX:
         warnings.append(
             f"new PodSecurity enforce level only checked against the first {PODS_MAX}"
             f" of {len(entries)} existing pods"
         )
-    if first_pod_by_reason:
+    if pods_by_reason:
         warnings.append(
             f'existing pods in namespace "{namespace}" violate the new PodSecurity'
             f' enforce level "{level}"'
         )
-    return (
-        *warnings,
-        *sorted(
-            _format_warning(first_pod_by_reason[reason], counts[reason], reason)
-            for reason in first_pod_by_reason
-        ),
-    )
+    lines = (_format_warning(min(pods), len(pods), why) for why, pods in pods_by_reason.items())
+    return (*warnings, *sorted(lines))
 
 
 def _format_warning(name: str, count: int, reason: str) -> str:

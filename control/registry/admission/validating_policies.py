@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any
 
 import orjson
@@ -12,7 +13,7 @@ from holdfast.api.errors import ApiError, Cause, CauseReason, Reason
 from holdfast.api.kinds import Kind
 from holdfast.control import cel
 from holdfast.control.admission import matching, policies
-from holdfast.control.admission.request import AdmissionAttributes, Tree
+from holdfast.control.admission.request import AdmissionAttributes
 from holdfast.control.audit import recording
 from holdfast.control.cache import Cache
 from holdfast.control.registry.admission.bound_policies import (
@@ -80,29 +81,19 @@ class ValidatingPolicies:
             ) from None
         denials: list[policies.PolicyDenial] = []
         for param in params:
+            evaluate = partial(policies.evaluate_policy, policy, request, self._access, param)
             try:
-                evaluation = await self._evaluate(policy, request, param)
+                evaluation = await within_budget(evaluate)
             except cel.BudgetError as exceeded:
                 if policy.spec.failurePolicy != policies.IGNORE:
                     denials.append(policies.PolicyDenial(str(exceeded)))
                 continue
             denials += evaluation.denials
             for key, value in evaluation.audit_annotations.items():
-                recording.record_annotation(key, value[:ANNOTATION_CHARACTERS_MAX])
-                log.info(
-                    "admission",
-                    note=key,
-                    value=value[:ANNOTATION_CHARACTERS_MAX],
-                    of=request.display_name,
-                )
+                text = value[:ANNOTATION_CHARACTERS_MAX]
+                recording.record_annotation(key, text)
+                log.info("admission", note=key, value=text, of=request.display_name)
         return denials
-
-    async def _evaluate(
-        self, policy: Any, request: AdmissionAttributes, params: Tree | None
-    ) -> policies.PolicyResult:
-        return await within_budget(
-            lambda budget: policies.evaluate_policy(policy, request, self._access, params, budget)
-        )
 
 
 def _apply_actions(

@@ -165,14 +165,9 @@ class WebhookDispatcher:
                 return None
             raise ApiError(Reason.INTERNAL, f"Internal error occurred: {error_text}") from None
         for key, value in response.audit_annotations.items():
-            annotation_key = f"{name}/{key}"
-            recording.record_annotation(annotation_key, value[:ANNOTATION_CHARACTERS_MAX])
-            log.info(
-                "admission",
-                note=annotation_key,
-                value=value[:ANNOTATION_CHARACTERS_MAX],
-                of=request.display_name,
-            )
+            annotation_key, text = f"{name}/{key}", value[:ANNOTATION_CHARACTERS_MAX]
+            recording.record_annotation(annotation_key, text)
+            log.info("admission", note=annotation_key, value=text, of=request.display_name)
         if not response.allowed:
             raise reviews.denial_error(name, response.status, request)
         return response

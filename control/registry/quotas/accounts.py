@@ -219,14 +219,8 @@ class NamespaceUsage:
 
         Returns whether the object's charges changed.
         """
-        write = next(
-            (
-                candidate
-                for candidate in self._writes_in_flight.get(key, ())
-                if candidate.data == data
-            ),
-            None,
-        )
+        flights = self._writes_in_flight.get(key, ())
+        write = next((flight for flight in flights if flight.data == data), None)
         if write is not None:
             self._remove_in_flight(write)
         if message is None:

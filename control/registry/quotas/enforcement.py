@@ -26,7 +26,8 @@ import structlog
 from holdfast.api.concurrency import TaskSet
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.quotas.names import QUOTAS
-from holdfast.control.registry.drafts import IMPOSSIBLE_REVISION, Draft, probe
+from holdfast.control.registry.admission.attributes import needs_admission
+from holdfast.control.registry.drafts import Draft, probe
 from holdfast.control.registry.intents import Intent
 from holdfast.control.registry.quotas.accounts import InFlightWrite, NamespaceUsage, QuotaBill
 from holdfast.control.registry.quotas.ledger import QuotaLedger
@@ -112,11 +113,7 @@ class QuotaEnforcer:
         ticket = QuotaTicket()  # nothing below awaits
         now = self._clock()
         for position, (draft, intent) in enumerate(zip(drafts, intents, strict=True)):
-            if (
-                draft.result is not None
-                or not draft.writes
-                or draft.writes[0].expect == IMPOSSIBLE_REVISION
-            ):
+            if not needs_admission(draft):
                 continue
             usage = self._ledger.usage_of(draft.key.namespace)
             if usage is not None and draft.key.resource in usage.resources:

@@ -42,11 +42,8 @@ class ServiceCidrStrategy(Strategy):
         errors = FieldErrors()
         for index in range(0 if old is None else len(old.spec.cidrs), len(new.spec.cidrs)):
             network = ip_network(new.spec.cidrs[index])
-            errors.rule(
-                f"spec.cidrs[{index}]",
-                str(network),
-                self.rejection(new.metadata.name, network, context),
-            )
+            problem = self.rejection(new.metadata.name, network, context)
+            errors.rule(f"spec.cidrs[{index}]", str(network), problem)
         if errors:
             raise invalid("ServiceCIDR", new.metadata.name, errors)
 

@@ -63,12 +63,9 @@ class ValidatingPolicyStrategy(PolicyStrategy):
                 return None
 
         parameter_kind = None
-        with contextlib.suppress(ApiError):
-            parameter_kind = (
-                by_kind(view, param_kind_ref.apiVersion, param_kind_ref.kind)
-                if param_kind_ref.kind
-                else None
-            )
+        if param_kind_ref.kind:
+            with contextlib.suppress(ApiError):
+                parameter_kind = by_kind(view, param_kind_ref.apiVersion, param_kind_ref.kind)
         new.status.typeChecking.SetInParent()
         for path, warning in typechecking.warnings(new, find, parameter_kind):
             new.status.typeChecking.expressionWarnings.add(fieldRef=path, warning=warning)
@@ -109,17 +106,10 @@ class PolicyBindingStrategy(Strategy):
 def _caller_may(
     context: RequestContext, verb: str, resource: str, namespace: str, name: str
 ) -> bool:
-    return (
-        ADMINS in context.caller.groups
-        or decide(
-            context.caller,
-            verb,
-            resource,
-            namespace=namespace,
-            name=name,
-            view=context.view,
-        ).allowed
-    )
+    caller, view = context.caller, context.view
+    if ADMINS in caller.groups:
+        return True
+    return decide(caller, verb, resource, namespace=namespace, name=name, view=view).allowed
 
 
 def _resource(kind: Any, context: RequestContext) -> str:

@@ -7,8 +7,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.rules.classes import PREEMPT
@@ -44,9 +43,8 @@ def _apply_priority_class(pod: core.Pod, view: RegistryView) -> None:
             raise _forbidden(pod, f"no PriorityClass with name {name} was found")
         priority_class = entry.message
     else:
-        priority_class = min(
-            _default_priority_classes(view), key=lambda item: int(item.value), default=None
-        )
+        defaults = (item.message for item in view.list(PRIORITIES) if item.message.globalDefault)
+        priority_class = min(defaults, key=lambda item: int(item.value), default=None)
     value = priority_class.value if priority_class is not None else 0
     policy = priority_class.preemptionPolicy if priority_class is not None else PREEMPT
     if spec.HasField("priority") and spec.priority != value:
@@ -64,10 +62,6 @@ def _apply_priority_class(pod: core.Pod, view: RegistryView) -> None:
     spec.priority, spec.preemptionPolicy = value, policy
     if priority_class is not None:
         spec.priorityClassName = priority_class.metadata.name
-
-
-def _default_priority_classes(view: RegistryView) -> Iterator[Any]:
-    return (entry.message for entry in view.list(PRIORITIES) if entry.message.globalDefault)
 
 
 def _apply_runtime_class(pod: core.Pod, view: RegistryView) -> None:

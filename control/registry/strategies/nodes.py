@@ -1,21 +1,26 @@
-"""The strategy of Nodes, which may register with a status and are allocated a pod CIDR.
+"""The strategy of Nodes, which may register with a status and a price, and get a pod CIDR.
 
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
-from typing import Any
+from difflib import get_close_matches
+from typing import TYPE_CHECKING, Any
 
 from holdfast.api import quantity
-from holdfast.api.errors import Cause, CauseReason
-from holdfast.api.objects import readiness, taints
+from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, invalid
+from holdfast.api.objects import cost, readiness, taints
+from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.pods.resources import is_extended
 from holdfast.control.registry.addresses import nodes
 from holdfast.control.registry.drafts import RequestContext
-from holdfast.control.registry.node_prices import admit_price, price_warnings
 from holdfast.control.registry.strategies.generic import Strategy
+from holdfast.control.store import formats
 from holdfast.control.store.commands import StoreWrite
+
+if TYPE_CHECKING:
+    from holdfast.api.core.v1 import core_pb2 as core
 
 ADDED = "holdfast.dev/added-resources"
 """The annotation that lists the extended resources that clients other than the agent added.
@@ -23,6 +28,42 @@ ADDED = "holdfast.dev/added-resources"
 Without this list, such a resource would look like one that the agent has stopped offering.
 """
 _AGENT_CONDITION_TYPES = frozenset(("Ready", *taints.PRESSURE_TAINTS))
+_PREFIX = "holdfast.dev/"
+_COMPARED_MAX = 20
+"""The most keys of one node that are checked for a misspelling."""
+_LABEL_RULE = "must be an amount, a currency code and a period, such as 0.12USD-per-h"
+
+
+def admit_price(new: core.Node, old: core.Node | None, view: formats.RowLookup) -> None:
+    """Raise ApiError if a new or changed price is invalid, or the cluster is being upgraded."""
+    errors = FieldErrors()
+    for field in ("annotations", "labels"):
+        text = getattr(new.metadata, field).get(cost.PRICE)
+        if text is None or (
+            old is not None and getattr(old.metadata, field).get(cost.PRICE) == text
+        ):
+            continue
+        if formats.in_view(view) < formats.APPLICATIONS:
+            message = f"{cost.PRICE} is unavailable {formats.until(formats.APPLICATIONS)}"
+            raise ApiError(Reason.FORBIDDEN, message, "nodes")
+        try:
+            cost.parse_rate(text)
+        except ValueError as error:
+            rule = _LABEL_RULE if field == "labels" else str(error)
+            errors.invalid(f"metadata.{field}[{cost.PRICE}]", text, rule)
+    if errors:
+        raise invalid("Node", new.metadata.name, errors)
+
+
+def price_warnings(node: core.Node) -> tuple[str, ...]:
+    """Return a warning for each key that was probably meant to be the price."""
+    keys = {*node.metadata.annotations, *node.metadata.labels}
+    return tuple(
+        f'"{key}" has no effect; did you mean "{cost.PRICE}"?'
+        for key in sorted(key for key in keys if key.startswith(_PREFIX))[:_COMPARED_MAX]
+        if key != cost.PRICE
+        and get_close_matches(key.removeprefix(_PREFIX).lower(), ("cost", "price"), cutoff=0.75)
+    )
 
 
 class NodeStrategy(Strategy):
@@ -77,12 +118,8 @@ class NodeStrategy(Strategy):
         }
         added = _added_resources(old) | newly_added
         for name in added:
-            allocatable_changed = new_status.allocatable.get(name) != old_status.allocatable.get(
-                name
-            )
-            if not allocatable_changed and new_status.capacity.get(name) != old_status.capacity.get(
-                name
-            ):
+            is_resized = new_status.capacity.get(name) != old_status.capacity.get(name)
+            if is_resized and new_status.allocatable.get(name) == old_status.allocatable.get(name):
                 _copy_resource(new_status.allocatable, new_status.capacity, name)
         if remaining := added.intersection(new_status.capacity):
             new.metadata.annotations[ADDED] = ",".join(sorted(remaining))

@@ -149,15 +149,8 @@ class PodStrategy(Strategy):
             new.status.phase = "Failed"
 
     def mark_disrupted(self, new: Any, reason: str, now: float) -> None:
-        pod_conditions, condition_type = new.status.conditions, conditions.DISRUPTION
-        conditions.set_condition(
-            pod_conditions,
-            condition_type,
-            "True",
-            now,
-            reason,
-            conditions.DISRUPTION_MESSAGES[reason],
-        )
+        items, message = new.status.conditions, conditions.DISRUPTION_MESSAGES[reason]
+        conditions.set_condition(items, conditions.DISRUPTION, "True", now, reason, message)
 
     def charge_budgets(self, old: Any, context: RequestContext) -> list[StoreWrite]:
         if not eviction.is_protected(old):

@@ -59,9 +59,8 @@ def needs_token_volume(context: RequestContext) -> bool:
     if context.caller.is_controller and not context.for_mutation:
         return False
     view = context.view
-    format_entry = view.get(*formats.KEY)
     # In the first storage format, a node may still be downgraded to the first release.
-    if formats.from_value(format_entry.data if format_entry else None) == release.FIRST:
+    if formats.in_view(view) == release.FIRST:
         return False
     return bool(view.count("nodes")) and not view.by_index("nodes", MISSING_FEATURE, tokens.FEATURE)
 

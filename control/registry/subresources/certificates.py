@@ -45,16 +45,10 @@ def update_status(intent: Intent, kind: Kind, context: RequestContext) -> Draft:
     new = target.copy()
     new.status.CopyFrom(intent.message.status)
     for condition_type in certificate_requests.DECISIONS:
-        new_and_old = [
-            [
-                condition
-                for condition in message.status.conditions
-                if condition.type == condition_type
-            ]
-            for message in (new, target.old)
-        ]
-        if len(new_and_old[0]) == len(new_and_old[1]):  # otherwise validation rejects the update
-            for condition, before in zip(*new_and_old, strict=True):
+        sent = [item for item in new.status.conditions if item.type == condition_type]
+        stored = [item for item in target.old.status.conditions if item.type == condition_type]
+        if len(sent) == len(stored):  # otherwise validation rejects the update
+            for condition, before in zip(sent, stored, strict=True):
                 condition.CopyFrom(before)
     return _prepare(target, new, intent, kind, context)
 
@@ -78,11 +72,7 @@ def _prepare(
     )
     if metadata_changed and (causes := objects.validate_metadata(kind, old, new)):
         raise invalid(kind.kind, target.key.name, causes)
-    if (
-        not status_changed
-        and not metadata_changed
-        and not managed_fields.changes_owners(intent, old)
-    ):
+    if not (status_changed or metadata_changed or managed_fields.changes_owners(intent, old)):
         return unchanged(target.entry)
     managed_fields.update(new, old, intent, kind, context)
     return target.draft(new, kind, [])

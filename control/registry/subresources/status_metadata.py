@@ -32,10 +32,8 @@ def copy_metadata(new: Any, status_update: Any, kind: Kind) -> bool:
         return False
     changed = False
     for field in ("labels", "annotations"):
-        new_values, sent_values = (
-            getattr(new.metadata, field),
-            dict(getattr(status_update.metadata, field)),
-        )
+        new_values = getattr(new.metadata, field)
+        sent_values = dict(getattr(status_update.metadata, field))
         for key in _CONTROLLER_OWNED if field == "annotations" else ():
             sent_values.pop(key, None)
             if key in new_values:

@@ -74,13 +74,9 @@ def _validate_mutation(
             errors.required(f"{path}.{name}", f"must be specified when patchType is {patch_type}")
         elif is_selected:
             result_type = CONFIGURATION if patch_type == "ApplyConfiguration" else PATCH
-            source, mutating_environment = (
-                getattr(mutation, name).expression,
-                environment._replace(mutating=True),
-            )
-            validate_expression(
-                f"{path}.{name}.expression", source, mutating_environment, errors, result_type
-            )
+            source = getattr(mutation, name).expression
+            mutating = environment._replace(mutating=True)
+            validate_expression(f"{path}.{name}.expression", source, mutating, errors, result_type)
         elif is_set:
             message = f"must not be specified when patchType is {mutation.patchType}"
             errors.invalid(f"{path}.{name}", f"{{{name}}}", message)

@@ -53,15 +53,9 @@ def validate_policy(policy: api.ValidatingAdmissionPolicy, errors: FieldErrors) 
     for index, validation in enumerate(spec.validations):
         path = f"spec.validations[{index}]"
         validate_expression(f"{path}.expression", validation.Expression, environment, errors, BOOL)
-        if validation.messageExpression:
+        if source := validation.messageExpression:
             no_authorizer = environment._replace(access=False)  # hides the `authorizer` variable
-            validate_expression(
-                f"{path}.messageExpression",
-                validation.messageExpression,
-                no_authorizer,
-                errors,
-                STRING,
-            )
+            validate_expression(f"{path}.messageExpression", source, no_authorizer, errors, STRING)
         if validation.message and not validation.message.strip():
             errors.invalid(f"{path}.message", validation.message, "must be non-empty if specified")
         elif "\n" in validation.message.strip():
@@ -130,22 +124,13 @@ def validate_conditions(
     if len(conditions) > CONDITIONS_MAX:
         errors.too_many(path, len(conditions), CONDITIONS_MAX)
     seen: set[str] = set()
+    environment = PolicyEnvironment(params)
     for index, condition in enumerate(conditions):
-        validate_expression(
-            f"{path}[{index}].expression",
-            condition.expression,
-            PolicyEnvironment(params),
-            errors,
-            BOOL,
-        )
-        errors.name(
-            f"{path}[{index}].name",
-            condition.name,
-            names.qualified(condition.name) if condition.name else "",
-        )
-        if condition.name and condition.name in seen:
-            errors.duplicate(f"{path}[{index}].name", condition.name)
-        seen.add(condition.name)
+        item_path, source = f"{path}[{index}]", condition.expression
+        validate_expression(f"{item_path}.expression", source, environment, errors, BOOL)
+        errors.name(f"{item_path}.name", condition.name, names.qualified(condition.name))
+        if condition.name:
+            errors.unique(f"{item_path}.name", condition.name, seen)
 
 
 def validate_variables(
@@ -200,13 +185,10 @@ def _validate_resources(resources: api.MatchResources, path: str, errors: FieldE
         for index, rule in enumerate(getattr(resources, name)):
             rule_path = f"{path}.{name}[{index}]"
             for name_index, resource_name in enumerate(rule.resourceNames):
-                errors.rule(
-                    f"{rule_path}.resourceNames[{name_index}]",
-                    resource_name,
-                    names.path_segment(resource_name),
-                )
+                name_path = f"{rule_path}.resourceNames[{name_index}]"
+                errors.rule(name_path, resource_name, names.path_segment(resource_name))
                 if resource_name in rule.resourceNames[:name_index]:
-                    errors.duplicate(f"{rule_path}.resourceNames[{name_index}]", resource_name)
+                    errors.duplicate(name_path, resource_name)
             validate_rule(rule.ruleWithOperations, rule_path, errors)
 
 
@@ -273,11 +255,7 @@ def validate_binding(binding: api.ValidatingAdmissionPolicyBinding, errors: Fiel
 def validate_common_binding(binding: Binding, errors: FieldErrors) -> None:
     """Validate the fields that both kinds of binding share."""
     spec = binding.spec
-    errors.name(
-        "spec.policyName",
-        spec.policyName,
-        names.subdomain(spec.policyName) if spec.policyName else "",
-    )
+    errors.name("spec.policyName", spec.policyName, names.subdomain(spec.policyName))
     if spec.HasField("paramRef"):
         _validate_params(spec.paramRef, "spec.paramRef", errors)
     if spec.HasField("matchResources"):

@@ -41,21 +41,21 @@ def validate(configuration: Configuration, errors: FieldErrors) -> None:
     for index, webhook in enumerate(webhooks):
         path = f"webhooks[{index}]"
         _validate_webhook(webhook, path, errors)
-        _validate_reviews(
-            webhook.admissionReviewVersions, f"{path}.admissionReviewVersions", errors
-        )
-        if webhook.name and webhook.name in seen:
-            errors.duplicate(f"{path}.name", webhook.name)
-        seen.add(webhook.name)
+        reviews_path = f"{path}.admissionReviewVersions"
+        if webhook.admissionReviewVersions:
+            validate_review_versions(webhook.admissionReviewVersions, REVIEWS, reviews_path, errors)
+        else:
+            errors.required(reviews_path, f"must specify one of {', '.join(REVIEWS)}")
+        if webhook.name:
+            errors.unique(f"{path}.name", webhook.name, seen)
 
 
 def validate_mutating(configuration: api.MutatingWebhookConfiguration, errors: FieldErrors) -> None:
     """Validate a mutating configuration, including each webhook's reinvocationPolicy."""
     validate(configuration, errors)
     for index, webhook in enumerate(configuration.Webhooks):
-        if webhook.reinvocationPolicy not in REINVOCATIONS:
-            path = f"webhooks[{index}].reinvocationPolicy"
-            errors.unsupported(path, webhook.reinvocationPolicy, REINVOCATIONS)
+        path = f"webhooks[{index}].reinvocationPolicy"
+        errors.among(path, webhook.reinvocationPolicy, REINVOCATIONS)
 
 
 def _validate_webhook(webhook: Webhook, path: str, errors: FieldErrors) -> None:
@@ -81,15 +81,15 @@ def _validate_webhook(webhook: Webhook, path: str, errors: FieldErrors) -> None:
     validate_conditions(webhook.matchConditions, f"{path}.matchConditions", errors)
 
 
-def _validate_reviews(versions: Sequence[str], path: str, errors: FieldErrors) -> None:
-    if not versions:
-        errors.required(path, f"must specify one of {', '.join(REVIEWS)}")
-        return
+def validate_review_versions(
+    versions: Sequence[str], supported: Sequence[str], path: str, errors: FieldErrors
+) -> None:
+    """Validate the review versions that an admission or conversion webhook accepts."""
     for index, version in enumerate(versions):
         if version in versions[:index]:
             errors.invalid(f"{path}[{index}]", version, "duplicate version")
         elif violation := names.label_1035(version):
             errors.invalid(f"{path}[{index}]", version, violation)
-    if set(versions).isdisjoint(REVIEWS):
-        message = f"must include at least one of {', '.join(REVIEWS)}"
+    if set(versions).isdisjoint(supported):
+        message = f"must include at least one of {', '.join(supported)}"
         errors.invalid(path, list(versions), message)

@@ -7,8 +7,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Sequence
+from operator import attrgetter
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
@@ -17,6 +16,7 @@ from holdfast.api.crd.definitions import ESTABLISHED
 from holdfast.api.crd.schemas import StructuralSchema
 from holdfast.api.objects import webhook_client_config
 from holdfast.api.objects.field_errors import IMMUTABLE, FieldErrors
+from holdfast.control.validation.admission.webhooks import validate_review_versions
 from holdfast.control.validation.crd import schema_keywords, structural
 from holdfast.control.validation.crd.cel_rules import rule_validation
 from holdfast.control.validation.crd.shipped import is_shipped
@@ -77,16 +77,13 @@ def validate_update(
         condition.type == ESTABLISHED and condition.status == "True"
         for condition in old.status.conditions
     )
-    fields = [
-        ("group", old.spec.group, new.spec.group),
-        ("names.plural", old.spec.names.plural, new.spec.names.plural),
-    ]
+    fields = ["spec.group", "spec.names.plural"]
     if is_established:
-        fields.append(("scope", old.spec.scope, new.spec.scope))
-        fields.append(("names.kind", old.spec.names.kind, new.spec.names.kind))
-    for name, before, after in fields:
-        if before != after:
-            errors.invalid(f"spec.{name}", after, IMMUTABLE)
+        fields += ["spec.scope", "spec.names.kind"]
+    for path in fields:
+        read = attrgetter(path)
+        if read(old) != read(new):
+            errors.invalid(path, read(new), IMMUTABLE)
 
 
 def validate_stored_versions(
@@ -160,19 +157,15 @@ def _check_versions(spec: wire.CustomResourceDefinitionSpec, errors: FieldErrors
     if len(spec.versions) > VERSIONS_MAX:
         errors.too_many(path, len(spec.versions), VERSIONS_MAX)
         return
-    if max(Counter(version.name for version in spec.versions).values(), default=0) > 1:
-        errors.invalid(path, _version_names(spec), "must contain unique version names")
+    version_names = [version.name for version in spec.versions]
+    if len(set(version_names)) < len(version_names):
+        errors.invalid(path, ",".join(version_names), "must contain unique version names")
     if sum(version.storage for version in spec.versions) != 1:
         message = "must have exactly one version marked as storage version"
-        errors.invalid(path, _version_names(spec), message)
+        errors.invalid(path, ",".join(version_names), message)
     for index, version in enumerate(spec.versions):
         if not is_shipped(version):
             _check_version(version, f"{path}[{index}]", errors)
-
-
-def _version_names(spec: wire.CustomResourceDefinitionSpec) -> str:
-    """Return the version names, separated by commas, for an error message."""
-    return ",".join(version.name for version in spec.versions)
 
 
 def _check_version(
@@ -291,21 +284,8 @@ def _check_conversion(definition: wire.CustomResourceDefinition, errors: FieldEr
             errors.forbidden(f"{path}.webhook", message)
         return
     webhook_client_config.validate(webhook.clientConfig, f"{path}.webhook.clientConfig", errors)
-    _check_reviews(
-        webhook.conversionReviewVersions, f"{path}.webhook.conversionReviewVersions", errors
-    )
-
-
-def _check_reviews(versions: Sequence[str], path: str, errors: FieldErrors) -> None:
-    """Validate a webhook's conversionReviewVersions."""
-    if not versions:
-        errors.required(path)
-        return
-    for index, version in enumerate(versions):
-        if version in versions[:index]:
-            errors.invalid(f"{path}[{index}]", version, "duplicate version")
-        elif violation := names.label_1035(version):
-            errors.invalid(f"{path}[{index}]", version, violation)
-    if set(versions).isdisjoint(REVIEWS):
-        message = f"must include at least one of {', '.join(REVIEWS)}"
-        errors.invalid(path, list(versions), message)
+    reviews_path = f"{path}.webhook.conversionReviewVersions"
+    if webhook.conversionReviewVersions:
+        validate_review_versions(webhook.conversionReviewVersions, REVIEWS, reviews_path, errors)
+    else:
+        errors.required(reviews_path)

@@ -47,11 +47,8 @@ def check(schema: Tree, path: str, errors: FieldErrors) -> None:
 
 def _check_node(schema: Tree, level: str, path: str, errors: FieldErrors) -> None:
     """Check a node that must declare its own type, and all nodes below it."""
-    type_, additional, items = (
-        schema.get("type"),
-        schema.get("additionalProperties"),
-        schema.get("items"),
-    )
+    type_, items = schema.get("type"), schema.get("items")
+    additional = schema.get("additionalProperties")
     if type_ == "array" and items is None:
         errors.required(f"{path}.items", "must be specified")
     if isinstance(items, dict):

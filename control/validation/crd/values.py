@@ -127,11 +127,8 @@ def _validate_each(value: Any, schemas: Sequence[StructuralSchema], path: str) -
 def _check_string(value: str, schema: StructuralSchema, path: str, errors: FieldErrors) -> None:
     """Validate a string's length, pattern and format."""
     tree = schema.tree
-    max_length, min_length, pattern = (
-        tree.get("maxLength"),
-        tree.get("minLength"),
-        tree.get("pattern"),
-    )
+    max_length, min_length = tree.get("maxLength"), tree.get("minLength")
+    pattern = tree.get("pattern")
     if max_length is not None and len(value) > max_length:
         errors.too_long(path, max_length)
     elif min_length is not None and len(value) < min_length:

@@ -124,11 +124,8 @@ def _check_exact_request(
     path: str,
     errors: FieldErrors,
 ) -> None:
-    errors.name(
-        f"{path}.deviceClassName",
-        subrequest.deviceClassName,
-        names.subdomain(subrequest.deviceClassName),
-    )
+    class_name = subrequest.deviceClassName
+    errors.name(f"{path}.deviceClassName", class_name, names.subdomain(class_name))
     parts.validate_selectors(subrequest.selectors, f"{path}.selectors", errors)
     errors.one_of(f"{path}.allocationMode", subrequest.allocationMode, (ALL, COUNTED))
     if subrequest.allocationMode == ALL and subrequest.count:

@@ -54,9 +54,7 @@ def items_with_paths(
     seen: set[str] = set()
     for index, item in enumerate(items):
         if key is not None:
-            if key(item) in seen:
-                errors.duplicate(f"{field_path}[{index}]", key(item))
-            seen.add(key(item))
+            errors.unique(f"{field_path}[{index}]", key(item), seen)
         yield item, f"{field_path}[{index}]"
 
 

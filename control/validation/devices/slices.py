@@ -93,9 +93,8 @@ def _check_device(device: resource.Device, path: str, errors: FieldErrors) -> No
     for field in ("attributes", "capacity"):
         for name, value in sorted(getattr(device, field).items()):
             parts.attribute_name(name, f"{path}.{field}[{name}]", errors)
-            field_support.check(
-                value, errors, f"{path}.{field}[{name}]"
-            )  # the check of a whole object does not descend into maps
+            # The check of a whole object does not descend into maps.
+            field_support.check(value, errors, f"{path}.{field}[{name}]")
     for name, value in sorted(device.attributes.items()):
         _check_attribute(value, f"{path}.attributes[{name}]", errors)
 

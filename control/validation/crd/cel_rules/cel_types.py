@@ -68,12 +68,10 @@ def type_of(schema: StructuralSchema, path: str, *, at_root: bool = False) -> ty
     if type_name == "array":
         element = schema.items and _child_type(schema.items, f"{path}.items")
         return types.list_of(element) if element else None
+    if type_name == "string":
+        return _STRING_FORMAT_TYPES.get(schema.tree.get("format", ""), types.STRING)
     if type_name != "object":
-        return (
-            _STRING_FORMAT_TYPES.get(schema.tree.get("format", ""), types.STRING)
-            if type_name == "string"
-            else (_SCALARS.get(type_name))
-        )
+        return _SCALARS.get(type_name)
     if isinstance(schema.tree.get("additionalProperties"), dict) and schema.additional:
         value = _child_type(schema.additional, f"{path}.values")
         return types.map_of(value) if value else None

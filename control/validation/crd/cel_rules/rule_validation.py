@@ -20,16 +20,15 @@ _STEP = re.compile(r"\.([^.\[\]]+)|\['((?:[^'\\]|\\.)*)'\]")
 
 def check(tree: Tree, path: str, errors: FieldErrors) -> None:
     """Validate and compile the rules of a schema that is otherwise valid."""
-    for schema, node_path, uncorrelatable, is_resource in _nodes_with_rules(
-        StructuralSchema(tree), path, "", is_resource_root=True
-    ):
+    root = StructuralSchema(tree)
+    for schema, node_path, uncorrelatable in _nodes_with_rules(root, path, ""):
         error_count = len(errors)
         rules = schema.tree[RULES]
         for index, rule in enumerate(rules):
             _check_rule_fields(rule, schema, f"{node_path}.{RULES}[{index}]", errors)
         if len(errors) > error_count:
             continue
-        self_type = cel_types.type_of(schema, "self", at_root=is_resource)
+        self_type = cel_types.type_of(schema, "self", at_root=schema is root or schema.embedded)
         for index, rule in enumerate(rules):
             rule_path = f"{node_path}.{RULES}[{index}]"
             if self_type is None:
@@ -53,31 +52,24 @@ def check(tree: Tree, path: str, errors: FieldErrors) -> None:
 
 
 def _nodes_with_rules(
-    schema: StructuralSchema, path: str, uncorrelatable: str, *, is_resource_root: bool
-) -> Iterator[tuple[StructuralSchema, str, str, bool]]:
-    """Yield (node, path, uncorrelatable, whole) for every schema node that has rules.
+    schema: StructuralSchema, path: str, uncorrelatable: str
+) -> Iterator[tuple[StructuralSchema, str, str]]:
+    """Yield (node, path, uncorrelatable) for every schema node that has rules.
 
     `uncorrelatable` is the path of the outermost enclosing list whose elements cannot be matched
-    with stored ones, or "". `is_resource_root` says whether the node is the root or an embedded
-    resource.
+    with stored ones, or "".
     """
     if schema.tree.get(RULES):
-        yield schema, path, uncorrelatable, is_resource_root
+        yield schema, path, uncorrelatable
     for name, part in schema.properties.items():
-        yield from _nodes_with_rules(
-            part, f"{path}.properties[{name}]", uncorrelatable, is_resource_root=part.embedded
-        )
+        yield from _nodes_with_rules(part, f"{path}.properties[{name}]", uncorrelatable)
     if schema.additional is not None:
         part = schema.additional
-        yield from _nodes_with_rules(
-            part, f"{path}.additionalProperties", uncorrelatable, is_resource_root=part.embedded
-        )
+        yield from _nodes_with_rules(part, f"{path}.additionalProperties", uncorrelatable)
     if schema.items is not None:
         if schema.list_type != "map":
             uncorrelatable = uncorrelatable or path
-        yield from _nodes_with_rules(
-            schema.items, f"{path}.items", uncorrelatable, is_resource_root=schema.items.embedded
-        )
+        yield from _nodes_with_rules(schema.items, f"{path}.items", uncorrelatable)
 
 
 def _check_rule_fields(
