@@ -107,7 +107,6 @@ ROOT_CA_REGISTRATION = ControllerRegistration(
     runs_in_plan=False,
     order=350,
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""
 
 
 AUTHENTICATION_REGISTRATION = ControllerRegistration(

@@ -105,7 +105,6 @@ def _expiry_times(request: Any) -> Iterator[float]:
 CLEANER_REGISTRATION = ControllerRegistration(
     create=lambda _: CsrCleanerController(), runs_in_plan=True, order=190
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""
 
 
 SIGNER_REGISTRATION = ControllerRegistration(

@@ -60,4 +60,3 @@ def _aggregated_roles(view: ClusterView, update: CacheUpdate) -> Iterable[Reconc
 REGISTRATION = ControllerRegistration(
     create=lambda _: ClusterRoleAggregationController(), runs_in_plan=True, order=180
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

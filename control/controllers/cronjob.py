@@ -245,4 +245,3 @@ def _deletion(owner: PodOwner, job: CacheEntry) -> WriteAction:
 REGISTRATION = ControllerRegistration(
     create=lambda _: CronJobController(), runs_in_plan=False, order=90
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

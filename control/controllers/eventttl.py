@@ -131,4 +131,3 @@ def last_seen(event: core.Event) -> float:
 REGISTRATION = ControllerRegistration(
     create=lambda _: EventTtlController(), runs_in_plan=False, order=340
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

@@ -60,4 +60,3 @@ def _every_schema(view: ClusterView, _update: CacheUpdate) -> Iterable[Reconcile
 REGISTRATION = ControllerRegistration(
     create=lambda _: FlowSchemaController(), runs_in_plan=True, order=230
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

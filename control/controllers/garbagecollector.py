@@ -335,4 +335,3 @@ def _without_owners(entry: CacheEntry, uids: Container[str]) -> WriteAction:
 REGISTRATION = ControllerRegistration(
     create=lambda _: GarbageCollector(), runs_in_plan=True, order=150
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

@@ -93,4 +93,3 @@ def _service_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[Reconc
 REGISTRATION = ControllerRegistration(
     create=lambda _: IpAddressController(), runs_in_plan=False, order=210
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

@@ -202,4 +202,3 @@ def _choose_address(
 REGISTRATION = ControllerRegistration(
     create=lambda _: LoadBalancerController(), runs_in_plan=False, order=200
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

@@ -143,4 +143,3 @@ def _update_conditions(
 REGISTRATION = ControllerRegistration(
     create=lambda _: NamespaceController(), runs_in_plan=True, order=160
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

@@ -333,4 +333,3 @@ REGISTRATION = ControllerRegistration(
     runs_in_plan=False,
     order=10,
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

@@ -318,7 +318,6 @@ def _remove_replica(entry: CacheEntry, pod: CacheEntry) -> list[WriteAction]:
 REGISTRATION = ControllerRegistration(
     create=lambda context: ReplicaSetController(tally=context.tally), runs_in_plan=True, order=50
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""
 
 
 REPLICATION_CONTROLLER_REGISTRATION = ControllerRegistration(

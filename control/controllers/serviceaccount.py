@@ -70,4 +70,3 @@ def _account_gone(_view: ClusterView, update: CacheUpdate) -> Iterable[Reconcile
 REGISTRATION = ControllerRegistration(
     create=lambda _: ServiceAccountController(), runs_in_plan=True, order=170
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

@@ -115,4 +115,3 @@ REGISTRATION = ControllerRegistration(
     runs_in_plan=False,
     order=370,
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

@@ -89,4 +89,3 @@ def _unsettled_keys(view: ClusterView, _update: CacheUpdate) -> Iterable[Reconci
 REGISTRATION = ControllerRegistration(
     create=lambda _: ServiceCidrController(), runs_in_plan=True, order=220
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

@@ -44,7 +44,7 @@ async def remove_orphans(runtime: SweptRuntime, socket: Path, data: Path, begun_
         networks.release_orphans, known_ids, created_before, data, runtime_config.plugins
     )
     netns_dir = runtime_config.namespaces
-    if netns_dir and await asyncio.to_thread(
+    if netns_dir is not None and await asyncio.to_thread(
         networks.find_unused_namespaces, netns_dir, created_before
     ):
         # Keep the namespace of every listed sandbox. Even one that was listed as ready may be

@@ -200,4 +200,3 @@ def _all_names(names: wire.CustomResourceDefinitionNames) -> list[str]:
 REGISTRATION = ControllerRegistration(
     create=lambda _: CrdController(), runs_in_plan=True, order=140
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

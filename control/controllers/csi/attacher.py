@@ -477,4 +477,3 @@ def _node_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileK
 
 
 REGISTRATION = ControllerRegistration(create=lambda _: CsiAttacher(), runs_in_plan=False, order=290)
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

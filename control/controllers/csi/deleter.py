@@ -153,4 +153,3 @@ def _drivers_changed(view: ClusterView, _update: CacheUpdate) -> Iterable[Reconc
 
 
 REGISTRATION = ControllerRegistration(create=lambda _: CsiDeleter(), runs_in_plan=False, order=280)
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

@@ -112,4 +112,3 @@ def attributes_class_added(view: ClusterView, update: CacheUpdate) -> Iterable[R
 
 
 REGISTRATION = ControllerRegistration(create=lambda _: CsiModifier(), runs_in_plan=False, order=310)
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

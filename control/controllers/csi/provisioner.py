@@ -259,4 +259,3 @@ def _drivers_changed(view: ClusterView, update: CacheUpdate) -> Iterable[Reconci
 REGISTRATION = ControllerRegistration(
     create=lambda _: CsiProvisioner(), runs_in_plan=False, order=270
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

@@ -240,4 +240,3 @@ def _pod_started_running(_view: ClusterView, update: CacheUpdate) -> Iterable[Re
 
 
 REGISTRATION = ControllerRegistration(create=lambda _: CsiResizer(), runs_in_plan=False, order=300)
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

@@ -73,4 +73,3 @@ def _node_added(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKe
 REGISTRATION = ControllerRegistration(
     create=lambda _: CsiTopologyLabeler(), runs_in_plan=False, order=320
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

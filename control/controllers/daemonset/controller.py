@@ -321,4 +321,3 @@ def _scheduling_inputs(node: core.Node) -> tuple[dict[str, str], list[core.Taint
 REGISTRATION = ControllerRegistration(
     create=lambda context: DaemonSetController(context.tally), runs_in_plan=True, order=70
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

@@ -445,4 +445,3 @@ def _mark_leaving(pod: core.Pod) -> None:
 REGISTRATION = ControllerRegistration(
     create=lambda _: DeploymentController(), runs_in_plan=True, order=110
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

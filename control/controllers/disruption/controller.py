@@ -274,4 +274,3 @@ def _budgets_in_namespace(view: ClusterView, entry: CacheEntry | None) -> Iterab
 REGISTRATION = ControllerRegistration(
     create=lambda context: DisruptionController(context.tally), runs_in_plan=True, order=130
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

@@ -357,4 +357,3 @@ def _is_ours(entry: CacheEntry) -> bool:
 REGISTRATION = ControllerRegistration(
     create=lambda _: EndpointSliceController(), runs_in_plan=False, order=20
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

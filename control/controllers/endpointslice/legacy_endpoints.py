@@ -192,4 +192,3 @@ def _slice_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[Reconcil
 REGISTRATION = ControllerRegistration(
     create=lambda _: EndpointsController(), runs_in_plan=True, order=30
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

@@ -181,4 +181,3 @@ def _on_slice_change(_view: ClusterView, update: CacheUpdate) -> Iterable[Reconc
 REGISTRATION = ControllerRegistration(
     create=lambda _: EndpointSliceMirroringController(), runs_in_plan=True, order=40
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

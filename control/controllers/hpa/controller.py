@@ -368,4 +368,3 @@ REGISTRATION = ControllerRegistration(
     runs_in_plan=True,
     order=120,
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

@@ -372,4 +372,3 @@ def is_awaited(view: ClusterView, job: batch.Job) -> bool:
 REGISTRATION = ControllerRegistration(
     create=lambda context: JobController(context.tally), runs_in_plan=True, order=80
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

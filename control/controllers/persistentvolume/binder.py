@@ -458,4 +458,3 @@ def _pod_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileK
 
 
 REGISTRATION = ControllerRegistration(create=lambda _: ClaimBinder(), runs_in_plan=True, order=240)
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

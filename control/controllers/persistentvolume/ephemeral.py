@@ -113,4 +113,3 @@ def _claim_gone(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKe
 REGISTRATION = ControllerRegistration(
     create=lambda _: EphemeralVolumeController(), runs_in_plan=True, order=250
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

@@ -243,4 +243,3 @@ def _node_gone(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]
 REGISTRATION = ControllerRegistration(
     create=lambda _: VolumeLifecycleController(), runs_in_plan=True, order=260
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""

@@ -397,7 +397,6 @@ def _workload_of_copy(entry: CacheEntry) -> ReconcileKey | None:
 REGISTRATION = ControllerRegistration(
     create=lambda _: ConfigurationController(), runs_in_plan=True, order=105
 )
-"""`runs_in_plan` refers to the `holdfast plan` dry run. Controllers run in ascending `order`."""
 
 
 def register(controllers: ControllerRegistry) -> None:
