@@ -66,10 +66,10 @@ class ApiObjectPlugin(Plugin):
         """Return the value of a literal or a constant, or "" for any other expression."""
         if isinstance(expression, nodes.StrExpr):
             return expression.value
-        if isinstance(expression, nodes.RefExpr) and self._modules:
+        if isinstance(expression, nodes.RefExpr):
             module, _, name = expression.fullname.rpartition(".")
-            if module in self._modules:
-                return _constants(self._modules[module].path).get(name, "")
+            if module.startswith("holdfast."):
+                return _constants(module).get(name, "")
         return ""
 
     def _instance(self, name: str) -> types.Instance:
@@ -86,10 +86,13 @@ def _classes() -> dict[str, str]:
 
 
 @cache
-def _constants(path: str) -> dict[str, str]:
+def _constants(module: str) -> dict[str, str]:
     """Return a module's constants. mypy itself keeps only the values of those that are Final."""
+    # The path in mypy's cache is wrong after a clone has been moved.
+    base = Path(__file__).parent.joinpath(*module.split("."))
+    path = base / "__init__.py" if base.is_dir() else base.with_suffix(".py")
     constants = {}
-    for statement in ast.parse(Path(path).read_bytes()).body:
+    for statement in ast.parse(path.read_bytes()).body if path.exists() else ():
         match statement:
             case ast.Assign([ast.Tuple(targets)], ast.Tuple(values)):
                 pairs = list(zip(targets, values, strict=False))
