@@ -141,14 +141,16 @@ def _node(node: core.Node, problems: Sequence[ProblemDetail]) -> facts.NodeFact:
     reported = {"NodeCondition", *(condition.type for condition in node.status.conditions)}
     faults = (item for item in problems if item.state != NOTICE or item.reason in reported)
     runtime = node.status.nodeInfo.containerRuntimeVersion
+    # An older control node reports no problems, so only the condition shows an unready node.
+    is_ready = conditions.is_true(node.status.conditions, "Ready")
     return facts.NodeFact(
         node.metadata.name,
-        unready.detail if unready else "",
+        unready.detail if unready else "" if is_ready else "its condition Ready is not True",
         tuple(fault.detail for fault in faults if fault is not unready),
         "Cordoned" in by_reason,
         node.status.nodeInfo.kubeletVersion,
         runtime.removeprefix(CONTAINERD) if runtime.startswith(CONTAINERD) else "",
-        _ahead_s(node) if conditions.is_true(node.status.conditions, "Ready") else None,
+        _ahead_s(node) if is_ready else None,
         unreachable="Unreachable" in by_reason,
     )
 

@@ -86,7 +86,7 @@ def nodes(fact: facts.ClusterFact) -> list[CheckResult]:
     if not any(machine.is_leader for machine in fact.members):
         return [skipped("there is no leader, so the state of the nodes is not known")]
     if fact.health_unknown:
-        return [skipped(fact.health_unknown)]
+        return [*_node_problems(fact), skipped(fact.health_unknown)]
     if len(fact.nodes) > 1 and all(machine.unreachable for machine in fact.nodes):
         message = f"the leader has heard from none of the {len(fact.nodes)} nodes"
         fix = "check the network between the control nodes and the nodes, and the agents' logs"

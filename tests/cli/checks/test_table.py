@@ -7,10 +7,13 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from holdfast.api.core.v1.core_pb2 import Node
 from holdfast.api.release import BASE_VERSION
 from holdfast.api.rpc.v1.overview_pb2 import ObjectProblem
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors import sources
+from holdfast.cli.checks.collectors.cluster import _node
+from holdfast.cli.checks.evaluators.cluster import nodes
 from holdfast.cli.checks.evaluators.versions import versions
 from holdfast.cli.checks.facts import CertificateSubject
 from holdfast.cli.checks.objects import ObjectsFact
@@ -534,3 +537,9 @@ def test_the_first_release_beside_this_one_is_only_a_warning():
     members = replace(MEMBERS[0], version=BASE_VERSION), replace(MEMBERS[1], version="0.1.0")
     results = versions(replace(CLUSTER, members=members))
     assert {result.status for result in results} == {WARNING}
+
+
+def test_an_unready_node_fails_even_if_the_control_node_reports_no_health():
+    node = _node(Node(status={"conditions": [{"type": "Ready", "status": "Unknown"}]}), [])
+    results = nodes(replace(CLUSTER, nodes=(node,), health_unknown="it is too old"))
+    assert FAILURE in {result.status for result in results}

@@ -65,7 +65,9 @@ def released(directory: Path, commit: str = RELEASED) -> Build:
     commits.require(commit)
     subprocess.run(["tar", "x", "-C", str(directory)], input=commits.archive(commit), check=True)
     subprocess.run([sys.executable, "-c", GENERATE], cwd=directory, check=True, capture_output=True)
-    version = tomllib.loads((directory / "pyproject.toml").read_text())["project"]["version"]
+    project = tomllib.loads((directory / "pyproject.toml").read_text())["project"]
+    ask = [sys.executable, "-m", "hatchling", "version"]  # From 0.3.0 on, it names the commit.
+    version = project.get("version") or subprocess.check_output(ask, cwd=directory).decode().strip()
     # It is found before the installed package's metadata.
     metadata = directory / f"holdfast-{version}.dist-info/METADATA"
     metadata.parent.mkdir()
