@@ -1,6 +1,6 @@
 """Parse the kernel's statistics files for the host and its cgroups.
 
-`cgroup_stats` and `host_stats` read the files. The formats are described in the kernel's
+`cgroup_stats` and `collector` read the files. The formats are described in the kernel's
 cgroup-v1/memory, cgroup-v2 and filesystems/proc documents.
 
 Pure module: no I/O, clock or randomness.
