@@ -43,10 +43,10 @@ async def remove_orphans(runtime: SweptRuntime, socket: Path, data: Path, begun_
     removed += await asyncio.to_thread(
         networks.release_orphans, known_ids, created_before, data, runtime_config.plugins
     )
-    netns_dir = runtime_config.namespaces
-    if netns_dir is not None and await asyncio.to_thread(
-        networks.find_unused_namespaces, netns_dir, created_before
-    ):
+    unused: set[Path] = set()
+    if netns_dir := runtime_config.namespaces:
+        unused = await asyncio.to_thread(networks.find_unused_namespaces, netns_dir, created_before)
+    if netns_dir and unused:
         # Keep the namespace of every listed sandbox. Even one that was listed as ready may be
         # stopping by now, so that its namespace looks unused, and containerd removes that itself.
         listed_netns = {await runtime.network_namespace(entry.id) for entry in sandboxes}
