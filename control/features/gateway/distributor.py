@@ -18,6 +18,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.routing.keys import STANDBY_KEY
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
+from holdfast.api.objects.readiness import node_ready
 from holdfast.api.rpc.v1.gateways_pb2 import GatewayReport, RoutingItem
 from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.features.gateway import backends
@@ -51,11 +52,17 @@ class _GatewayStream:
 
     def __init__(self, feed: RoutingFeed) -> None:
         self.feed = feed
+        self.version_min = 0
+        """The table's version when the node last became Ready. A stream can outlast a partition."""
         self.serves_path_responses = False
         self.may_send = asyncio.Event()
         self.ended: asyncio.Future[BaseException | None] = (
             asyncio.get_running_loop().create_future()
         )
+
+    def has_applied(self, version: int) -> bool:
+        """Return whether the gateway serves this version of the table, or a later one."""
+        return self.feed.applied is not None and self.feed.applied.version >= version
 
     def end(self, error: BaseException | None) -> None:
         """End the call, with the error if there is one."""
@@ -135,8 +142,7 @@ class RoutingTerm:
         """
         version = self._position.version
         while self._end_error is None:
-            positions = [stream.feed.applied for stream in self._streams.values()]
-            if self.is_synced and all(item and item.version >= version for item in positions):
+            if self.is_synced and all(item.has_applied(version) for item in self._streams.values()):
                 return
             await self._progressed.wait()
         raise self._end_error
@@ -224,6 +230,8 @@ class RoutingTerm:
             self._set_state(node, replace(self._states[node], connected=False))
 
     def _set_state(self, node: str, state: GatewayState) -> None:
+        if stream := self._streams.get(node):
+            state = replace(state, is_stale=not stream.has_applied(stream.version_min))
         old, self._states[node] = self._states.get(node, GatewayState()), state
         if state != old:
             keys = self._endpoints.state_changed(self._cache, node, old)
@@ -237,11 +245,18 @@ class RoutingTerm:
         for update in updates if resource == "services" else ():
             self._track_service(update.entry.key, update.new)
         for update in updates if resource == "nodes" and self._states else ():
-            if update.old is not None and not is_gateway_node(update.new):
-                node = update.old.key.name
-                self._states.pop(node, None)
-                if stream := self._streams.get(node):
-                    stream.end(_not_a_gateway_node(node))
+            if update.old is not None:
+                self._on_node_changed(update.old, update.new)
+
+    def _on_node_changed(self, old: CacheEntry, new: CacheEntry | None) -> None:
+        node, stream = old.key.name, self._streams.get(old.key.name)
+        if new is None or not is_gateway_node(new):
+            self._states.pop(node, None)
+            if stream:
+                stream.end(_not_a_gateway_node(node))
+        elif stream and node_ready(new.message) and not node_ready(old.message):
+            stream.version_min = self._position.version
+            self._set_state(node, self._states.get(node, GatewayState()))
 
     def _track_service(self, key: Key, entry: CacheEntry | None) -> None:
         """Keep the item `STANDBY_KEY` in the table for as long as any Service has the label."""

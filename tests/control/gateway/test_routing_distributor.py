@@ -165,9 +165,8 @@ async def test_draining_and_waiters_see_a_change_only_once_it_is_applied(
     await _until(lambda: leader.applied["n1"] == 0)
 
 
-async def test_reports_decide_the_endpoints_and_survive_an_agents_restart(
-    leader: RoutingLeader,
-) -> None:
+async def _listed_gateway(leader: RoutingLeader) -> tuple[Any, set[int]]:
+    """Connect the gateway of "n1", and return its call and ports once it gets requests."""
     world = leader.world
     metadata = {"name": "holdfast-ingress", "namespace": "kube-system"}
     service = await world.create(
@@ -178,8 +177,40 @@ async def test_reports_decide_the_endpoints_and_survive_an_agents_restart(
         },
     )
     ports = {service.spec.ports[0].nodePort}
-    first = await leader.connect(listening_ports=ports)
+    leader.term.mark_synced()
+    call = await leader.connect(listening_ports=ports)
+    update = await call.read()
+    # Until now it serves the table that it had saved, whose pods may be long gone.
+    assert not leader.term.gateways["n1"].listens_on(*ports, is_listed=False)
+    await call.write(GatewayReport(applied_sequence=update.sequence, listening_ports=ports))
     await _until(lambda: bool(world.all(SLICES, "kube-system")))
+    return call, ports
+
+
+async def test_a_node_that_returns_gets_requests_once_its_gateway_has_caught_up(
+    leader: RoutingLeader,
+) -> None:
+    async def set_ready(status: str) -> None:
+        def change(node: Any) -> None:
+            next(item for item in node.status.conditions if item.type == "Ready").status = status
+
+        await leader.world.change("nodes", "n1", change, subresource="status")
+
+    call, ports = await _listed_gateway(leader)
+    await set_ready("Unknown")
+    leader.term.put("source", [route("a", "web")])
+    await set_ready("True")
+    assert not leader.term.gateways["n1"].listens_on(*ports, is_listed=False)
+    update = await call.read()
+    await call.write(GatewayReport(applied_sequence=update.sequence, listening_ports=ports))
+    await _until(lambda: leader.term.gateways["n1"].listens_on(*ports, is_listed=False))
+
+
+async def test_reports_decide_the_endpoints_and_survive_an_agents_restart(
+    leader: RoutingLeader,
+) -> None:
+    world = leader.world
+    first, ports = await _listed_gateway(leader)
     second = await leader.connect()
     assert "took over" in await _error(first)
     restarted, (port,) = leader.term.gateways["n1"], ports

@@ -2,8 +2,9 @@
 
 Each port has its own slice in each IP family, so a new port does not disturb the others. A node is
 listed while it is Ready and its gateway listens on the port. HAProxy keeps serving without its
-agent and without a leader, so a gateway that is not connected stays listed. If no Ready node
-listens on a port, the connected gateways of the other nodes are listed.
+agent and without a leader, so a gateway that is not connected stays listed, but one is added only
+with a current table. If no Ready node listens on a port, the connected gateways of the other nodes
+are listed.
 
 The controller needs the gateways' reports, so `control.features.gateway` runs it.
 
@@ -77,12 +78,16 @@ class GatewayState:
     """The node ports on which HAProxy accepts connections, or None if they were not reported."""
     problem: str = ""
     """Why the gateway cannot serve, or cannot serve everything, or ""."""
+    is_stale: bool = False
+    """Whether its table is from before it connected, or from before its node became Ready."""
 
     def listens_on(self, port: int, *, is_listed: bool) -> bool:
         """Return whether the node belongs in a port's slice, given whether it is in it now."""
         if self.listening_ports is None:
             return is_listed
-        return port in self.listening_ports and (self.connected or is_listed)
+        return port in self.listening_ports and (
+            is_listed or (self.connected and not self.is_stale)
+        )
 
 
 _UNKNOWN = GatewayState()
@@ -116,7 +121,7 @@ class GatewayEndpointsController:
     def state_changed(self, view: ClusterView, node: str, old: GatewayState) -> list[ReconcileKey]:
         """Return the keys to reconcile after a gateway's state has changed."""
         new, keys = self._states[node], list(self._inventory.services)
-        if (old.connected, old.problem) != (new.connected, new.problem):
+        if (old.connected, old.problem, old.is_stale) != (new.connected, new.problem, new.is_stale):
             return [*keys, ReconcileKey("", node, resource="nodes")]
         if old.listening_ports is None or new.listening_ports is None:
             return keys
