@@ -28,6 +28,9 @@ rollbacks and configuration in revisions."""
 DATA_PROTECTION = 6
 """The first format whose releases all know scheduled backups, volume snapshots, volume moves and
 federation."""
+LIFECYCLE = 7
+"""The first format whose releases all know alerts, and the rotation of the CA and of the token
+signing key."""
 
 
 class RowLookup(Protocol):
