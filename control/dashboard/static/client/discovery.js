@@ -93,12 +93,20 @@ export function kindOf(resource) {
 }
 
 /**
+ * Return the REST path of a served kind's objects in one namespace, or in all.
+ * @param {string} resource
+ */
+export function collectionPath(resource, namespace = "") {
+  const { group, version, plural, namespaced } = /** @type {Kind} */ (kindOf(resource));
+  const prefix = group ? `/apis/${group}/${version}` : `/api/${version}`;
+  const scope = namespaced && namespace ? `/namespaces/${encodeURIComponent(namespace)}` : "";
+  return `${prefix}${scope}/${plural}`;
+}
+
+/**
  * Return the REST path of an object. Its kind must be served.
  * @param {Target} target
  */
 export function restPath({ resource, namespace, name }) {
-  const { group, version, plural, namespaced } = /** @type {Kind} */ (kindOf(resource));
-  const prefix = group ? `/apis/${group}/${version}` : `/api/${version}`;
-  const scope = namespaced ? `/namespaces/${encodeURIComponent(namespace)}` : "";
-  return `${prefix}${scope}/${plural}/${encodeURIComponent(name)}`;
+  return `${collectionPath(resource, namespace)}/${encodeURIComponent(name)}`;
 }

@@ -139,11 +139,9 @@ function ClusterLine({ name, tone, text }) {
 
 /** Return the names of the silent members, or undefined if the user may not know them. */
 function useSilentMembers() {
-  /** @type {import("../client/hooks.js").Loaded<TableWindow>} */
-  const { data } = useLive(may("list", MEMBERS) ? { table: { resource: MEMBERS } } : null);
-  return data?.rows
-    .filter((member) => cellOf(data, member, "State").startsWith("Silent"))
-    .map(({ name }) => name);
+  return useObjectList(may("list", MEMBERS) ? MEMBERS : null)
+    .data?.items.filter((member) => conditionOf(member, "Reachable")?.status === "False")
+    .map(({ metadata }) => metadata.name);
 }
 
 /** @param {TableWindow} table @param {TableRow} row @param {string} title */

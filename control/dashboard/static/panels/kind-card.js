@@ -1,5 +1,5 @@
 // A card with the first objects of one kind, for pages that show several kinds together.
-import { kindOf } from "../client/discovery.js";
+import { collectionPath, kindOf } from "../client/discovery.js";
 import { useAsync, useLive } from "../client/hooks.js";
 import { rest } from "../client/rest.js";
 import { href, objectHref } from "../shell/router.js";
@@ -18,21 +18,18 @@ const OBJECTS_MAX = 50;
 
 /**
  * Return the first objects of a served kind, and read them again every few seconds.
- * @param {string} resource
+ * @param {string | null} resource Null reads nothing.
  * @param {string} [namespace]
  * @returns {import("../client/hooks.js").Loaded<ObjectList>}
  */
 export function useObjectList(resource, namespace = "") {
-  const { group, version, plural } = /** @type {import("../client/discovery.js").Kind} */ (
-    kindOf(resource)
-  );
-  const scope = namespace && `/namespaces/${encodeURIComponent(namespace)}`;
-  const path = `/apis/${group}/${version}${scope}/${plural}?limit=${OBJECTS_MAX}`;
+  const path = resource ? `${collectionPath(resource, namespace)}?limit=${OBJECTS_MAX}` : "";
   async function load() {
+    if (!path) return undefined;
     const { items, metadata } = await rest(path);
     return { items: items ?? [], hasMore: Boolean(metadata?.continue) };
   }
-  return useAsync(path, load, REFRESH_MS);
+  return useAsync(path, load, path ? REFRESH_MS : 0);
 }
 
 /**
