@@ -66,7 +66,7 @@ class CreatePreparer:
         self._kind = kind
         self._context = context
         self._message: type[Message] = kind.message  # the kind's protobuf class
-        self._strategy = strategies.for_kind(kind)
+        self._strategy = strategies.strategy_of(kind)
         self._warner = WriteWarner(kind, context)
         self._is_pod = kind.resource == "pods"
         mutators = plugins.registered().pod_mutators if self._is_pod else ()

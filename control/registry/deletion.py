@@ -38,7 +38,7 @@ _PROPAGATION_FINALIZERS = {
 
 def delete(target: WriteTarget, intent: Intent, kind: Kind, context: RequestContext) -> Draft:
     """Return the draft for a delete. Raises ApiError."""
-    strategy = strategies.for_kind(kind)
+    strategy = strategies.strategy_of(kind)
     if intent.grace_period_s is not None and intent.grace_period_s < 0:
         message = f"the grace period must not be negative, not {intent.grace_period_s} s"
         raise ApiError(Reason.BAD_REQUEST, message, kind.kind, target.key.name)
@@ -86,7 +86,7 @@ def remove(
 
     `budget_writes` holds the writes to disruption budgets that go into the same commit.
     """
-    strategy = strategies.for_kind(kind)
+    strategy = strategies.strategy_of(kind)
     strategy.check_removal(target.old, context)
     write = StoreWrite(target.key, None, target.entry.revision)
     release_writes = templates.release(strategy, kind.resource, target.old, context)

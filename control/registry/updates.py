@@ -109,7 +109,7 @@ def update(intent: Intent, kind: Kind, context: RequestContext) -> Draft:
     metadata.resolve_namespace(kind, intent, new.metadata)
     new.metadata.name = target.key.name
     metadata.keep_system_fields(new.metadata, target.old.metadata)
-    strategy = strategies.for_kind(kind)
+    strategy = strategies.strategy_of(kind)
     strategy.before_update(new, target.old)
     strategy.keep_autoscaled_replicas(new, target.old, context)
     for plugin in plugins.for_resource(kind.resource):

@@ -53,7 +53,7 @@ def message_of(tree: Tree) -> tuple[kinds.Kind, Any, list[Cause]]:
     if not causes:
         _set_metadata(kind, message.metadata)
         message.metadata.uid = UID
-        strategies.for_kind(kind).before_create(message, _CONTEXT)
+        strategies.strategy_of(kind).before_create(message, _CONTEXT)
         objects.default(kind, message)
         if kind.resource == "services" and message.spec.type != "ExternalName":
             families.resolve(message.spec, None, ["IPv4"], FieldErrors())

@@ -151,7 +151,7 @@ def test_a_program_for_the_second_release_runs() -> None:
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("program", ["old_signatures", "old_first_internals"])
+@pytest.mark.parametrize("program", ["old_signatures", "old_first_internals", "old_strategies"])
 def test_calls_with_earlier_signatures_work(program: str, tmp_path: Path) -> None:
     done = python("-m", f"tests.released.{program}", str(tmp_path))
     assert done.returncode == 0, done.stderr[-2000:]

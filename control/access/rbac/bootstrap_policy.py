@@ -16,7 +16,7 @@ core API group. A line that is indented by eight spaces continues the previous l
 Pure module: no I/O, clock or randomness.
 """
 
-ROLES = """
+CORE_ROLES = """
 admin <
 cluster-admin
     * *: *
@@ -201,7 +201,7 @@ system:volume-scheduler
 view > edit <
 """
 
-BINDINGS = """
+CORE_BINDINGS = """
 cluster-admin group system:masters
 system:basic-user group system:authenticated
 system:discovery group system:authenticated

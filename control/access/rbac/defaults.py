@@ -19,10 +19,10 @@ from holdfast.api.objects.rbac_subjects import GROUP
 from holdfast.api.rbac.v1 import rbac_pb2 as rbac
 from holdfast.control.access.rbac.aggregation import aggregate
 from holdfast.control.access.rbac.bootstrap_policy import (
-    BINDINGS,
+    CORE_BINDINGS,
+    CORE_ROLES,
     LOCAL_BINDINGS,
     LOCAL_ROLES,
-    ROLES,
 )
 
 AUTOUPDATE = "rbac.authorization.kubernetes.io/autoupdate"
@@ -44,7 +44,7 @@ def cluster_roles() -> tuple[rbac.ClusterRole, ...]:
     escalation check would let any user bind it until its rules were aggregated.
     """
     parsed_roles: list[rbac.ClusterRole] = []
-    for line in _lines(ROLES, *plugins.registered().roles):
+    for line in _lines(CORE_ROLES, *plugins.registered().roles):
         if line.startswith(" "):
             parsed_roles[-1].rules.append(_rule(line.strip()))
         else:
@@ -89,7 +89,7 @@ def add_declared_rules(roles: list[rbac.ClusterRole], kinds: Iterable[BuiltinKin
 @cache
 def cluster_bindings() -> tuple[rbac.ClusterRoleBinding, ...]:
     """Return the default ClusterRoleBindings."""
-    return tuple(map(_parse_binding, sorted(_lines(BINDINGS, *plugins.registered().bindings))))
+    return tuple(map(_parse_binding, sorted(_lines(CORE_BINDINGS, *plugins.registered().bindings))))
 
 
 @cache

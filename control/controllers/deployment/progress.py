@@ -99,9 +99,7 @@ def compute_status(
         readiness.set_condition(status.conditions, PROGRESSING, held.status, now, *held[1:])
         return DeploymentProgress(status, None, complete)
     if rollouts.true_condition(deployment, rollouts.ROLLED_BACK):
-        remove_conditions(
-            status.conditions, [PROGRESSING]
-        )  # it reports the rollback, which is over
+        remove_conditions(status.conditions, [PROGRESSING])  # It reports a rollback that is over.
     requeue_at = _update_progressing(deployment, status, new, complete, now, rejection)
     return DeploymentProgress(status, requeue_at, complete)
 

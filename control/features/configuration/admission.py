@@ -22,7 +22,7 @@ from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
-from holdfast.control.registry.strategies.secrets import SecretStrategy
+from holdfast.control.registry.strategies.secrets import CoreSecretStrategy
 from holdfast.control.store import formats
 from holdfast.control.store.commands import StoreWrite
 
@@ -49,7 +49,7 @@ class SourceStrategy(Strategy):
         return []
 
 
-class _SecretSourceStrategy(SourceStrategy, SecretStrategy):
+class _SecretSourceStrategy(SourceStrategy, CoreSecretStrategy):
     """The strategy of Secrets."""
 
 

@@ -22,7 +22,7 @@ from holdfast.control.features.federation.placement import admission as placemen
 from holdfast.control.registry.addresses.ranges import is_within
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
-from holdfast.control.registry.strategies.addresses import ServiceCidrStrategy
+from holdfast.control.registry.strategies.addresses import CoreServiceCidrStrategy
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store import formats
 
@@ -117,7 +117,7 @@ class PeerNodeStrategy(Strategy):
             raise ApiError(Reason.FORBIDDEN, message, peer_nodes.RESOURCE)
 
 
-class _MemberCidrStrategy(ServiceCidrStrategy):
+class _MemberCidrStrategy(CoreServiceCidrStrategy):
     """Keeps a member within its ranges, because only a join checks them against the others'."""
 
     def rejection(self, name: str, network: IpRange, context: RequestContext) -> str:

@@ -23,7 +23,7 @@ from holdfast.api.kinds.table import declaration_of
 from holdfast.control.registry.strategies.crds import CustomResourceStrategy
 from holdfast.control.registry.strategies.generic import Strategy
 
-__all__ = ["Strategy", "all_strategies", "for_kind", "has_addresses"]
+__all__ = ["Strategy", "all_strategies", "has_addresses", "strategy_of"]
 
 
 @cache
@@ -46,7 +46,7 @@ def all_strategies() -> dict[str, Strategy]:
 _GENERIC = Strategy()
 
 
-def for_kind(kind: Kind) -> Strategy:
+def strategy_of(kind: Kind) -> Strategy:
     """Return the strategy of a kind."""
     if isinstance(kind, CustomKind):
         return CustomResourceStrategy(kind)

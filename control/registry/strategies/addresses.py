@@ -29,7 +29,7 @@ _RESERVED = "an IPAddress"
 """The owner that is recorded for an IP that an IPAddress reserves."""
 
 
-class ServiceCidrStrategy(Strategy):
+class CoreServiceCidrStrategy(Strategy):
     """Creates a ServiceCIDR as Ready and with its finalizer, because it is usable immediately."""
 
     def before_create(self, new: Any, context: RequestContext) -> None:
@@ -104,5 +104,5 @@ class IpAddressStrategy(Strategy):
 
 STRATEGIES = {
     "ipaddresses.networking.k8s.io": IpAddressStrategy(),
-    "servicecidrs.networking.k8s.io": ServiceCidrStrategy(),
+    "servicecidrs.networking.k8s.io": CoreServiceCidrStrategy(),
 }

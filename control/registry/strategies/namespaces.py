@@ -21,7 +21,7 @@ PROTECTED = ("default", "kube-node-lease", "kube-public", "kube-system")
 """The system namespaces, which cannot be deleted."""
 
 
-class NamespaceStrategy(Strategy):
+class CoreNamespaceStrategy(Strategy):
     """Manages a Namespace's phase and finalizers, and protects the system namespaces."""
 
     checks_permissions = True  # Plugins must also guard the labels of a terminating namespace.
@@ -70,4 +70,4 @@ def terminating_error(resource: str, namespace: str, name: str) -> ApiError:
     return ApiError(Reason.FORBIDDEN, message, resource, name, (cause,))
 
 
-STRATEGIES = {"namespaces": NamespaceStrategy()}
+STRATEGIES = {"namespaces": CoreNamespaceStrategy()}

@@ -11,7 +11,7 @@ from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.strategies.generic import Strategy
 
 
-class SecretStrategy(Strategy):
+class CoreSecretStrategy(Strategy):
     """Moves `stringData` into `data`. If both have a key, `stringData` wins, as in Kubernetes."""
 
     def before_create(self, new: Any, context: RequestContext) -> None:
@@ -30,4 +30,4 @@ def _merge_string_data(new: Any) -> None:
     new.ClearField("stringData")
 
 
-STRATEGIES = {"secrets": SecretStrategy()}
+STRATEGIES = {"secrets": CoreSecretStrategy()}

@@ -30,7 +30,7 @@ class VolumeStrategy(Strategy):
         return []
 
 
-class ClaimStrategy(Strategy):
+class CoreClaimStrategy(Strategy):
     """Adds a claim's protection finalizer and default class, and checks resizes and LimitRanges."""
 
     def allocate(self, new: Any, old: Any, context: RequestContext) -> list[StoreWrite]:
@@ -87,4 +87,4 @@ def _grows(old: Any, new: Any) -> bool:
         return False
 
 
-STRATEGIES = {"persistentvolumeclaims": ClaimStrategy(), "persistentvolumes": VolumeStrategy()}
+STRATEGIES = {"persistentvolumeclaims": CoreClaimStrategy(), "persistentvolumes": VolumeStrategy()}

@@ -40,7 +40,7 @@ LEAN_TEMPLATES = 2
 """The first storage format whose templates omit the defaults that are derived from other fields."""
 
 
-class WorkloadStrategy(Strategy):
+class CoreWorkloadStrategy(Strategy):
     """The strategy of the kinds that keep pods running from a template."""
 
     def before_update(self, new: Any, old: Any) -> None:
@@ -133,10 +133,10 @@ def _drop_legacy_host_ports(
 
 
 STRATEGIES = {
-    "daemonsets.apps": WorkloadStrategy(),
-    "deployments.apps": WorkloadStrategy(),
-    "replicasets.apps": WorkloadStrategy(),
-    "replicationcontrollers": WorkloadStrategy(),
-    "statefulsets.apps": WorkloadStrategy(),
+    "daemonsets.apps": CoreWorkloadStrategy(),
+    "deployments.apps": CoreWorkloadStrategy(),
+    "replicasets.apps": CoreWorkloadStrategy(),
+    "replicationcontrollers": CoreWorkloadStrategy(),
+    "statefulsets.apps": CoreWorkloadStrategy(),
     "podtemplates": PodTemplateStrategy(),
 }

@@ -57,7 +57,7 @@ def _update_status(intent: Intent, kind: Kind, context: RequestContext) -> Draft
     status.CopyFrom(intent.message.status)
     if not intent.owns_message:
         codec.normalize(status)
-    strategy = strategies.for_kind(kind)
+    strategy = strategies.strategy_of(kind)
     strategy.default_status(new)
     if context.caller.node:
         strategy.keep_external_status(new, target.old)
@@ -218,7 +218,7 @@ def _finalize(intent: Intent, kind: Kind, context: RequestContext) -> Draft:
     target = WriteTarget(intent, kind, context)
     new = target.copy()
     new.spec.finalizers[:] = intent.message.spec.finalizers
-    strategy = strategies.for_kind(kind)
+    strategy = strategies.strategy_of(kind)
     if new.metadata.HasField("deletionTimestamp") and deletion.can_remove(new, strategy):
         return deletion.remove(target, kind, context)
     if new.spec == target.old.spec:

@@ -125,7 +125,7 @@ def test_a_new_kind_is_added_to_the_default_roles() -> None:
 
 
 def test_every_strategy_class_is_registered() -> None:
-    used = {base for kind in declarations() for base in type(strategies.for_kind(kind)).__mro__}
+    used = {base for kind in declarations() for base in type(strategies.strategy_of(kind)).__mro__}
     unused = [
         strategy
         for strategy in strategies.Strategy.__subclasses__()

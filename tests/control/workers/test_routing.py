@@ -90,6 +90,6 @@ def test_only_listed_writes_are_prepared(
 
 @pytest.mark.parametrize("resource", sorted(routing.PREPARED_RESOURCES))
 def test_no_prepared_resource_depends_on_writes_in_flight(resource: str) -> None:
-    strategy = strategies.for_kind(kinds.by_resource(resource))
+    strategy = strategies.strategy_of(kinds.by_resource(resource))
     assert not strategy.has_addresses
     assert type(strategy).check_removal is strategies.Strategy.check_removal
