@@ -57,7 +57,7 @@ class DrainObserver(Protocol):
     """Receives the progress of `evict_pods`."""
 
     def eviction_blocked(self, message: str) -> None:
-        """Report that a disruption budget denied an eviction. Called once per pod."""
+        """Report that an eviction waits for a budget or a replacement, once for each reason."""
 
     def pod_evicted(self, namespace: str, name: str) -> None:
         """Report that a pod's eviction was accepted. The pod may still be terminating."""
@@ -147,7 +147,14 @@ async def capacity_warnings(client: Client, nodes: list[str], pods: list[Any]) -
 async def evict_pods(
     client: Client, pods: list[Any], options: DrainOptions, observer: DrainObserver
 ) -> None:
-    """Evict each pod as soon as its disruption budgets allow, and wait until all are deleted."""
+    """Evict each pod as soon as its disruption budgets allow, and wait until all are deleted.
+
+    The last pods of a Deployment are replaced first, unless the options say how to delete them.
+    """
+    from holdfast.api.bulk import replacements
+
+    if options.grace_period_s is None and not options.disable_eviction:
+        await replacements.replace_last_pods(client, pods, observer.eviction_blocked)
     kind = kinds.by_resource("pods")
     delete_options = BulkDeleteOptions(options.grace_period_s, evicts=not options.disable_eviction)
     waiting = {

@@ -65,7 +65,7 @@ def command(target: ClusterTarget, names: tuple[str, ...], **opts: Any) -> None:
 
     Each node is cordoned, and its pods are evicted as fast as their disruption budgets allow. The
     command first warns about pods that no other node can take, and waits until all pods are
-    deleted.
+    deleted. A Deployment that has no ready pod elsewhere first starts on another node.
     """
     NodeDrainer(opts).run(target, names)
 

@@ -64,6 +64,8 @@ class ReplicaCounts(NamedTuple):
     terminating: int
     next_available_at: float | None
     """When the next pod becomes available through `minReadySeconds` alone, in Unix seconds."""
+    departing: int = 0
+    """Active pods that need a replacement."""
 
 
 class ReplicaSetController:
@@ -115,7 +117,7 @@ class ReplicaSetController:
         if departing:
             desired = replica_set.spec.replicas
             capped = min(counts.ready, desired), min(counts.available, desired)
-            counts = counts._replace(ready=capped[0], available=capped[1])
+            counts = counts._replace(ready=capped[0], available=capped[1], departing=len(departing))
         actions: list[WriteAction] = []
         needs_more = False
         if not replica_set.metadata.HasField("deletionTimestamp"):
@@ -234,7 +236,8 @@ def compute_status(
     if isinstance(status, apps.ReplicaSetStatus):
         # Set even if it is 0, because an unset field means that terminating pods were not counted.
         status.terminatingReplicas = counts.terminating
-    _set_failure_condition(status, replica_set.spec.replicas - counts.active, rejection, now)
+    missing = replica_set.spec.replicas - counts.active + counts.departing
+    _set_failure_condition(status, missing, rejection, now)
     return status
 
 

@@ -56,6 +56,44 @@ def test_drain_respects_disruption_budgets(local_cluster: Cluster) -> None:
     assert out.splitlines()[-1] == f"node/{node} drained"
 
 
+def _single_replica(cluster: Cluster, name: str) -> tuple[str, ...]:
+    """Create a Deployment with one pod, and return the command that drains that pod's node."""
+    cluster.run("create", "deployment", name, "--image=web")
+    cluster.run("rollout", "status", f"deployment/{name}", "--timeout=30s")
+    node = cluster.run("get", "pods", f"-lapp={name}", "-o", "jsonpath={.items[0].spec.nodeName}")
+    return "drain", node, f"--pod-selector=app={name}"
+
+
+@pytest.mark.usefixtures("uncordoned")
+def test_drain_starts_the_replacement_of_a_single_replica_first(local_cluster: Cluster) -> None:
+    drain = _single_replica(local_cluster, "only")
+    local_cluster.run("create", "pdb", "veto", "--selector=app=only", "--max-unavailable=0")
+    assert "was not drained" in local_cluster.refused(*drain, "--timeout=1s")
+    local_cluster.run("delete", "pdb/veto")
+    # This budget denies the eviction of the only pod, so the drain can end only by a replacement.
+    local_cluster.run("create", "pdb", "only", "--selector=app=only", "--min-available=1")
+    assert "starts on another node first" in local_cluster.run(*drain, "--timeout=60s")
+    local_cluster.run("delete", "pdb/only", "deployment/only")
+
+
+@pytest.mark.usefixtures("uncordoned")
+@pytest.mark.parametrize("obstacle", ["cordon", "quota"])
+def test_drain_does_not_wait_for_an_impossible_replacement(
+    local_cluster: Cluster, obstacle: str
+) -> None:
+    drain = _single_replica(local_cluster, obstacle)
+    if obstacle == "cordon":
+        local_cluster.run("cordon", *NODES)
+    else:
+        quota = (
+            "{apiVersion: v1, kind: ResourceQuota, metadata: {name: q}, spec: {hard: {pods: 0}}}"
+        )
+        local_cluster.run("apply", "-f", "-", stdin=quota)
+    result = local_cluster.attempt(*drain, "--timeout=60s")
+    local_cluster.run("delete", "resourcequota/q", f"deployment/{obstacle}", "--ignore-not-found")
+    assert result.code == 0, result.err
+
+
 def test_create_pdb_needs_min_available_or_max_unavailable(local_cluster: Cluster) -> None:
     flags = ("create", "pdb", "other", "--selector=app in (web,api),tier", "--dry-run=server")
     assert "one of --min-available and --max-unavailable" in local_cluster.refused(*flags, code=2)

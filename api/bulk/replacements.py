@@ -1,0 +1,117 @@
+"""Replace the pods of a cordoned node before a drain would leave their Deployment without any.
+
+A pod with the label `LEAVING` gets a replacement from its ReplicaSet, which deletes the original
+once that is available. The label stays if the wait ends early, so the move can still complete.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Sequence
+from typing import TYPE_CHECKING
+
+from holdfast.api import selectors
+from holdfast.api.errors import Reason, tolerating
+from holdfast.api.objects import eviction, intorstring, owners, readiness
+from holdfast.api.objects.conditions import condition
+from holdfast.api.objects.labels import LEAVING
+
+if TYPE_CHECKING:
+    from holdfast.api.apps.v1.apps_pb2 import Deployment, ReplicaSet
+    from holdfast.api.client import Client
+    from holdfast.api.core.v1.core_pb2 import Pod
+    from holdfast.api.policy.v1.policy_pb2 import PodDisruptionBudget
+
+TIMEOUT_S = 180.0
+"""How long a drain waits for the replacements before it evicts the originals anyway."""
+_POLL_S = 0.5
+_SETS = "replicasets.apps"
+_PATCH = json.dumps({"metadata": {"labels": {LEAVING: "true"}}}).encode()
+
+
+async def replace_last_pods(
+    client: Client, pods: Iterable[Pod], on_waiting: Callable[[str], None]
+) -> None:
+    """Wait until those pods are replaced that are the last of a Deployment. Raises ApiError.
+
+    A Deployment is skipped if the caller may not read it or label its pods.
+    """
+    by_set: defaultdict[tuple[str, str], list[Pod]] = defaultdict(list)
+    for pod in pods:
+        owner = owners.controller_of(pod.metadata)
+        is_serving = readiness.pod_active(pod) and readiness.pod_ready(pod)
+        if owner is not None and owner.kind == "ReplicaSet" and is_serving:
+            by_set[owner.name, pod.metadata.namespace].append(pod)
+    started = []
+    for key, originals in by_set.items():
+        with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN):
+            if deployment := await _start(client, await client.get(_SETS, *key), originals):
+                on_waiting(f"deployment/{deployment} ({key[1]}) starts on another node first")
+                started.append(key)
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(TIMEOUT_S):
+            for key in started:
+                with tolerating(Reason.NOT_FOUND):
+                    await _wait(client, *key)
+
+
+def should_replace_first(
+    deployment: Deployment, pods: Sequence[Pod], budgets: Iterable[PodDisruptionBudget]
+) -> bool:
+    """Return whether these ready pods are a Deployment's last, and others may run beside them."""
+    strategy, pod = deployment.spec.strategy, pods[0]
+    sources = [volume.volumeSource for volume in pod.spec.volumes]
+    return (
+        len(pods) >= deployment.status.readyReplicas
+        and strategy.type != "Recreate"
+        and intorstring.resolve(strategy.rollingUpdate.maxSurge, 1, round_up=True) > 0
+        and not any(item.HasField("persistentVolumeClaim") for item in sources)
+        and not any(
+            _is_veto(item) and eviction.covers(item, pod.metadata.labels) for item in budgets
+        )
+    )
+
+
+def _is_veto(budget: PodDisruptionBudget) -> bool:
+    """Return whether a budget allows no eviction however many pods there are."""
+    if budget.spec.HasField("maxUnavailable"):
+        return not intorstring.resolve(budget.spec.maxUnavailable, 1, round_up=True)
+    return intorstring.to_text(budget.spec.minAvailable) == "100%"
+
+
+def _is_under_way(replica_set: ReplicaSet, pods: Iterable[Pod]) -> bool:
+    """Return whether an original is left, and its replacement can be created and scheduled."""
+    active = [pod for pod in pods if readiness.pod_active(pod)]
+    scheduled = (condition(pod.status.conditions, "PodScheduled") for pod in active)
+    return (
+        any(LEAVING in pod.metadata.labels for pod in active)
+        and not any(item is not None and item.reason == "Unschedulable" for item in scheduled)
+        and condition(replica_set.status.conditions, "ReplicaFailure") is None
+    )
+
+
+async def _start(client: Client, replica_set: ReplicaSet, pods: Sequence[Pod]) -> str:
+    """Label the pods and return their Deployment's name, or return "" if they are just evicted."""
+    namespace, owner = replica_set.metadata.namespace, owners.controller_of(replica_set.metadata)
+    if owner is None or owner.kind != "Deployment":
+        return ""
+    deployment = await client.get("deployments.apps", owner.name, namespace)
+    budgets = await client.list(eviction.RESOURCE, namespace)
+    if not should_replace_first(deployment, pods, budgets.objects):
+        return ""
+    for pod in pods:
+        await client.patch("pods", pod.metadata.name, namespace, "merge", _PATCH)
+    return owner.name
+
+
+async def _wait(client: Client, name: str, namespace: str) -> None:
+    while True:
+        replica_set: ReplicaSet = await client.get(_SETS, name, namespace)
+        selector = str(selectors.from_message(replica_set.spec.selector))
+        pods = await client.list("pods", namespace, labels=selector)
+        if not _is_under_way(replica_set, pods.objects):
+            return
+        await asyncio.sleep(_POLL_S)
