@@ -23,7 +23,7 @@ from holdfast.gateway.haproxy import process
 from holdfast.gateway.haproxy.certificate_store import CertificateStore
 from holdfast.gateway.haproxy.directory import HaproxyError, send_command, send_commands
 from holdfast.gateway.haproxy.journal import TableJournal
-from holdfast.gateway.haproxy.loader import ProxyLoader
+from holdfast.gateway.haproxy.loader import ProxyLayout, ProxyLoader
 from holdfast.gateway.haproxy.passwords import serve_passwords
 from holdfast.gateway.haproxy.pool import BackendPool
 from holdfast.gateway.haproxy.table import ProxyChange, ProxyTable
@@ -44,6 +44,7 @@ log = structlog.get_logger()
 
 _MAINTENANCE_INTERVAL_S = 0.5
 _SWEEP_INTERVAL_S = 60.0
+_UPDATE_INTERVAL_S = 5.0
 _RETRY_S_MAX = 10.0
 _PROBLEMS_SHOWN_MAX = 5
 _NO_TARGET = RequestTarget(None, None, None)
@@ -72,6 +73,8 @@ class HaproxyDataPlane:
         self._is_synced = False
         """Whether the worker is known to have the table."""
         self._swept_at = time.monotonic()
+        self._next_update_at = 0.0
+        self._update_problem = ""
         self._proxy_problem = ""
         self._disk_problem = ""
         self._status = DataPlaneStatus(frozenset())
@@ -220,6 +223,7 @@ class HaproxyDataPlane:
             with contextlib.suppress(OSError):
                 (self._directory / LOG_SOCKET).chmod(0o666)
             self._save()
+            await self._adopt_update()
             self._table.pool.grow_ahead()
             await self._sync(ProxyChange())
             if self._worker is not None:
@@ -231,6 +235,27 @@ class HaproxyDataPlane:
                 await asyncio.to_thread(self._journal.flush)
             except OSError:
                 self._journal.needs_rewrite = True
+
+    async def _adopt_update(self) -> None:
+        """Reload after an update of HAProxy or a library. If that fails, the old worker goes on."""
+        layout, admin = self._loader.layout, self._loader.admin
+        if not (layout and self._is_synced and time.monotonic() >= self._next_update_at):
+            return
+        self._next_update_at, self._update_problem = time.monotonic() + _UPDATE_INTERVAL_S, ""
+        if process.is_outdated(self._directory):
+            try:
+                await self._load(layout)
+            except (HaproxyError, OSError) as error:
+                self._update_problem = f"the old HAProxy keeps serving after an update: {error}"
+                self._is_synced = self._loader.admin == admin
+
+    async def _load(self, layout: ProxyLayout) -> None:
+        """Replace the worker by one that has the table. Raises HaproxyError or OSError."""
+        await self._loader.load(layout, self._table, self._certificates)
+        self._worker = ProxyWorker(self._loader.admin)
+        await self._certificates.sync(self._worker.admin, layout.tls_ports)
+        await self._worker.apply(ProxyChange(), self._journal.generation)
+        log.info("loaded HAProxy", items=len(self._table.items), slots=layout.sizes)
 
     async def _sweep(self, worker: ProxyWorker) -> None:
         if time.monotonic() >= self._swept_at + _SWEEP_INTERVAL_S:
@@ -254,12 +279,7 @@ class HaproxyDataPlane:
             layout = self._loader.wanted_layout(self._table)
             if not (was_synced and layout == self._loader.layout and await self._send(change)):
                 self._table.pool.grow_ahead()
-                layout = layout._replace(sizes=dict(self._table.pool.sizes))
-                await self._loader.load(layout, self._table, self._certificates)
-                self._worker = ProxyWorker(self._loader.admin)
-                await self._certificates.sync(self._worker.admin, layout.tls_ports)
-                await self._worker.apply(ProxyChange(), self._journal.generation)
-                log.info("loaded HAProxy", items=len(self._table.items), slots=layout.sizes)
+                await self._load(layout._replace(sizes=dict(self._table.pool.sizes)))
             self._is_synced, self._proxy_problem = True, ""
         except (HaproxyError, OSError) as error:
             if self._proxy_problem != str(error):
@@ -283,7 +303,7 @@ class HaproxyDataPlane:
     def _publish_status(self) -> None:
         rejected = self._worker.rejected if self._worker else ()
         problems = [
-            *filter(None, (self._proxy_problem, self._disk_problem)),
+            *filter(None, (self._proxy_problem, self._update_problem, self._disk_problem)),
             *self._loader.port_problems,
             *self._certificates.problems.values(),
             *(f"{key}: {problem}" for key, problem in self._table.problems.items()),

@@ -25,6 +25,7 @@ MASTER_SOCKET = "master.sock"
 _PID_FILE = "master.pid"
 """The agent writes it, because HAProxy's own is empty during a reload."""
 _LOAD_TIMEOUT_S = 120
+_REPLACED_CODE = re.compile(rb" r-xp .* /(?!memfd:|dev/).* \(deleted\)$", re.MULTILINE)
 _MASTER = re.compile(r"^(\d+)\s+master\s+(\d+)\s+\[failed: (\d+)\]", re.MULTILINE)
 
 
@@ -88,6 +89,9 @@ async def reload(directory: Path, executable: str) -> None:
 
     Raises HaproxyError if that fails. The old worker then keeps serving.
     """
+    if is_outdated(directory):
+        # The master executes the new file, and its workers exit if that does not even start.
+        await _run(directory, executable, "-c")
     _, reloads_before, _ = await _master_state(directory, 0)
     # Some versions close the connection without a response.
     with contextlib.suppress(HaproxyError):
@@ -96,6 +100,14 @@ async def reload(directory: Path, executable: str) -> None:
     if failures:
         await _run(directory, executable, "-c")
         raise HaproxyError("HAProxy could not load its new configuration")
+
+
+def is_outdated(directory: Path) -> bool:
+    """Return whether the master's executable or one of its libraries was replaced on disk."""
+    try:
+        return bool(_REPLACED_CODE.search(Path(f"/proc/{master_pid(directory)}/maps").read_bytes()))
+    except OSError:
+        return False
 
 
 async def replaced_workers(directory: Path) -> list[str]:

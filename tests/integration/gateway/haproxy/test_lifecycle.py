@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shutil
 import signal
 import socket
 from collections.abc import AsyncIterator
@@ -154,6 +155,28 @@ async def test_a_port_that_is_in_use_affects_only_its_frontend(directory: Path) 
             assert plane.status == ({port}, problem)
             assert (await get(port, "a.test")).status == 404
         await until(lambda: plane.status == ({port, taken}, ""))
+
+
+async def test_an_updated_haproxy_takes_over_unless_it_is_broken(directory: Path) -> None:
+    def install(source: str) -> None:
+        Path(shutil.copy(source, f"{executable}.new")).replace(executable)
+
+    port, executable = free_port(), directory.with_name("installed-haproxy")
+    install("/usr/sbin/haproxy")
+    async with echo_server() as server, agent(directory, str(executable)) as plane:
+        await plane.put(*frontend("http", port), route("a.test"), backend("echo", server.port))
+        async with connect(port) as kept:
+            assert (await kept.get("a.test")).status == 200
+            install("/bin/false")
+            await until(lambda: "the old HAProxy keeps serving" in plane.status.problem)
+            await plane.put(route("b.test"))
+            assert (await get(port, "b.test")).status == 200
+            install("/usr/sbin/haproxy")
+            await until(lambda: not plane.status.problem)
+            assert any(executable.samefile(f"/proc/{item.pid}/exe") for item in workers(directory))
+            assert not process.is_outdated(directory)
+            assert (await kept.get("a.test")).status == 200
+        assert (await get(port, "b.test")).status == 200
 
 
 async def test_a_missing_haproxy_is_a_problem(directory: Path) -> None:
