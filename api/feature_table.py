@@ -33,6 +33,7 @@ FEATURES = (
     "usage",
     "log_search",
     "compose",
+    "support",
 )
 """The features, in the order in which they register."""
 

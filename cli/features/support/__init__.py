@@ -1,0 +1,1 @@
+"""Support bundles: what a maintainer needs to understand a problem, without secrets."""
