@@ -1,0 +1,74 @@
+"""Find the programs of `outside_programs` on this machine, and ask them for their versions.
+
+The machine's own program comes first, because the distribution gives it security updates. The
+release's copy is used only if that one is missing or too old. The functions block, but run a
+program only once for as long as its file stays the same.
+"""
+
+from __future__ import annotations
+
+import functools
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+from holdfast.api import outside_programs
+from holdfast.api.outside_programs import InstalledProgram, OutsideProgram
+
+SHIPPED_DIRECTORY = "libexec"
+"""Where a packaged release has its copies."""
+VERSION_TIMEOUT_S = 10.0
+_ADMIN_PATH = ("/usr/local/sbin", "/usr/sbin", "/sbin")
+
+
+def survey(*, is_node: bool) -> list[InstalledProgram]:
+    """Return the programs that a node uses, or those of a machine that is only a control node."""
+    return [find(program) for program in outside_programs.PROGRAMS if is_node or program.on_control]
+
+
+def find(program: OutsideProgram, release: Path = Path(sys.prefix)) -> InstalledProgram:
+    """Return the copy of a program that Holdfast uses. Check its `problem` before you run it."""
+    own = examine(program, _system_path(program))
+    if not own.problem or not (release / SHIPPED_DIRECTORY / program.name).exists():
+        return own
+    # HAProxy executes its path again when it reloads, and must then get the upgraded release's.
+    link = release.with_name("current")
+    tree = link if link.resolve() == release else release
+    return examine(program, str(tree / SHIPPED_DIRECTORY / program.name))
+
+
+def examine(program: OutsideProgram, path: str | None) -> InstalledProgram:
+    """Return the program at `path` with its version. Without a path it is not installed."""
+    if not path:
+        return InstalledProgram(program)
+    if program.version_arguments is None:
+        command: tuple[str, ...] = ("dpkg-query", "-W", "-f=${Version}\n", program.package)
+    else:
+        command = (path, *program.version_arguments)
+    try:
+        status = Path(path).stat()
+        version = _version(command, (status.st_ino, status.st_ctime_ns))
+    except (OSError, subprocess.SubprocessError):
+        version = ""
+    return InstalledProgram(program, path, version)
+
+
+def _system_path(program: OutsideProgram) -> str | None:
+    if program.paths:
+        files = (file for pattern in program.paths for file in Path("/").glob(pattern[1:]))
+        return next(map(str, files), None)
+    return shutil.which(program.name, path=os.pathsep.join([*os.get_exec_path(), *_ADMIN_PATH]))
+
+
+@functools.lru_cache(maxsize=64)
+def _version(command: tuple[str, ...], _file_identity: tuple[int, int]) -> str:
+    output = subprocess.check_output(
+        command,
+        stdin=subprocess.DEVNULL,
+        stderr=subprocess.STDOUT,
+        env={"PATH": os.defpath},  # The program must not use the caller's NOTIFY_SOCKET.
+        timeout=VERSION_TIMEOUT_S,
+    )
+    return outside_programs.version_in(output.decode(errors="replace"))

@@ -1,0 +1,167 @@
+"""The outside programs that Holdfast runs, their minimum versions, and what needs each of them.
+
+The package's dependencies, the checks and the manual's table are derived from this table.
+`installed_programs` finds the programs on a machine.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import NamedTuple
+
+
+class OutsideProgram(NamedTuple):
+    """A program or library of the operating system that Holdfast uses."""
+
+    name: str
+    package: str
+    """The Debian package that provides it."""
+    needed_for: str
+    """The features that need it, as a plural noun phrase."""
+    minimum: str = ""
+    """The oldest version that works, or "" if any does."""
+    minimum_for: str = ""
+    """What Holdfast uses that sets the minimum."""
+    is_optional: bool = False
+    """Whether a machine can run pods and Services without it."""
+    on_control: bool = False
+    """Whether control nodes use it too. Nodes use all programs."""
+    is_shipped: bool = False
+    """Whether Holdfast's package has a copy, for machines whose own is missing or too old."""
+    paths: tuple[str, ...] = ()
+    """Patterns for its file. If there are none, `name` is looked up in PATH."""
+    version_arguments: tuple[str, ...] | None = ("--version",)
+    """The arguments that make it print its version, or None if only dpkg knows the version."""
+
+    def is_too_old(self, version: str) -> bool:
+        """Return whether a version is below the minimum. An unknown version is accepted."""
+        return () < _numbers(version) < _numbers(self.minimum)
+
+
+CONTAINERD = OutsideProgram("containerd", "containerd", "pods", "1.6", "CRI v1")
+HAPROXY = OutsideProgram(
+    "haproxy",
+    "haproxy",
+    "Ingresses and Gateways",
+    "2.6",
+    "The gateway's configuration and runtime commands",
+    is_optional=True,
+    is_shipped=True,
+    version_arguments=("-v",),
+)
+RESTIC = OutsideProgram(
+    "restic",
+    "restic",
+    "backups to a repository",
+    "0.14",
+    "Repository format 2",
+    is_optional=True,
+    on_control=True,
+    is_shipped=True,
+    version_arguments=("version",),
+)
+RSYNC = OutsideProgram(
+    "rsync", "rsync", "volume moves", "3.2.3", "The receiver's protocol options", is_optional=True
+)
+SSH = OutsideProgram(
+    "ssh",
+    "openssh-client",
+    "backups over SFTP",
+    is_optional=True,
+    on_control=True,
+    version_arguments=("-V",),
+)
+SYSTEMD = OutsideProgram(
+    "systemd",
+    "systemd",
+    "the units of an installed cluster",
+    "247",
+    "`ProtectProc=`",
+    on_control=True,
+    paths=("/usr/bin/systemctl", "/bin/systemctl"),
+)
+PROGRAMS = (
+    CONTAINERD,
+    OutsideProgram("runc", "runc", "pods", "1.0", "cgroup v2"),
+    OutsideProgram(
+        "CNI plugins",
+        "containernetworking-plugins",
+        "pods",
+        "0.8",
+        "Version 0.4.0 of the CNI specification",
+        paths=("/usr/lib/cni/bridge", "/opt/cni/bin/bridge"),
+        version_arguments=None,
+    ),
+    OutsideProgram("iptables", "iptables", "pods and Services", "1.8", "The format of saved rules"),
+    OutsideProgram(
+        "nftables",
+        "libnftables1",
+        "NetworkPolicies",
+        "1.0.1",
+        "Maps that `typeof` declares",
+        is_optional=True,
+        paths=("/usr/lib*/libnftables.so.1", "/usr/lib/*-linux-gnu/libnftables.so.1"),
+        version_arguments=None,
+    ),
+    OutsideProgram("conntrack", "conntrack", "Services"),
+    OutsideProgram(
+        "busybox", "busybox-static", "pods", paths=("/bin/busybox",), version_arguments=None
+    ),
+    OutsideProgram("ip", "iproute2", "pods", version_arguments=None),
+    OutsideProgram("nsenter", "util-linux", "pods"),
+    OutsideProgram(
+        "setpriv",
+        "util-linux",
+        "API workers, backups and volume moves",
+        "2.33",
+        "`--pdeathsig`",
+        is_optional=True,
+        on_control=True,
+    ),
+    SYSTEMD,
+    HAPROXY,
+    RESTIC,
+    RSYNC,
+    SSH,
+)
+BY_NAME = {program.name: program for program in PROGRAMS}
+
+
+class InstalledProgram(NamedTuple):
+    """What a machine has of an outside program."""
+
+    program: OutsideProgram
+    path: str = ""
+    """The file that Holdfast uses, or "" if the program is not installed."""
+    version: str = ""
+    """Its version, or "" if that is unknown."""
+
+    @property
+    def problem(self) -> str:
+        """Return why the program cannot be used and what that affects, or "" if it can be."""
+        program = self.program
+        if self.path and not program.is_too_old(self.version):
+            return ""
+        state = f"{self.version} is too old" if self.path else "is not installed"
+        return f"{program.name} {state}, so {program.needed_for} are unavailable"
+
+    @property
+    def cure(self) -> str:
+        """Return the step that solves `problem`."""
+        program = self.program
+        minimum = f" {program.minimum} or newer" if program.minimum else ""
+        shipped = ", or Holdfast's Debian package, which includes it" if program.is_shipped else ""
+        return f"install the package {program.package}{minimum}{shipped}"
+
+
+def version_in(output: str) -> str:
+    """Return the version in the first line that a program or dpkg prints, or ""."""
+    match = re.search(r"(?:^|[ _])(?:v|\d+:)?(\d+(?:\.\d+)+|\d+(?= \())", output.partition("\n")[0])
+    return match[1] if match else ""
+
+
+def _numbers(version: str) -> tuple[int, ...]:
+    match = re.match(r"v?(\d{1,9}(?:\.\d{1,9})*)", version)
+    return tuple(map(int, match[1].split("."))) if match else ()
