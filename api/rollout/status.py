@@ -32,12 +32,11 @@ class RolloutStatus(NamedTuple):
     """Whether the rollout has completed successfully."""
 
 
-def _supervised_status(workload: Any, subject: str) -> RolloutStatus | None:
+def _supervised_status(workload: Any, subject: str, waiting: str) -> RolloutStatus | None:
     """Return the status while dependencies, a canary step or an analysis are pending, or None.
 
     Raises ApiError if the workload was rolled back.
     """
-    waiting = f"Waiting for {subject} rollout to finish: "
     if (action := rollouts.action_of(workload)) and rollouts.policy_of(workload):
         return RolloutStatus(f"{waiting}{action} is requested...", False)
     if failure := rollouts.true_condition(workload, rollouts.ROLLED_BACK):
@@ -49,8 +48,8 @@ def _supervised_status(workload: Any, subject: str) -> RolloutStatus | None:
     return None
 
 
-def daemon_set_status(daemon_set: apps.DaemonSet) -> RolloutStatus:
-    """Return a DaemonSet's rollout status.
+def daemon_set_status(daemon_set: apps.DaemonSet, *, brief: bool = False) -> RolloutStatus:
+    """Return a DaemonSet's rollout status. With `brief`, the text has no introduction.
 
     Raises ApiError if its strategy is OnDelete or it was rolled back.
     """
@@ -60,9 +59,9 @@ def daemon_set_status(daemon_set: apps.DaemonSet) -> RolloutStatus:
         raise ApiError(Reason.BAD_REQUEST, message)
     if status.observedGeneration < daemon_set.metadata.generation:
         return RolloutStatus("Waiting for daemon set spec update to be observed...", False)
-    if supervised := _supervised_status(daemon_set, f'daemon set "{name}"'):
+    waiting = "" if brief else f'Waiting for daemon set "{name}" rollout to finish: '
+    if supervised := _supervised_status(daemon_set, f'daemon set "{name}"', waiting):
         return supervised
-    waiting = f'Waiting for daemon set "{name}" rollout to finish: '
     updated, wanted = status.updatedNumberScheduled, status.desiredNumberScheduled
     if updated < wanted:
         progress = f"{updated} out of {wanted} new pods have been updated..."
@@ -73,8 +72,8 @@ def daemon_set_status(daemon_set: apps.DaemonSet) -> RolloutStatus:
     return RolloutStatus(f'daemon set "{name}" successfully rolled out', True)
 
 
-def stateful_set_status(stateful_set: apps.StatefulSet) -> RolloutStatus:
-    """Return a StatefulSet's rollout status.
+def stateful_set_status(stateful_set: apps.StatefulSet, *, brief: bool = False) -> RolloutStatus:
+    """Return a StatefulSet's rollout status. With `brief`, the text has no introduction.
 
     Raises ApiError if its strategy is OnDelete or it was rolled back.
     """
@@ -84,7 +83,8 @@ def stateful_set_status(stateful_set: apps.StatefulSet) -> RolloutStatus:
         raise ApiError(Reason.BAD_REQUEST, message)
     if status.observedGeneration < stateful_set.metadata.generation:
         return RolloutStatus("Waiting for statefulset spec update to be observed...", False)
-    if supervised := _supervised_status(stateful_set, f'statefulset "{name}"'):
+    waiting = "" if brief else f'Waiting for statefulset "{name}" rollout to finish: '
+    if supervised := _supervised_status(stateful_set, f'statefulset "{name}"', waiting):
         return supervised
     if status.readyReplicas < spec.replicas:
         missing = spec.replicas - status.readyReplicas
@@ -92,26 +92,26 @@ def stateful_set_status(stateful_set: apps.StatefulSet) -> RolloutStatus:
     wanted = max(0, spec.replicas - spec.updateStrategy.rollingUpdate.partition)
     if status.updatedReplicas < wanted:
         progress = f"{status.updatedReplicas} out of {wanted} new pods have been updated..."
-        return RolloutStatus(f"Waiting for rollout to finish: {progress}", False)
+        return RolloutStatus(("" if brief else "Waiting for rollout to finish: ") + progress, False)
     revision = f"{status.updatedReplicas} pods at revision {status.updateRevision}"
     return RolloutStatus(f"statefulset rolling update complete {revision}...", True)
 
 
-def deployment_status(deployment: apps.Deployment) -> RolloutStatus:
-    """Return a Deployment's rollout status.
+def deployment_status(deployment: apps.Deployment, *, brief: bool = False) -> RolloutStatus:
+    """Return a Deployment's rollout status. With `brief`, the text has no introduction.
 
     Raises ApiError if it exceeded its progress deadline or was rolled back.
     """
     name, spec, status = deployment.metadata.name, deployment.spec, deployment.status
     if status.observedGeneration < deployment.metadata.generation:
         return RolloutStatus("Waiting for deployment spec update to be observed...", False)
-    if supervised := _supervised_status(deployment, f'deployment "{name}"'):
+    waiting = "" if brief else f'Waiting for deployment "{name}" rollout to finish: '
+    if supervised := _supervised_status(deployment, f'deployment "{name}"', waiting):
         return supervised
     for condition in status.conditions:
         if condition.type == "Progressing" and condition.reason == "ProgressDeadlineExceeded":
             message = f'deployment "{name}" exceeded its progress deadline: {condition.message}'
             raise ApiError(Reason.TIMEOUT, message)
-    waiting = f'Waiting for deployment "{name}" rollout to finish: '
     wanted = spec.replicas
     if status.updatedReplicas < wanted:
         new = f"{status.updatedReplicas} out of {wanted} new replicas have been updated..."

@@ -31,13 +31,12 @@ def progress_of(entry: CacheEntry) -> str:
     resource, workload = entry.key.resource, entry.message
     if resource in _STATUS_FUNCTIONS:
         try:
-            text, done = _STATUS_FUNCTIONS[resource](workload)
+            text, done = _STATUS_FUNCTIONS[resource](workload, brief=True)
         except ApiError as error:
             if error.reason is not Reason.BAD_REQUEST:  # With OnDelete there is no rollout.
                 raise
         else:
-            text = text.partition("to finish: ")[2] or text[:1].lower() + text[1:]
-            return "" if done else str(text.removesuffix("..."))
+            return "" if done else str(text[:1].lower() + text[1:].removesuffix("..."))
     if resource == workloads.DAEMON_SETS:
         ready, wanted = workload.status.numberAvailable, workload.status.desiredNumberScheduled
     else:

@@ -35,3 +35,5 @@ class IngressProblem(NamedTuple):
     """A sentence without a final period, which names the field or annotation and the effect."""
     host: str | None = None
     """The affected host as the Ingress writes it, "" for rules without one, or None for all."""
+    rival: tuple[str, str] | None = None
+    """The namespace and name of the Ingress that has the path instead, which the message quotes."""

@@ -121,6 +121,7 @@ def diagnose_template(
     if context.may_read(placements.RESOURCE, entry.key.namespace, name):
         return diagnosis
     summary = "it is a template of a Placement that you may not read"
+    diagnosis.update("TemplateNotReady", cause="it is not ready in all clusters", step=None)
     return Diagnosis(summary=summary, inherited=diagnosis.problems, progress=diagnosis.progress)
 
 

@@ -6,7 +6,6 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import contextlib
-import re
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.gateway import gateway
@@ -34,7 +33,6 @@ if TYPE_CHECKING:
 
 PROBLEMS_MAX = 20
 """The most problems of one Ingress that are shown, and the most certificates that are checked."""
-_OTHER_INGRESS = re.compile(r'(?:(?<=Ingress)|(?<=canary)) "([^"/]+)/([^"/]+)"')
 _HINTS = {
     IngressReason.BACKEND_NOT_FOUND: "create the Service or its port, or correct the backend",
     IngressReason.INVALID_CERTIFICATE: entrances.EMPTY_SECRET_HINT,
@@ -166,12 +164,9 @@ def visible_message(context: DiagnosisContext, problem: IngressProblem) -> str:
                 f"{claims.describe_host(host)} belongs to another namespace, which can share it "
                 f"with the annotation {SHARE_ANNOTATION}"
             )
-
-    def hide(name: re.Match[str]) -> str:
-        is_readable = context.may_read(INGRESSES, name[1], name[2])
-        return name[0] if is_readable else " of another namespace"
-
-    return _OTHER_INGRESS.sub(hide, problem.message)
+    if problem.rival is None or context.may_read(INGRESSES, *problem.rival):
+        return problem.message
+    return problem.message.replace(f'"{"/".join(problem.rival)}"', "of another namespace")
 
 
 def diagnose_ingress(

@@ -234,7 +234,7 @@ def load_balancer_status(
 ) -> IngressLoadBalancerStatus:
     """Return the status. While there is no address, errors are in an entry without one."""
     errors = {}
-    for reason, _, _ in reversed(problems):
+    for reason, *_ in reversed(problems):
         if reason is IngressReason.INVALID_CERTIFICATE:
             errors[frontends.HTTPS_PORT] = ERROR_PREFIX + reason
         elif reason is not IngressReason.UNSUPPORTED_ANNOTATION:

@@ -85,8 +85,10 @@ class _Translator:
             problems.sort(key=lambda problem: list(IngressReason).index(problem.reason))
         return TranslatedIngress(self._items, problems)
 
-    def _report(self, reason: IngressReason, message: str, host: str) -> None:
-        self._problems.append(IngressProblem(reason, message, host))
+    def _report(
+        self, reason: IngressReason, message: str, host: str, rival: tuple[str, str] | None = None
+    ) -> None:
+        self._problems.append(IngressProblem(reason, message, host, rival))
 
     def _new_item(self, kind: str, host: str) -> routing.RoutingItem:
         key = f"ingress/{kind}/{self._namespace}/{self._name}/{host}"
@@ -291,9 +293,9 @@ class _Translator:
     def _check_conflict(self, path: IngressPath) -> None:
         winner = self._inputs.winner(path.claim(ClaimType.PATH))
         if winner is not None and winner.created != self._created:
-            older = f'the older Ingress "{winner.namespace}/{winner.name}"'
-            message = f"{_describe(path)} is served by {older}"
-            self._report(IngressReason.PATH_CONFLICT, message, path.host)
+            rival = winner.namespace, winner.name
+            message = f'{_describe(path)} is served by the older Ingress "{"/".join(rival)}"'
+            self._report(IngressReason.PATH_CONFLICT, message, path.host, rival)
 
     def _check_canary(self, paths: list[IngressPath]) -> None:
         for path in paths:
@@ -306,7 +308,8 @@ class _Translator:
             else:
                 continue
             message = f"{_describe(path)} {cause}, so this canary is not used"
-            self._report(IngressReason.UNUSED_CANARY, message, path.host)
+            rival = (winner.namespace, winner.name) if winner else None
+            self._report(IngressReason.UNUSED_CANARY, message, path.host, rival)
 
     def _app_root_rule(self, template: routing.RouteRule) -> routing.RouteRule:
         rule = routing.RouteRule(
