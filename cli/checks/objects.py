@@ -97,5 +97,6 @@ def check_objects(covered: Collection[str], fact: ObjectsFact) -> list[CheckResu
             continue
         name = f"{subject.kind.lower()}/{subject.name}"
         name += f" -n {subject.namespace}" if subject.namespace else ""
-        results.append(warning(sanitize_line(f"{name}: {listed.cause}"), f"`holdfast why {name}`"))
+        fix = problems.step_of(listed) or f"`holdfast why {name}`"
+        results.append(warning(sanitize_line(f"{name}: {listed.cause}"), fix))
     return problems_or("no other object has a lasting problem", results)

@@ -55,6 +55,13 @@ async def _require_namespace(client: Client, namespace: str) -> None:
         await client.get("namespaces", namespace, "")
 
 
+def step_of(problem: wire.ObjectProblem) -> str:
+    """Return the proposed step of a problem that has no object to ask `why` about, or else ""."""
+    step = problem.problem.step
+    text = ": ".join([step.text, *(f"`{line}`" for line in step.lines)])
+    return sanitize_line(text) if problem.object.resource == "cluster" else ""
+
+
 def format_problems(reply: wire.ProblemsReply, namespace: str) -> Iterator[str]:
     """Yield a line for each problem. Without a `namespace`, each line names its object's."""
     if not reply.total:
@@ -64,5 +71,7 @@ def format_problems(reply: wire.ProblemsReply, namespace: str) -> Iterator[str]:
         subject = problem.object
         prefix = f"{subject.namespace}/" if subject.namespace and not namespace else ""
         yield sanitize_line(f"{prefix}{subject.kind.lower()}/{subject.name}: {problem.cause}")
+        if step := step_of(problem):
+            yield f"  {step}"
     if omitted := reply.total - len(reply.problems):
         yield f"and {omitted} more"

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import imports
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from holdfast.api.identity import Identity
     from holdfast.api.rpc.v1 import planning_pb2 as wire
     from holdfast.control.cache import Cache
+    from holdfast.control.planning.overview.tracker import SuspectTracker
     from holdfast.control.planning.why import Readable
     from holdfast.control.registry import AddressRanges, IdGenerator
     from holdfast.control.scheduler.table import NodeTable, PodKey
@@ -75,6 +77,13 @@ class Planner:
         self._dependencies = dependencies
         self._table: NodeTable | None = None
         self._simulation_lock = asyncio.Lock()  # one at a time: each copies the whole state
+
+    @cached_property
+    def suspects(self) -> SuspectTracker:
+        """The tracker that all overviews and surveys share."""
+        from holdfast.control.planning.overview.tracker import SuspectTracker
+
+        return SuspectTracker(self._cache)
 
     def lead(self, table: NodeTable) -> None:
         """Store the scheduler's node table. Call this at the start of each leader term."""

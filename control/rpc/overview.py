@@ -25,7 +25,6 @@ from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.overview import applications, nodes, problems, tree
 from holdfast.control.planning.overview.scope import OverviewScope
-from holdfast.control.planning.overview.tracker import SuspectTracker
 from holdfast.control.planning.rule_loader import preload_rules
 from holdfast.control.rpc.interceptors import Authenticate, streaming_handler
 from holdfast.control.rpc.planning import permits_of
@@ -76,7 +75,7 @@ class OverviewService:
         self._require = require
         self._flow_control = flow_control
         self._clock = clock
-        self._tracker = SuspectTracker(cache)
+        self._tracker = planner.suspects
 
     def handler(self, authenticate: Authenticate) -> grpc.GenericRpcHandler:
         """Return the handler to register with the gRPC server."""

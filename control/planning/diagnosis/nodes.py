@@ -24,11 +24,16 @@ from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState, 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.control.cache import CacheEntry
+    from holdfast.control.store.commands import Key
 
 FULL = 0.95
 """The fraction of an allocatable resource that pods must request for the node to count as full."""
 JOINING_S = 60.0
 """How long a new node may take to become ready."""
+_CONDITION_HINTS = {
+    "DiskPressure": "free some space on its disk, or make the disk larger",
+    "MemoryPressure": "give its pods memory requests and limits, or add memory",
+}
 
 
 def stranded_pods(context: DiagnosisContext, entry: CacheEntry) -> Iterator[CacheEntry]:
@@ -36,6 +41,31 @@ def stranded_pods(context: DiagnosisContext, entry: CacheEntry) -> Iterator[Cach
     if not readiness.node_ready(entry.message):
         pods = context.by_index("pods", NODE, entry.key.name)
         yield from (pod for pod in pods if not readiness.pod_finished(pod.message))
+
+
+def is_in_maintenance(context: DiagnosisContext, name: str) -> bool:
+    """Return whether a node is being rebooted or upgraded as planned."""
+    return any(applies(context, name) for applies in context.rules.maintenance)
+
+
+def has_pressure(node: core.Node) -> bool:
+    """Return whether a node is short of memory, disk space or process IDs."""
+    conditions = node.status.conditions
+    return any(item.status == "True" and item.type.endswith("Pressure") for item in conditions)
+
+
+def absent_nodes(context: DiagnosisContext) -> dict[Key, core.Node]:
+    """Return the nodes, readable or not, that take no pods because of a fault or maintenance.
+
+    It reads all nodes, so call it through `context.once`.
+    """
+    return {
+        entry.key: entry.message
+        for entry in context.cluster.list("nodes")
+        if not readiness.node_ready(entry.message)
+        or (entry.message.spec.taints and has_pressure(entry.message))
+        or (entry.message.spec.unschedulable and is_in_maintenance(context, entry.key.name))
+    }
 
 
 def node(context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]) -> Diagnosis:
@@ -78,6 +108,7 @@ def check_conditions(context: DiagnosisContext, node: core.Node) -> Diagnosis:
             diagnosis.report(
                 reason_code(condition.type, "NodeCondition"),
                 f"it reports {condition.type}{detail_suffix(condition.message)}",
+                _CONDITION_HINTS.get(condition.type, ""),
                 state=ProblemState.LASTING if is_known else ProblemState.NOTICE,
                 since=condition.lastTransitionTime.seconds,
                 detail=f"{condition.type}: {condition.message}",

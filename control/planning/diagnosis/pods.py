@@ -11,16 +11,23 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from itertools import chain
+from itertools import chain, islice
 from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.kinds.columns import pods as pod_columns
 from holdfast.api.messages import copy_of
-from holdfast.api.objects import readiness
+from holdfast.api.objects import affinity, fault_events, readiness, requests
 from holdfast.api.objects.storage import claims
 from holdfast.control.planning import event_history, pod_problems
-from holdfast.control.planning.diagnosis import evictions, generic, pod_states, signals, storage
+from holdfast.control.planning.diagnosis import (
+    evictions,
+    generic,
+    nodes,
+    pod_states,
+    signals,
+    storage,
+)
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis, LogSource, ProblemState
 from holdfast.control.scheduler import intents
@@ -60,6 +67,8 @@ UNSCHEDULED = "Unscheduled"
 """The reason for a pod that waits for the scheduler to find a node."""
 COMPARED_MAX = 200
 """The most failing pods of one workload among which the one to report is chosen."""
+ABSENT_NODES_MAX = 20
+"""The most absent nodes that are compared with an unscheduled pod."""
 
 
 def diagnose(
@@ -113,21 +122,55 @@ def lasting_since(context: DiagnosisContext, entry: CacheEntry) -> float | None:
 def representative(context: DiagnosisContext, failing: Iterable[CacheEntry]) -> CacheEntry | None:
     """Return the newest of some failing pods, preferring one that no node or claim explains."""
     newest = sorted(failing, key=lambda pod: -pod.created)[:COMPARED_MAX]
-    unexplained = (pod for pod in newest if not _origins(context, pod))
+    # The unscheduled pods of one owner are alike, and comparing each with the nodes is slow.
+    distinct = {pod.key if pod.message.spec.nodeName else pod.owner: pod for pod in newest}
+    unexplained = (pod for pod in distinct.values() if not _origins(context, pod))
     return next(chain(unexplained, newest), None)
 
 
 def _origins(context: DiagnosisContext, entry: CacheEntry) -> list[Key]:
-    """Return the lost node or the unusable claims of a pod."""
+    """Return the node or the unusable claims that may be why a pod fails."""
     pod: core.Pod = entry.message
-    if pod_states.is_on_lost_node(context, pod):
+    if pod_states.is_on_lost_node(context, pod) or _suffers_from_pressure(context, entry):
         return [Key("nodes", "", pod.spec.nodeName)]
     used = (context.get(claims.CLAIMS, entry.key.namespace, name) for name in claims.used_by(pod))
-    return [
+    unusable = [
         claim.key
         for claim in filter(None, used)
         if context.once(storage.diagnose_blockers, claim).lasting()
     ]
+    return unusable if unusable or pod.spec.nodeName else _awaited_node(context, pod)
+
+
+def _suffers_from_pressure(context: DiagnosisContext, entry: CacheEntry[core.Pod]) -> bool:
+    """Return whether a pod's node is short of a resource, and has evicted it or has a full disk."""
+    node = context.cluster.get("nodes", "", entry.message.spec.nodeName)
+    if node is None:
+        return False
+    if entry.message.status.reason == "Evicted":
+        return nodes.has_pressure(node.message)
+    return readiness.is_true(node.message.status.conditions, "DiskPressure") and any(
+        problem.reason == fault_events.VOLUME_FULL
+        for problem in signals.diagnose(context, entry, as_server=False).problems
+    )
+
+
+def _awaited_node(context: DiagnosisContext, pod: core.Pod) -> list[Key]:
+    """Return an absent node that could take an unscheduled pod, if there is one."""
+    absent, namespace = context.once(nodes.absent_nodes), pod.metadata.namespace
+    used = (context.cluster.get(claims.CLAIMS, namespace, name) for name in claims.used_by(pod))
+    if not absent or not all(used):
+        return []
+    holders, needed = storage.data_nodes(context, pod), requests.of_pod(pod)
+    for key, node in islice(absent.items(), ABSENT_NODES_MAX):
+        offered = requests.amounts(node.status.allocatable)
+        if (
+            holders <= {key.name}
+            and affinity.matches_node(pod.spec, node.metadata.labels, key.name)
+            and all(amount <= offered.get(name, 0) for name, amount in needed.items())
+        ):
+            return [key]
+    return []
 
 
 def _without_node(context: DiagnosisContext, pod: core.Pod) -> Diagnosis:

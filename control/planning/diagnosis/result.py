@@ -81,6 +81,13 @@ class HealthProblem(str):
     """Whether it keeps the object from being ready. A notice never does."""
     is_muted: bool = False
     """Whether it needs no attention, because the user asked for it or it is long past."""
+    is_past: bool = False
+    """Whether it only records harm that has stopped. Lists show it, but it causes no alert."""
+    topic: str = ""
+    """A word for a warning about an object that still works, such as "certificate".
+
+    Each topic is an alert of its own, and never hides another problem.
+    """
 
     def __new__(cls, reason: str, cause: str, *_args: object, **_fields: object) -> Self:  # noqa: ARG004
         """Create the string. The data class sets the fields."""

@@ -7,7 +7,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from enum import IntEnum
 from typing import TYPE_CHECKING, NamedTuple
@@ -40,6 +40,11 @@ ScalerFinder = Callable[[DiagnosisContext, "CacheEntry"], Iterable[tuple["CacheE
 """Yields each object that scales a workload, its summary, and whether its state is known."""
 CauseFinder = Callable[[DiagnosisContext, "CacheEntry", "WhyReply"], Awaitable[None]]
 """Adds to an answer of `why` what led to its problems."""
+ClusterRule = Callable[[DiagnosisContext], Mapping[str, Diagnosis]]
+"""Returns the health of parts of the cluster that are no objects, each under a stable name."""
+
+CLUSTER = "cluster"
+"""The resource in the key of such a part."""
 
 
 class ProblemRank(IntEnum):
@@ -82,6 +87,10 @@ class HealthRules:
         """The resources that lead requests to Services."""
         self.scalers: list[ScalerFinder] = []
         self.cause_finders: list[CauseFinder] = []
+        self.cluster_rules: list[ClusterRule] = []
+        """Their problems are listed for the callers who may list nodes."""
+        self.maintenance: list[Callable[[DiagnosisContext, str], bool]] = []
+        """Each returns whether the named machine is drained or down as planned, and not overdue."""
         self._conditions: dict[str, str | None] = {}
         self._additions: dict[str, list[Addition]] = {}
         self._overrides: dict[str, list[tuple[Predicate, Diagnoser]]] = {}

@@ -161,11 +161,14 @@ def _pods_using(context: DiagnosisContext, entry: CacheEntry) -> list[CacheEntry
 
 def has_local_data(context: DiagnosisContext, pod: core.Pod) -> bool:
     """Return whether one of a pod's claims has its data on a single node."""
+    return bool(data_nodes(context, pod))
+
+
+def data_nodes(context: DiagnosisContext, pod: core.Pod) -> set[str]:
+    """Return the names of the nodes that hold the data of a pod's claims."""
     namespace = pod.metadata.namespace
     used = (context.cluster.get(claims.CLAIMS, namespace, name) for name in claims.used_by(pod))
-    return any(
-        _node_of(context, claim_entry.message) for claim_entry in used if claim_entry is not None
-    )
+    return {_node_of(context, claim.message) for claim in filter(None, used)} - {""}
 
 
 def _node_of(context: DiagnosisContext, claim: core.PersistentVolumeClaim) -> str:

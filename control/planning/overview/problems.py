@@ -1,14 +1,12 @@
 """Lists what is wrong in a cluster, with each root cause once, at the most useful object.
 
-Failing pods are listed as their workload. A problem whose origin has a lasting problem too, such as
-a pod's node, is left to that. An incident that several objects share is listed at the first of
-them, and only if none of them has another problem.
+Failing pods are listed as their workload, and `root_causes` decides which problems explain others.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -19,10 +17,12 @@ from holdfast.control.cache.indexes import NODE
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import deletions
 from holdfast.control.planning.diagnosis import pods as pod_diagnosis
-from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem, first_of
-from holdfast.control.planning.diagnosis.rules import ProblemRank
+from holdfast.control.planning.diagnosis.context import DiagnosisContext
+from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem
+from holdfast.control.planning.diagnosis.rules import CLUSTER, ProblemRank
 from holdfast.control.planning.overview import applications
 from holdfast.control.planning.overview.applications import SuspectPods
+from holdfast.control.planning.overview.root_causes import CauseGraph, ProblemKey, RootCause
 from holdfast.control.planning.overview.scope import (
     TEXT_MAX,
     HealthState,
@@ -31,11 +31,11 @@ from holdfast.control.planning.overview.scope import (
     matches,
     window,
 )
+from holdfast.control.store.commands import Key
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.planning_pb2 import ProblemDetail, WhyReply
     from holdfast.control.cache import CacheEntry
-    from holdfast.control.store.commands import Key
 
 WHY_BUDGET_S = 0.2
 """How long one reply may spend on `why`. The remaining problems get theirs in the next replies."""
@@ -43,13 +43,22 @@ WHY_AGE_S_MAX = 10.0
 """How long the answer of `why` is reused while the problem's object and cause stay the same."""
 EXAMINED_MAX = 10_000
 """The most problems in the reply about one resource."""
+AFFECTED_MAX = 10
+"""The most affected objects that are named for one problem."""
+
+StandIn = Callable[[DiagnosisContext, Key], HealthProblem | None]
+"""Returns a problem for an origin that has none, or that the caller may not read."""
 
 
-class _ListedProblem(NamedTuple):
+class ListedProblem(NamedTuple):
+    """A root cause, as a list shows it."""
+
     rank: ProblemRank
-    entry: CacheEntry
+    key: ProblemKey
     summary: str
-    root: HealthProblem
+    problem: HealthProblem
+    effects: Sequence[ProblemKey]
+    """The problems that it explains."""
 
 
 class _WhyAnswer(NamedTuple):
@@ -73,25 +82,19 @@ class ProblemLister:
     ) -> wire.ProblemsReply:
         """Return the requested part of the list of problems."""
         reply = wire.ProblemsReply()
-        problems = await _find_problems(scope, reply)
-        problems = [problem for problem in problems if matches(self._request, problem.entry.key)]
-        problems.sort(key=lambda problem: (problem.rank, problem.entry.key[1:]))
-        reply.total = len(problems)
-        shown = window(self._request, problems)
-        for problem in shown:
+        by_object: dict[Key, ListedProblem] = {}
+        for item in await find_problems(scope, await applications.examine_pods(scope), reply):
+            if matches(self._request, item.key.subject):
+                by_object.setdefault(item.key.subject, item)
+        reply.total = len(by_object)
+        shown, versions = window(self._request, [*by_object]), {}
+        for key in shown:
             await scope.slices.pause()
-            reply.problems.add(
-                object=scope.health(problem.entry.key, HealthState.DEGRADED, problem.summary),
-                cause=" ".join(_cause(scope, problem.root).split())[:TEXT_MAX],
-                since_time=problem.root.since,
-                problem=_bounded(problem.root),
-            )
-        versions = {
-            problem.entry.key: (problem.entry.revision, listed.cause)
-            for problem, listed in zip(shown, reply.problems, strict=True)
-        }
+            reply.problems.append(row := _row(scope, by_object[key]))
+            if entry := scope.cache.get(*key):
+                versions[key] = entry.revision, row.cause
         await self._ask_why(versions, why)
-        for key, listed in zip(versions, reply.problems, strict=True):
+        for key, listed in zip(shown, reply.problems, strict=True):
             if key in self._answers:
                 listed.why.CopyFrom(self._answers[key].reply)
         return reply
@@ -132,38 +135,79 @@ def _bounded(problem: HealthProblem) -> ProblemDetail:
     return replace(problem, cause=cause, detail=detail).to_message()
 
 
-async def _find_problems(scope: OverviewScope, reply: wire.ProblemsReply) -> list[_ListedProblem]:
-    """Return all problems in the scope, and add the counts to the reply."""
-    groups = await applications.examine_pods(scope)
-    unwell = {
-        entry: diagnosis
-        async for entry, diagnosis in _examine_all(scope, groups, reply)
-        if diagnosis.shared or diagnosis.lasting()
-    }
-    roots = {entry.key for entry in unwell}
-    roots.update(pod.key for pods in groups.values() for pod in pods.failing)
-    explained = {incident for item in unwell.values() if item.lasting() for incident in item.shared}
-    problems = []
-    for entry, diagnosis in unwell.items():
+def _row(scope: OverviewScope, listed: ListedProblem) -> wire.ObjectProblem:
+    affected, count = affected_by(scope, listed)
+    row = wire.ObjectProblem(
+        object=scope.health(listed.key.subject, HealthState.DEGRADED, listed.summary),
+        cause=cause_of(scope, listed.problem),
+        since_time=listed.problem.since,
+        problem=_bounded(listed.problem),
+        affected=affected,
+        affected_count=count,
+    )
+    if listed.key.subject.resource == CLUSTER:  # There is no object to ask `why` about.
+        hints = [row.problem.step] if listed.problem.step else []
+        row.why.troubles.add(sentences=[row.cause], problems=[row.problem], hints=hints)
+    return row
+
+
+def affected_by(scope: OverviewScope, listed: ListedProblem) -> tuple[tuple[str, ...], int]:
+    """Return the names of the first few other objects that a problem affects, and their number."""
+    keys = sorted({effect.subject for effect in listed.effects} - {listed.key.subject})
+    names = (
+        scope.name_of(key) + (key.namespace and f" ({key.namespace})")
+        for key in keys[:AFFECTED_MAX]
+    )
+    return tuple(names), len(keys)
+
+
+async def find_problems(
+    scope: OverviewScope,
+    groups: dict[Key, SuspectPods],
+    reply: wire.ProblemsReply | None = None,
+    stand_in: StandIn | None = None,
+) -> list[ListedProblem]:
+    """Return the root causes in the scope, the most serious first, and add counts to the reply."""
+    unwell = dict(_examine_cluster(scope))
+    async for entry, diagnosis in _examine_all(scope, groups, reply or wire.ProblemsReply()):
+        if diagnosis.shared or diagnosis.lasting():
+            unwell[entry.key] = diagnosis
+    if stand_in is not None:
+        origins = {key for item in unwell.values() for p in item.lasting() for key in p.origins}
+        for key in sorted(origins.difference(unwell)):
+            if problem := stand_in(scope.caller, key):
+                unwell[key] = Diagnosis([problem])
+    owners = {pod.key: key for key, pods in groups.items() if key in unwell for pod in pods.failing}
+    graph, problems = CauseGraph(unwell, owners), []
+    for _ in graph.build():
         await scope.slices.pause()
-        own = [problem for problem in diagnosis.lasting() if roots.isdisjoint(problem.origins)]
-        shared = [part for incident, part in diagnosis.shared.items() if incident not in explained]
-        explained.update(diagnosis.shared)
-        if problem := first_of(own):
-            problems.append(_listed(scope, entry, problem))
-        elif shared and (problem := first_of(shared[0].lasting())):
-            problems.append(_ListedProblem(ProblemRank.TRAFFIC, entry, problem.label, problem))
-    return problems
+    for problem_key, root in graph.roots.items():
+        await scope.slices.pause()
+        problems.append(_listed(scope, problem_key, root))
+    return sorted(problems, key=lambda item: (item.rank, item.key.subject[1:], item.key.topic))
 
 
-def _listed(scope: OverviewScope, entry: CacheEntry, problem: HealthProblem) -> _ListedProblem:
-    rank, summary = ProblemRank.PARTIAL, problem.label
-    if problem.reason != workloads.TERMINATING:
-        rank = scope.caller.rules.ranks.get(entry.key.resource, rank)
-        if entry.key.resource in workloads.OWNERS:
+def _listed(scope: OverviewScope, key: ProblemKey, root: RootCause) -> ListedProblem:
+    resource, rank, summary = key.subject.resource, ProblemRank.PARTIAL, root.problem.label
+    if resource == CLUSTER:
+        rank = ProblemRank.NODE
+    elif root.is_shared:
+        rank = ProblemRank.TRAFFIC
+    elif root.problem.reason != workloads.TERMINATING:
+        rank = scope.caller.rules.ranks.get(resource, rank)
+        if resource in workloads.OWNERS and (entry := scope.cache.get(*key.subject)):
             _, ready, _ = workloads.pod_counts(entry)
             rank, summary = rank if ready else ProblemRank.OUTAGE, applications.describe(entry)
-    return _ListedProblem(rank, entry, summary, problem)
+    return ListedProblem(rank, key, summary, root.problem, root.effects)
+
+
+def _examine_cluster(scope: OverviewScope) -> Iterator[tuple[Key, Diagnosis]]:
+    """Yield the health of the parts of the cluster that are no objects."""
+    if not scope.namespace and scope.caller.may("list", "nodes"):
+        for rule in scope.caller.rules.cluster_rules:
+            for name, diagnosis in rule(scope.caller).items():
+                diagnosis.update(subject=(key := Key(CLUSTER, "", name)))
+                yield key, diagnosis
 
 
 async def _examine_all(
@@ -232,9 +276,9 @@ async def _count_pods(scope: OverviewScope, unready: int, reply: wire.ProblemsRe
         reply.counts.add(group="pods", total=total, healthy=healthy)
 
 
-def _cause(scope: OverviewScope, problem: HealthProblem) -> str:
+def cause_of(scope: OverviewScope, problem: HealthProblem) -> str:
     """Return the cause of a problem, followed by that of the failed pod that shows it."""
-    pod = problem.pod
-    if pod is None or pod.key == problem.subject or not readiness.pod_finished(pod.message):
-        return problem.headline or problem.cause
-    return "; ".join([problem, *scope.examine(pod).problems[:1]])
+    pod, text = problem.pod, problem.headline or problem.cause
+    if pod is not None and pod.key != problem.subject and readiness.pod_finished(pod.message):
+        text = "; ".join([problem, *scope.examine(pod).problems[:1]])
+    return " ".join(text.split())[:TEXT_MAX]

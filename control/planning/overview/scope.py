@@ -11,6 +11,7 @@ from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem, first_of
+from holdfast.control.planning.diagnosis.rules import CLUSTER
 from holdfast.control.timeslice import Slices
 
 if TYPE_CHECKING:
@@ -91,11 +92,19 @@ class OverviewScope:
                 self._workloads[entry.owner] = self.workload_of(owner) or owner
         return self._workloads[entry.owner]
 
+    def kind_of(self, key: Key) -> str:
+        """Return the kind of an object, or "Cluster" for a part of the cluster."""
+        return "Cluster" if key.resource == CLUSTER else by_resource(self.cache, key.resource).kind
+
+    def name_of(self, key: Key) -> str:
+        """Return an object's name as commands take it, such as "deployment/web"."""
+        return f"{self.kind_of(key).lower()}/{key.name}"
+
     def health(self, key: Key, state: HealthState, summary: str) -> wire.ObjectHealth:
         """Return the message that identifies an object and gives its state."""
         return wire.ObjectHealth(
             resource=key.resource,
-            kind=by_resource(self.cache, key.resource).kind,
+            kind=self.kind_of(key),
             namespace=key.namespace,
             name=key.name,
             health=state,

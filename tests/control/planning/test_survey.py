@@ -1,0 +1,132 @@
+"""Tests for the surveys from which alerts are sent: root causes, stable keys and resolutions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from holdfast.api.core.v1.core_pb2 import Node
+from holdfast.cli.output.problems import format_problems
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, load_rules
+from holdfast.control.planning.diagnosis.result import Diagnosis
+from holdfast.control.planning.diagnosis.rules import HealthRules
+from holdfast.control.planning.overview.root_causes import CauseGraph, ProblemKey
+from holdfast.control.planning.overview.survey import AFTERMATH_S, ProblemSurvey, ProblemSurveyor
+from holdfast.control.planning.planner import Planner
+from holdfast.control.store.commands import Key
+from tests.control.controllers.world import World, pod
+from tests.control.planning.test_diagnosis import set_status
+from tests.control.planning.test_health_readers import condition, container
+from tests.control.planning.test_overview import CRASHING, HEALTHY, OverviewLab, set_pods, with_web
+from tests.control.planning.test_plan import dependencies
+
+WEB, NODE = "deployments.apps/default/web", "nodes//n1"
+NO_IMAGE = container(state={"waiting": {"reason": "ErrImagePull"}})
+
+
+class SurveyLab:
+    """A surveyor of a `World`, which has led for `age_s`."""
+
+    def __init__(self, world: World, age_s: float = 40) -> None:
+        planner = Planner(world.cache, dependencies(world))
+        self._surveyor = ProblemSurveyor(world.cache, planner, lambda: world.now)
+        self.last = ProblemSurvey([])
+        world.now += age_s
+
+    async def reasons(self, namespace: str = "") -> dict[str, str]:
+        self.last = await self._surveyor.survey(namespace)
+        assert all(problem.since and problem.step.text for problem in self.last.problems)
+        return {problem.key: problem.reason for problem in self.last.problems}
+
+
+@pytest.fixture
+def rules() -> Iterator[HealthRules]:
+    """The registry, to which a test may add rules about the cluster and about maintenance."""
+    registry = load_rules()
+    before = [*registry.cluster_rules], [*registry.maintenance]
+    yield registry
+    registry.cluster_rules, registry.maintenance = before
+
+
+async def set_node(world: World, ready: str) -> None:
+    def change(node: Node) -> None:
+        node.status.conditions[0].status = ready
+
+    await world.change("nodes", "n1", change, "status")
+
+
+async def test_a_problem_keeps_its_key_until_its_pods_are_ready() -> None:
+    lab = SurveyLab(world := await with_web(CRASHING))
+    assert await lab.reasons() == {WEB: "ContainerExited"}
+    assert lab.last.problems[0].step.command.startswith("holdfast logs web-")
+    await set_pods(world, container(state={"waiting": {"reason": "ContainerCreating"}}))
+    assert await lab.reasons() == {} and not lab.last.is_resolved(WEB)
+    await set_pods(world, NO_IMAGE)
+    assert await lab.reasons() == {WEB: "ImagePullFailed"}
+    await set_pods(world, HEALTHY)
+    assert await lab.reasons() == {} and lab.last.is_resolved(WEB)
+
+
+async def test_a_new_leader_resolves_nothing() -> None:
+    lab = SurveyLab(await with_web(HEALTHY), age_s=5)
+    assert await lab.reasons() == {} and not lab.last.is_resolved(WEB)
+
+
+async def test_a_dead_node_explains_its_pods_and_those_that_would_fit_it() -> None:
+    world = await with_web({"phase": "Running"})
+    unschedulable = condition("PodScheduled", "False", reason="Unschedulable", message="no room")
+    for name, selector in (("fits", {}), ("picky", {"disk": "ssd"})):
+        await world.create("pods", pod(name, nodeSelector=selector))
+        await set_status(world, "pods", name, unschedulable)
+    await set_node(world, "Unknown")
+    lab = SurveyLab(world, 100)
+    for namespace, reason in (("", "Unreachable"), ("default", "NodeNotReady")):
+        assert await lab.reasons(namespace) == {NODE: reason, "pods/default/picky": "Unscheduled"}
+        assert lab.last.problems[0].affected == ("deployment/web (default)", "pod/fits (default)")
+        assert not lab.last.is_resolved(WEB)
+    assert await lab.reasons("other") == {}
+
+
+async def test_maintenance_is_no_problem_unless_its_pods_stay_down(rules: HealthRules) -> None:
+    lab = SurveyLab(world := await with_web(NO_IMAGE))
+    rules.maintenance.append(lambda _, name: name == "n1")
+    await set_node(world, "Unknown")
+    assert await lab.reasons() == await lab.reasons("default") == {}
+    await set_node(world, "True")
+    assert await lab.reasons() == {}
+    world.now += AFTERMATH_S
+    assert await lab.reasons() == {WEB: "ImagePullFailed"}
+
+
+async def test_a_problem_without_an_object_is_for_administrators(rules: HealthRules) -> None:
+    def rule(_context: DiagnosisContext) -> dict[str, Diagnosis]:
+        (diagnosis := Diagnosis()).report("Hot", "it is hot", "open a window")
+        return {"room": diagnosis}
+
+    rules.cluster_rules.append(rule)
+    lab = SurveyLab(world := await with_web(HEALTHY))
+    assert await lab.reasons() == {"cluster//room": "Hot"}
+    assert await lab.reasons("default") == {}
+    reply = await OverviewLab(world).first("problems")
+    assert [*format_problems(reply, "")] == ["cluster/room: it is hot", "  open a window"]
+
+
+def roots_of(unwell: dict[Key, Diagnosis]) -> dict[ProblemKey, list[ProblemKey]]:
+    graph = CauseGraph(unwell, {})
+    list(graph.build())
+    return {key: root.effects for key, root in graph.roots.items()}
+
+
+def test_one_of_two_problems_that_explain_each_other_remains() -> None:
+    a, b = unwell = {Key("pods", "", name): Diagnosis() for name in "ab"}
+    unwell[a].report("Broken", "it is broken", origins=(b,))
+    unwell[b].report("Broken", "it is broken", origins=(a,))
+    assert roots_of(unwell) == {ProblemKey(b): [ProblemKey(a)]}
+
+
+def test_a_warning_does_not_hide_an_incident() -> None:
+    (incident := Diagnosis()).report("RequestsFail", "requests fail")
+    a, b = unwell = {Key("pods", "", name): Diagnosis(shared={1: incident}) for name in "ab"}
+    unwell[b].report("Expiring", "it expires", topic="certificate")
+    assert roots_of(unwell) == {ProblemKey(a): [ProblemKey(b)], ProblemKey(b, "certificate"): []}
