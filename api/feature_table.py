@@ -28,6 +28,7 @@ FEATURES = (
     "federation",
     "volumes",
     "backups",
+    "upgrades",
     "changes",
     "tracing",
     "usage",

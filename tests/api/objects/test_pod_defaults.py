@@ -192,6 +192,7 @@ STABLE: dict[str, dict[str, Any]] = {
     "volumemoves.holdfast.dev": {"spec": {"claimName": "data"}},
     "backuprepositories.holdfast.dev": {"spec": {"url": "/backups"}},
     "backups.holdfast.dev": {"spec": {"hooks": [{"name": "sync"}]}},
+    "clusterupgrades.holdfast.dev": {"spec": {"release": "0.4.0"}},
     "standbys.holdfast.dev": {"spec": {"repository": "main"}},
     "backupschedules.holdfast.dev": {"spec": {"schedule": "@daily"}},
     "operations.holdfast.dev": {"spec": {"restart": True}},

@@ -37,6 +37,10 @@
 - {kind: BackupRepository, spec: {url: /missing, readOnly: true, secretRef: {namespace: default, name: missing}}}
 - {kind: BackupSchedule, spec: {schedule: "@yearly", template: {repository: missing}}}
 - {kind: Backup, spec: {repository: missing, retrySeconds: 0}}
+- kind: ClusterUpgrade
+  metadata: {name: upgrade-1}
+  spec:
+    {clusterID: other, release: 0.4.0, dataFormat: 7, packages: [{architecture: amd64, sha256: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa}]}
 - {kind: Standby, spec: {repository: missing}}
 - {kind: PriorityClass, value: 5}
 - {kind: PodGroup, spec: {schedulingPolicy: {gang: {minCount: 2}}}}

@@ -93,6 +93,15 @@ BASES: dict[str, Tree] = {
         "spec": {"url": "/backups", "secretRef": {"namespace": "default", "name": "restic"}}
     },
     "backups.holdfast.dev": {"spec": {"repository": "main"}},
+    "clusterupgrades.holdfast.dev": {
+        "metadata": {"name": "upgrade-1"},
+        "spec": {
+            "clusterID": "other",
+            "release": "0.4.0",
+            "dataFormat": 7,
+            "packages": [{"architecture": "amd64", "sha256": "a" * 64}],
+        },
+    },
     "standbys.holdfast.dev": {"spec": {"repository": "main"}},
     "backupschedules.holdfast.dev": {
         "spec": {"schedule": "@daily", "template": {"repository": "main"}}

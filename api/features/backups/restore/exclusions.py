@@ -52,6 +52,7 @@ _BY_RESOURCE = {
     "events": HAPPENED,
     "events.events.k8s.io": HAPPENED,
     "operations.holdfast.dev": HAPPENED,
+    "clusterupgrades.holdfast.dev": HAPPENED,
     "volumemoves.holdfast.dev": HAPPENED,
     "volumesnapshots.snapshot.storage.k8s.io": SNAPSHOTS,
     "volumesnapshotcontents.snapshot.storage.k8s.io": SNAPSHOTS,

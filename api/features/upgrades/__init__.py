@@ -1,0 +1,1 @@
+"""The kind ClusterUpgrade, and the operations that clients perform on it."""
