@@ -29,6 +29,7 @@ FEATURES = (
     "volumes",
     "backups",
     "upgrades",
+    "machines",
     "changes",
     "tracing",
     "usage",

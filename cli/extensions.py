@@ -18,7 +18,7 @@ from holdfast.cli import session
 from holdfast.cli.session import ClusterTarget
 
 CommandTable = dict[str, tuple[str, str]]
-"""Each command's module and its line in --help.
+"""Each command's module and its line in --help, which is "" for a hidden command.
 
 The module exports a click command called `command`, or the attribute that follows a colon.
 """

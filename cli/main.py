@@ -213,7 +213,7 @@ def _check_text(args: Sequence[str]) -> None:
 
 
 def _summaries() -> dict[str, str]:
-    verbs = {name: text for name, (_module, text) in all_commands().items()}
+    verbs = {name: text for name, (_module, text) in all_commands().items() if text}
     return verbs | {name: program.summary for name, program in PROGRAMS.items()}
 
 

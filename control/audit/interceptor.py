@@ -20,8 +20,8 @@ _NODE_STREAMS = tuple(
 
 These streams are not audited. The writes sent over them are audited individually.
 """
-_FEDERATION_HEARTBEAT = "/holdfast.api.rpc.v1.Federation/Heartbeat"
-"""Not audited, because every other member of a federation calls it twice a second."""
+_HEARTBEATS = ("/holdfast.api.rpc.v1.Federation/Heartbeat", "/holdfast.api.rpc.v1.Machines/Report")
+"""Not audited, because the members of a federation and all machines call them all the time."""
 
 
 def with_auditing(
@@ -49,7 +49,7 @@ class _Audited(grpc.GenericRpcHandler):
                 (v for k, v in context.invocation_metadata() or () if k == _USER_AGENT_HEADER), ""
             )
             call = self._auditor.open(path, address=_address(context.peer()), agent=str(user_agent))
-            if path.startswith(_NODE_STREAMS) or path == _FEDERATION_HEARTBEAT:
+            if path.startswith(_NODE_STREAMS) or path in _HEARTBEATS:
                 call.audit_config = RequestAuditConfig()  # The default level logs nothing.
             return call
 

@@ -188,6 +188,8 @@ STABLE: dict[str, dict[str, Any]] = {
     "resourcequotas": {"spec": {"hard": {"pods": "10"}, "scopes": ["BestEffort"]}},
     "servicelevelobjectives.holdfast.dev": {"spec": {"percent": 99.9, "selector": {"app": "web"}}},
     "horizontalpodautoscalers.autoscaling": {"spec": {"maxReplicas": 3, "behavior": {}}},
+    "machines.holdfast.dev": {"spec": {"reboot": {"id": "a"}}},
+    "maintenancewindows.holdfast.dev": {"spec": {"start": "03:00"}},
     "poddisruptionbudgets.policy": {"spec": {"minAvailable": 1}},
     "volumemoves.holdfast.dev": {"spec": {"claimName": "data"}},
     "backuprepositories.holdfast.dev": {"spec": {"url": "/backups"}},

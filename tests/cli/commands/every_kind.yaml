@@ -31,6 +31,8 @@
 - {kind: ServiceLevelObjective, spec: {percent: 99.9, latency: 200ms, selector: {app: web}}}
 - kind: HorizontalPodAutoscaler
   spec: {maxReplicas: 2, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: sample}}
+- {kind: Machine}  # It lasts because there is a Node of its name.
+- {kind: MaintenanceWindow, spec: {start: "03:00"}}
 - {kind: PodDisruptionBudget, spec: {minAvailable: 1, selector: {matchLabels: {app: web}}}}
 - {kind: VolumeMove, spec: {claimName: missing}}
 - {kind: Operation, spec: {podNames: [missing], signal: SIGHUP}}

@@ -87,6 +87,8 @@ BASES: dict[str, Tree] = {
             "behavior": {"scaleDown": {"selectPolicy": "Min"}},
         }
     },
+    "machines.holdfast.dev": {"spec": {"reboot": {"id": "a"}}},
+    "maintenancewindows.holdfast.dev": {"spec": {"start": "03:00"}},
     "poddisruptionbudgets.policy": {"spec": {"minAvailable": "50%", "selector": {}}},
     "volumemoves.holdfast.dev": {"spec": {"claimName": "data"}},
     "backuprepositories.holdfast.dev": {

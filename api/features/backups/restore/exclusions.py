@@ -37,6 +37,7 @@ FEDERATION = "they belong to a federation"
 
 _BY_RESOURCE = {
     "nodes": OLD_CLUSTER,
+    "machines.holdfast.dev": OLD_CLUSTER,
     "csinodes.storage.k8s.io": OLD_CLUSTER,
     "csistoragecapacities.storage.k8s.io": OLD_CLUSTER,
     "volumeattachments.storage.k8s.io": OLD_CLUSTER,
@@ -58,6 +59,7 @@ _BY_RESOURCE = {
     "volumesnapshotcontents.snapshot.storage.k8s.io": SNAPSHOTS,
 }
 _OWN_RESOURCES = (
+    "maintenancewindows.holdfast.dev",
     "servicelevelobjectives.holdfast.dev",
     backups.REPOSITORIES,
     backups.SCHEDULES,

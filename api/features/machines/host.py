@@ -1,0 +1,149 @@
+"""Reads what a program reports about its machine. It blocks, and needs no privilege."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import os
+import time
+from collections.abc import Sequence
+from pathlib import Path
+
+from holdfast.api import build_info, installed_programs
+from holdfast.api.features.machines import forecast
+from holdfast.api.features.machines.spool import RequestSpool
+from holdfast.api.machines.v1.machines_pb2 import MachineStatus
+from holdfast.api.phrases import join_first, truncate
+from holdfast.api.rpc.v1.machine_reports_pb2 import MachineReport
+
+ROOT = Path("/")
+FULL_WITHIN_S = 86400.0
+CALM_S = 1800.0
+"""How long a disk stays reported after its last bad forecast, unless space has been freed."""
+FIRST_SURVEY_S, SURVEY_INTERVAL_S = 60.0, 600.0
+"""When the outside programs are asked for their versions. A start is too busy for that."""
+_RELEASES_MAX = 20
+_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
+
+
+class DiskTrend:
+    """Follows the free space of one disk."""
+
+    def __init__(self) -> None:
+        self._samples: Sequence[forecast.FreeSpace] = ()
+        self._last_bad = forecast.FreeSpace(-math.inf, 0)
+
+    def is_filling(self, sample: forecast.FreeSpace, total_bytes: int) -> bool:
+        """Add a measurement, and return whether the disk is full or will be within a day."""
+        self._samples = forecast.add_sample(self._samples, sample)
+        left_s = forecast.seconds_until_full(self._samples)
+        if left_s is not None and left_s <= FULL_WITHIN_S:
+            self._last_bad = self._samples[-1]
+        if sample.free_bytes < min(total_bytes // 100, 1 << 30):
+            return True  # A full disk no longer shows a trend.
+        bad = self._last_bad
+        return sample.at < bad.at + CALM_S and sample.free_bytes <= 2 * bad.free_bytes
+
+
+class HostObserver:
+    """Observes the machine of the program that keeps its data in `data_dir`."""
+
+    def __init__(self, data_dir: Path, root: Path = ROOT, *, is_node: bool = False) -> None:
+        self.spool = RequestSpool(data_dir.parent / "machine")
+        self.directories = [data_dir]
+        """The directories whose disks are watched."""
+        self._root = root
+        self._trends: dict[int, DiskTrend] = {}  # by device
+        self._is_node = is_node
+        self._outdated: list[str] = []
+        self._survey_at = time.monotonic() + FIRST_SURVEY_S
+
+    def observe(self) -> MachineReport:
+        """Return a report without the clock's offset. Raises OSError."""
+        root = self._root
+        booted_at = time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)
+        report = MachineReport(
+            host=_describe_system(root),
+            release=build_info.version(),
+            reboot_required=reboot_reason(root, booted_at, time.time()),
+            filling_directories=self._filling_directories(),
+            # The control node's unit may not ask the kernel.
+            clock_synchronized=(root / "run/systemd/timesync/synchronized").exists(),
+        )
+        report.host.outdatedPrograms.extend(self._outdated_programs())
+        if self.spool.has_executor():
+            report.host.managed = True
+            # The result is read first, so that the releases are at least as new as it.
+            if (journal := self.spool.journal()).HasField("result"):
+                report.host.result.CopyFrom(journal.result)
+            _add_releases(root / "opt/holdfast", report.host)
+        return report
+
+    def _outdated_programs(self) -> list[str]:
+        if time.monotonic() >= self._survey_at:
+            self._survey_at = time.monotonic() + SURVEY_INTERVAL_S
+            installed = installed_programs.survey(is_node=self._is_node)
+            self._outdated = [each.problem for each in installed if each.path and each.problem]
+        return self._outdated
+
+    def _filling_directories(self) -> list[str]:
+        filling: dict[int, str] = {}
+        for directory in self.directories:
+            with contextlib.suppress(OSError):
+                device, usage = directory.stat().st_dev, os.statvfs(directory)
+                sample = forecast.FreeSpace(time.monotonic(), usage.f_bavail * usage.f_frsize)
+                trend = self._trends.setdefault(device, DiskTrend())
+                if trend.is_filling(sample, usage.f_blocks * usage.f_frsize):
+                    filling.setdefault(device, str(directory))
+        return list(filling.values())
+
+
+def boot_id(root: Path = ROOT) -> str:
+    """Return the ID of this boot."""
+    return _text(root / "proc/sys/kernel/random/boot_id")
+
+
+def reboot_reason(root: Path, booted_at: float, now: float) -> str:
+    """Return why the operating system needs a reboot, or "".
+
+    Debian's kernel packages create /run/reboot-required only if unattended-upgrades is installed,
+    so a kernel that was installed since the boot also counts. Comparing versions instead would
+    reboot a machine again and again whose boot loader chooses an older kernel.
+    """
+    if (root / "run/reboot-required").exists():
+        packages = sorted(set(_text(root / "run/reboot-required.pkgs").split()))
+        reason = f"{join_first(packages, 3)} changed" if packages else "/run/reboot-required exists"
+        return truncate(reason, 256)
+    with contextlib.suppress(OSError):
+        for kernel in sorted((root / "boot").glob("vmlinuz-*")):
+            if booted_at < kernel.stat().st_ctime <= now:  # dpkg keeps the package's mtime.
+                return f"the kernel {kernel.name.removeprefix('vmlinuz-')} was installed"
+    return ""
+
+
+def _describe_system(root: Path) -> MachineStatus:
+    pairs = (line.partition("=") for line in _text(root / "etc/os-release").splitlines())
+    system, processor = {key: value.strip("\"'") for key, _, value in pairs}, os.uname().machine
+    return MachineStatus(
+        osImage=system.get("PRETTY_NAME") or None,
+        osID=system.get("ID") or None,
+        osVersion=system.get("VERSION_ID") or None,
+        architecture=_ARCHITECTURES.get(processor, processor),
+        machineID=_text(root / "etc/machine-id") or None,
+        bootID=boot_id(root) or None,
+    )
+
+
+def _add_releases(directory: Path, status: MachineStatus) -> None:
+    complete = (manifest.parent for manifest in directory.glob("[!.]*/manifest.json"))
+    names = sorted(path.name for path in complete if not path.is_symlink())
+    status.installedReleases.extend(names[-_RELEASES_MAX:])
+    with contextlib.suppress(OSError):
+        status.currentRelease = (directory / "current").readlink().name
+
+
+def _text(path: Path) -> str:
+    try:
+        return path.read_text("utf-8", "replace").strip()
+    except OSError:
+        return ""

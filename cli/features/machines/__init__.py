@@ -1,0 +1,1 @@
+"""Installs, upgrades and reboots this machine. All code that changes the host as root is here."""

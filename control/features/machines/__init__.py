@@ -1,0 +1,1 @@
+"""The status of Machines, and their reboots."""

@@ -1,0 +1,92 @@
+"""Adds Machines to a control node: its own reports, and the leader's service and components."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator
+
+import grpc
+
+from holdfast.api.concurrency import wait_for_event
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.machines import machines, reporter
+from holdfast.api.features.machines.host import HostObserver
+from holdfast.api.identity import MEMBERS, Identity, for_member
+from holdfast.api.rpc.v1.machine_reports_pb2 import MachineReport, MachineReportReply
+from holdfast.control.cluster.manager import ControlManager, LeaderTerm, RpcGuards
+from holdfast.control.features.machines.tracker import MachineTracker
+from holdfast.control.manager import Component
+from holdfast.control.rest.leader_client import LeaderClient
+from holdfast.control.rpc.interceptors import leader_only, unary
+
+
+def reboot_holds(_manager: ControlManager) -> list[Callable[[], str]]:
+    """Create the list for `manager.shared`. Each function says why no reboot may start, or ""."""
+    return []
+
+
+def register(manager: ControlManager) -> None:
+    """Report on every control node, and keep the Machines on the leader."""
+    service = MachinesService(manager)
+    manager.hooks.services.append(service.handlers)
+    manager.hooks.components.append(Component("machine-reporter", run=service.report_own_machine))
+    manager.hooks.leader_components["machines"] = service.lead
+
+
+class MachinesService:
+    """Implements holdfast.api.rpc.v1.Machines. A caller's identity selects its Machine (I9)."""
+
+    def __init__(self, manager: ControlManager) -> None:
+        self._manager = manager
+        self._tracker: MachineTracker | None = None
+        self._has_led = asyncio.Event()
+
+    def handlers(self, rpc: RpcGuards) -> Iterator[grpc.GenericRpcHandler]:
+        """Yield the handler to register with the gRPC server."""
+        method = leader_only(rpc.require, self._receive)
+        handler = unary("Machines/Report", rpc.authenticate, MachineReport, method)
+        yield grpc.method_handlers_generic_handler(reporter.SERVICE, {"Report": handler})
+
+    async def lead(self, term: LeaderTerm) -> None:
+        """Keep the Machines, and reboot them, until cancelled."""
+        manager = self._manager
+        self._tracker = tracker = MachineTracker(
+            manager.cache, manager.registry, manager.group.members, manager.clock, term.number
+        )
+        self._has_led.set()
+        try:
+            await tracker.run()
+        finally:
+            self._tracker = None
+
+    async def report_own_machine(self, _term: int) -> None:
+        """Report this control node's machine until cancelled."""
+        manager, member = self._manager, self._manager.group.member
+        leader = LeaderClient(
+            manager.ca, manager.member_list.addresses, lambda: manager.engine.status().cluster_id
+        )
+
+        async def send(report: MachineReport) -> MachineReportReply:
+            if manager.group.view.leads or manager.leadership.alone:
+                await wait_for_event(self._has_led, reporter.TIMEOUT_S)
+                return await self._receive(report, for_member(member))
+            return await reporter.send_report(leader.as_member(member), report)
+
+        try:
+            await reporter.report_forever(
+                HostObserver(manager.config.data_dir), send, manager.clock
+            )
+        finally:
+            await leader.close()
+
+    async def _receive(self, report: MachineReport, caller: Identity) -> MachineReportReply:
+        name, role = caller.node, machines.NODE
+        if MEMBERS in caller.groups:
+            members = (status.member for status in self._manager.group.members())
+            names = (each.name for each in members if for_member(each.id).name == caller.name)
+            name, role = next(names, ""), machines.CONTROL
+        if not name:
+            raise ApiError(Reason.FORBIDDEN, "only nodes and control nodes may report a machine")
+        if self._tracker is None:
+            raise self._manager.leadership.not_leader_error()
+        return self._tracker.receive(name, role, report)

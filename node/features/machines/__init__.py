@@ -1,0 +1,1 @@
+"""The node agent's reports about its machine."""
