@@ -106,7 +106,9 @@ class Apt:
         except BundleError as error:
             raise BundleError(f"{error} (--sources FILE names other apt sources)") from None
         planned = self._run("install", "--simulate", *wanted)
-        matches = re.findall(r"^Inst (\S+) \((\S+) .*\[(\S+)\]\)", planned, re.MULTILINE)
+        matches = re.findall(
+            r"^Inst (\S+) (?:\[\S+\] )?\((\S+) .*\[(\S+)\]\)", planned, re.MULTILINE
+        )
         return [Package(*match) for match in sorted(matches)]
 
     def choose_with_python(self, package_names: Sequence[str]) -> list[Package]:

@@ -130,9 +130,18 @@ def _marker_applies(
     )
 
 
+def install(folder: Path, target: Target) -> None:
+    """Install the locked dependencies for the target into a directory, without byte code."""
+    _run_pip(target, "install", "--no-compile", "--target", str(folder))
+
+
 def _download(folder: Path, target: Target) -> None:
+    _run_pip(target, "download", "--dest", str(folder))
+
+
+def _run_pip(target: Target, *arguments: str) -> None:
     major, minor = target.python
-    command = [sys.executable, "-m", "pip", "download", "--quiet", "--dest", str(folder)]
+    command = [sys.executable, "-m", "pip", *arguments, "--quiet"]
     command += ["--only-binary", ":all:", "--implementation", "cp"]
     command += ["--python-version", f"{major}.{minor}"]
     for abi in (f"cp{major}{minor}", "abi3", "none"):

@@ -44,9 +44,12 @@ def main() -> None:
     type=click.IntRange(1, NETWORKS_MAX),
     help="Number of subnets. With 2, the machines alternate between two routed networks.",
 )
-def up(directory: Path, control: int, nodes: int, same: bool, suite: str, networks: int) -> None:
+@click.option("--prepared", is_flag=True, help="Preinstall the dependencies of Holdfast's package.")
+def up(
+    directory: Path, control: int, nodes: int, same: bool, suite: str, networks: int, prepared: bool
+) -> None:
     """Boot new machines and write DIR/inventory.yaml. DIR must be new or empty."""
-    machines = sets.up(directory, control, nodes, same, suite, networks)
+    machines = sets.up(directory, control, nodes, same, suite, networks, prepared)
     click.echo(machines.inventory)
 
 

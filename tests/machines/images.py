@@ -10,13 +10,15 @@ import fcntl
 import hashlib
 import shutil
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 
 CACHE = Path("/var/cache/holdfast/machines")
-IMAGES_MAX = 4
+IMAGES_MAX = 6
 BUILD_S = 2400.0
 _RECIPE = Path(__file__).with_name("image.sh")
 _EMULATED_RECIPE = Path(__file__).with_name("emulated.sh")
+_PREPARED_RECIPE = Path(__file__).with_name("prepared.sh")
 _PACKAGES = Path(__file__).parents[2] / "bin/packages"
 
 
@@ -25,12 +27,23 @@ def image(suite: str = "bookworm") -> Path:
     return _cached_image(suite, _RECIPE)
 
 
+def prepared_image(suite: str) -> Path:
+    """Like `image`, with the dependencies of Holdfast's package, which then installs faster."""
+    from tests.machines import packages  # imported late, so that power-off starts quickly
+
+    base = image(suite)
+    base.touch()  # It must not be deleted to make room for its copy.
+    repository = packages.dependencies(base)
+    inputs = (_RECIPE, repository / "Packages")
+    return _cached_image(suite, _PREPARED_RECIPE, *inputs, arguments=(base, repository))
+
+
 def emulated_image(suite: str) -> Path:
     """Like `image`, with a kernel and the packages of a node (see emulated.sh)."""
     return _cached_image(suite, _EMULATED_RECIPE, _RECIPE, _PACKAGES)
 
 
-def _cached_image(suite: str, recipe: Path, *inputs: Path) -> Path:
+def _cached_image(suite: str, recipe: Path, *inputs: Path, arguments: Sequence[Path] = ()) -> Path:
     """Return the cached image. `inputs` are the other files that the script reads."""
     digest = hashlib.sha256(b"".join(map(Path.read_bytes, (recipe, *inputs)))).hexdigest()
     path = CACHE / f"{suite}-{digest[:12]}"
@@ -41,17 +54,17 @@ def _cached_image(suite: str, recipe: Path, *inputs: Path) -> Path:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not path.is_dir():
             _make_room()
-            _build(suite, recipe, path)
+            _build(suite, recipe, path, arguments)
     return path
 
 
-def _build(suite: str, recipe: Path, path: Path) -> None:
+def _build(suite: str, recipe: Path, path: Path, arguments: Sequence[Path]) -> None:
     """Build in a private mount namespace, so that debootstrap's mounts cannot leak."""
     unfinished = path.with_name("unfinished")
     subprocess.run(["rm", "-rf", "--one-file-system", str(unfinished)], check=True)
     log = CACHE / "build.log"
     with log.open("wb") as output:
-        script = ["sh", str(recipe), str(unfinished), suite, _mirror(suite)]
+        script = ["sh", str(recipe), str(unfinished), suite, _mirror(suite), *map(str, arguments)]
         command = ["unshare", "--mount", "--propagation=slave", *script]
         result = subprocess.run(command, stdout=output, stderr=output, timeout=BUILD_S)
     if result.returncode:

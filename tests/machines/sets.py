@@ -57,6 +57,15 @@ class Machines:
             Member(entry["name"], entry["address"], tuple(entry["groups"])) for entry in entries
         ]
 
+    @property
+    def image(self) -> Path:
+        """Return the system from which the machines boot."""
+        return Path(json.loads(self._file.read_text())["image"])
+
+    def root(self, name: str) -> Path:
+        """Return where the host sees a running machine's /, without the mounts below it."""
+        return self._disk(name).root
+
     def add(self, control: int = 0, nodes: int = 0, same: bool = False) -> list[str]:
         """Boot `control` more control nodes and `nodes` more worker nodes. Return their names.
 
@@ -170,8 +179,7 @@ class Machines:
         return self.directory / "set.json"
 
     def _disk(self, name: str) -> disks.Disk:
-        image = Path(json.loads(self._file.read_text())["image"])
-        return disks.Disk(self._machines_dir / name, image)
+        return disks.Disk(self._machines_dir / name, self.image)
 
     def _loop_record(self, name: str) -> Path:
         return self._machines_dir / name / "loop-devices"
@@ -242,12 +250,14 @@ def up(
     colocated: bool = False,
     suite: str = "bookworm",
     networks: int = 1,
+    prepared: bool = False,
 ) -> Machines:
     """Create and boot a set in a directory, which must be new or empty.
 
     `control` and `nodes` are the numbers of control nodes and worker nodes. With `colocated`, the
     control nodes also run pods. `suite` is the Debian release. With two `networks`, the machines
-    alternate between two subnets that a router connects.
+    alternate between two subnets that a router connects. `prepared` machines already have the
+    dependencies of Holdfast's package.
     """
     directory = directory.resolve()
     if os.geteuid():
@@ -259,7 +269,8 @@ def up(
     directory.mkdir(parents=True, exist_ok=True)
     if any(directory.iterdir()):
         raise RuntimeError(f"{directory} is not empty: `down` removes machines, `add` boots more")
-    content = {"image": str(images.image(suite)), "members": [], "networks": networks}
+    image = images.prepared_image(suite) if prepared else images.image(suite)
+    content = {"image": str(image), "members": [], "networks": networks}
     inventories.replace(directory / "set.json", json.dumps(content))
     machines = Machines(directory)
     try:
@@ -276,7 +287,12 @@ def up(
 
 @contextlib.contextmanager
 def booted(
-    control: int = 1, nodes: int = 0, same: bool = False, networks: int = 1
+    control: int = 1,
+    nodes: int = 0,
+    same: bool = False,
+    networks: int = 1,
+    suite: str = "bookworm",
+    prepared: bool = False,
 ) -> Iterator[Machines]:
     """Boot a temporary set for a test, and check that it leaves nothing behind.
 
@@ -285,7 +301,7 @@ def booted(
     from tests.machines import claims, leftovers  # imported late, so that power-off starts quickly
 
     with claims.claim() as directory:
-        machines = up(directory / "set", control, nodes, same, networks=networks)
+        machines = up(directory / "set", control, nodes, same, suite, networks, prepared)
         try:
             yield machines
         finally:

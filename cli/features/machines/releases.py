@@ -18,6 +18,7 @@ from pathlib import Path
 
 from holdfast.api import atomic_files, package_files
 from holdfast.api.package_files import MANIFEST, ReleaseError, ReleaseManifest
+from holdfast.cli.features.machines import system_packages
 
 ROOT = Path("/opt/holdfast")
 CURRENT = "current"
@@ -33,7 +34,7 @@ def inspect(package: Path) -> ReleaseManifest:
     manifest, own = package_files.read(package), package_files.own_architecture()
     if manifest.architecture != own:
         raise ReleaseError(
-            f"{package} is for {manifest.architecture}, but this machine needs the package for {own}"
+            f"{package} is for {manifest.architecture}, but this machine needs the one for {own}"
         )
     return manifest
 
@@ -98,7 +99,7 @@ def switch(release: str, root: Path = ROOT) -> None:
         if previous := current(root):
             os.utime(root / previous)  # This makes it the one that `prune` keeps.
         with atomic_files.staging(root / CURRENT) as link:
-            link.symlink_to(root / release)
+            link.symlink_to(release)
         atomic_files.sync(root)
 
 
@@ -138,6 +139,7 @@ def _add(manifest: ReleaseManifest, fill: Callable[[Path], Path], root: Path) ->
             tree = fill(scratch)
             if manifest_of(tree) != manifest:
                 raise ReleaseError(f"the package does not contain the release {manifest.release}")
+            system_packages.ensure(manifest)
             os.utime(tree)
             _run(f"cannot write to {root}", "sync", "--file-system", tree)
             tree.rename(target)

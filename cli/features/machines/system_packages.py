@@ -1,0 +1,67 @@
+"""Install the Debian packages that a release needs, and keep them installed.
+
+A release in /opt/holdfast is unknown to dpkg. An upgrade must therefore install new dependencies
+itself, and `apt-get autoremove` must not take containerd away once Holdfast's package is removed.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+from collections.abc import Iterable, Mapping
+
+from holdfast.api import installed_programs, outside_programs
+from holdfast.api.package_files import ReleaseError, ReleaseManifest
+
+LOCK_S = 300
+"""How long to wait for dpkg's lock, which unattended upgrades may hold."""
+
+
+def ensure(manifest: ReleaseManifest) -> None:
+    """Install what is missing, and mark all as installed manually. Raises ReleaseError."""
+    if not manifest.packages:
+        return
+    is_node = bool(installed_programs.find(outside_programs.CONTAINERD).path)
+    if absent := missing(manifest.packages, _providers(), is_node=is_node):
+        apt = ("apt-get", "--quiet", "--yes", f"--option=DPkg::Lock::Timeout={LOCK_S}")
+        _run(*apt, "update")  # If this fails, the existing lists may still do.
+        options = ("--no-install-recommends", "--no-remove", "-oDpkg::Options::=--force-confold")
+        result = _run(*apt, *options, "satisfy", "--", *absent)
+        if result.returncode:
+            reason = result.stderr.strip().rpartition("\n")[2].removeprefix("E: ")
+            raise ReleaseError(
+                f"the release {manifest.release} needs the packages {', '.join(absent)},"
+                f" which apt-get could not install: {reason}"
+            )
+    providers = _providers()
+    names = _names(",".join(manifest.packages))
+    _run("apt-mark", "manual", *(providers[name] for name in names if name in providers))
+
+
+def missing(relations: Iterable[str], providers: Mapping[str, str], *, is_node: bool) -> list[str]:
+    """Return the entries of a Depends field that no installed package provides.
+
+    A machine that is only a control node, as Ansible installs it, needs no programs for pods.
+    """
+    unused = (each.package for each in outside_programs.PROGRAMS if not each.on_control)
+    satisfied = {*providers, *(() if is_node else unused)}
+    return [relation for relation in relations if satisfied.isdisjoint(_names(relation))]
+
+
+def _providers() -> dict[str, str]:
+    """Return the installed package for each name that one has or provides."""
+    listing = _run("dpkg-query", "--show", "-f=${db:Status-Status},${Package},${Provides}\n")
+    rows = [row[1:] for row in map(_names, listing.stdout.splitlines()) if row[0] == "installed"]
+    return {name: row[0] for row in rows for name in row} | {row[0]: row[0] for row in rows}
+
+
+def _names(relations: str) -> list[str]:
+    return re.findall(r"(?:^|[,|])\s*([a-z0-9][a-z0-9.+-]*)", relations)
+
+
+def _run(*command: str) -> subprocess.CompletedProcess[str]:
+    environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive", "NEEDRESTART_SUSPEND": "1"}
+    return subprocess.run(
+        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, env=environment
+    )

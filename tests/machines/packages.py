@@ -1,0 +1,110 @@
+"""Build this checkout's Debian package and variants of it, and install them on test machines.
+
+The machines have no internet access, so apt gets the dependencies from a directory on their disks.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import fcntl
+import functools
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from bundle import debs
+from bundle.package import assembly, deb, layers
+from holdfast.api import package_files
+
+if TYPE_CHECKING:
+    from tests.machines.sets import Machines
+
+BUILDS_MAX = 24
+INSTALL_S = 600.0
+_BUILDS = layers.CACHE / "tests"
+_APT_INSTALL = Path(__file__).with_name("apt_install.sh")
+
+
+def build() -> Path:
+    """Return the package of this checkout, as it was at this process's first call."""
+    return variant("")
+
+
+@functools.cache
+def variant(label: str, broken: bool = False, data_format: int | None = None) -> Path:
+    """Return a package of the same source, whose release has `label` in its name.
+
+    In a `broken` one the command line works, but the control node and the agent exit at once.
+    `data_format` replaces the newest format that the release knows.
+    """
+    with assembly.assembled(package_files.own_architecture()) as (tree, manifest):
+        source = tree / layers.SITE_PACKAGES / "holdfast"
+        name = [manifest.release, label]
+        if broken:
+            name.append("exits")
+            for program in ("control", "node"):
+                (source / program / "__main__.py").write_text('raise SystemExit("broken release")')
+        if data_format:
+            name.append(f"format{data_format}")
+            module = source / "api/release.py"
+            module.write_text(re.sub(r"KNOWN = \d+", f"KNOWN = {data_format}", module.read_text()))
+        manifest = dataclasses.replace(
+            manifest, release=".".join(filter(None, name)), format=data_format or manifest.format
+        )
+        path = _BUILDS / deb.file_name(manifest)
+        if not path.exists():
+            deb.write(tree, manifest, _BUILDS, fast=True)
+        path.touch()
+        for old in sorted(_BUILDS.iterdir(), key=os.path.getmtime)[:-BUILDS_MAX]:
+            old.unlink()
+    return path
+
+
+def copy(machines: Machines, name: str, package: Path) -> str:
+    """Copy a package to a machine, and return its path there."""
+    shutil.copy(package, machines.root(name) / "var/tmp")
+    return f"/var/tmp/{package.name}"
+
+
+def install(machines: Machines, names: Sequence[str], package: Path | None = None) -> None:
+    """Install a package, by default this checkout's, with apt on several machines at once."""
+    chosen, needed = package or build(), dependencies(machines.image)
+
+    def install_on(name: str) -> None:
+        shutil.copytree(needed, machines.root(name) / "var/tmp/debs", dirs_exist_ok=True)
+        script = ["sh", "-c", _APT_INSTALL.read_text(), "sh", copy(machines, name, chosen)]
+        command = [*machines.entering(name), *script]
+        result = subprocess.run(command, capture_output=True, text=True, timeout=INSTALL_S)
+        assert result.returncode == 0, f"{name}:\n{result.stdout}\n{result.stderr}"
+
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(install_on, names))
+
+
+def dependencies(image: Path) -> Path:
+    """Return an apt repository with what the package depends on or recommends and `image` lacks."""
+    status = (image / "var/lib/dpkg/status").read_text()
+    present = set(re.findall(r"^Package: (.*)", status, re.MULTILINE))
+    relations = [relation.split() for relation in (*deb.depends(), "haproxy")]
+    wanted = [words[0] for words in relations if present.isdisjoint(words)]
+    repository = layers.CACHE / f"repository-{layers.digest(status, *wanted)}"
+    layers.CACHE.mkdir(parents=True, exist_ok=True)
+    with (layers.CACHE / "repository.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not wanted:
+            repository.mkdir(exist_ok=True)
+            (repository / "Packages").touch()
+        if not (repository / "Packages").exists():
+            shutil.rmtree(repository, ignore_errors=True)
+            with tempfile.TemporaryDirectory() as scratch:
+                Path(scratch, "status").write_text(status)
+                sources = debs.host_sources(image.name.partition("-")[0])
+                apt = debs.Apt(Path(scratch), package_files.own_architecture(), sources)
+                apt.fetch(apt.choose(wanted), repository)
+    return repository
