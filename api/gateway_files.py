@@ -10,7 +10,6 @@ All paths are relative to the node's directory.
 
 from __future__ import annotations
 
-import shutil
 from pathlib import Path
 
 CREDENTIALS = "gateway/credentials"
@@ -34,4 +33,6 @@ def is_in_use(node_directory: Path) -> bool:
 
 def find_haproxy() -> str:
     """Return the path of HAProxy's executable, or where the distribution would install it."""
-    return shutil.which("haproxy") or "/usr/sbin/haproxy"
+    from holdfast.api import installed_programs, outside_programs  # only gateways need them
+
+    return installed_programs.find(outside_programs.HAPROXY).path or "/usr/sbin/haproxy"

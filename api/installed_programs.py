@@ -20,23 +20,26 @@ from holdfast.api.outside_programs import InstalledProgram, OutsideProgram
 SHIPPED_DIRECTORY = "libexec"
 """Where a packaged release has its copies."""
 VERSION_TIMEOUT_S = 10.0
+_PACKAGED_RELEASE = Path("/usr/lib/holdfast")
 _ADMIN_PATH = ("/usr/local/sbin", "/usr/sbin", "/sbin")
 
 
 def survey(*, is_node: bool) -> list[InstalledProgram]:
-    """Return the programs that a node uses, or those of a machine that is only a control node."""
-    return [find(program) for program in outside_programs.PROGRAMS if is_node or program.on_control]
+    """Find the programs that a node uses, or those of a machine that is only a control node."""
+    return [find(program) for program in outside_programs.used_by(is_node=is_node)]
 
 
 def find(program: OutsideProgram, release: Path = Path(sys.prefix)) -> InstalledProgram:
     """Return the copy of a program that Holdfast uses. Check its `problem` before you run it."""
     own = examine(program, _system_path(program))
-    if not own.problem or not (release / SHIPPED_DIRECTORY / program.name).exists():
+    if not own.problem or not program.is_shipped:
         return own
     # HAProxy executes its path again when it reloads, and must then get the upgraded release's.
-    link = release.with_name("current")
-    tree = link if link.resolve() == release else release
-    return examine(program, str(tree / SHIPPED_DIRECTORY / program.name))
+    link = release.parent / "current"
+    for tree in (link if link.resolve() == release else release, _PACKAGED_RELEASE):
+        if (copy := tree / SHIPPED_DIRECTORY / program.name).exists():
+            return examine(program, str(copy))
+    return own
 
 
 def examine(program: OutsideProgram, path: str | None) -> InstalledProgram:

@@ -37,7 +37,12 @@ class OutsideProgram(NamedTuple):
 
     def is_too_old(self, version: str) -> bool:
         """Return whether a version is below the minimum. An unknown version is accepted."""
-        return () < _numbers(version) < _numbers(self.minimum)
+        return () < _numbers(version) < self.minimum_numbers
+
+    @property
+    def minimum_numbers(self) -> tuple[int, ...]:
+        """Return the minimum version as numbers, such as (1, 6)."""
+        return _numbers(self.minimum)
 
 
 CONTAINERD = OutsideProgram("containerd", "containerd", "pods", "1.6", "CRI v1")
@@ -148,12 +153,22 @@ class InstalledProgram(NamedTuple):
         return f"{program.name} {state}, so {program.needed_for} are unavailable"
 
     @property
+    def error(self) -> str:
+        """Return the problem and its cure as one sentence, or "" if the program can be used."""
+        return self.problem and f"{self.problem}: {self.cure}"
+
+    @property
     def cure(self) -> str:
         """Return the step that solves `problem`."""
         program = self.program
         minimum = f" {program.minimum} or newer" if program.minimum else ""
         shipped = ", or Holdfast's Debian package, which includes it" if program.is_shipped else ""
         return f"install the package {program.package}{minimum}{shipped}"
+
+
+def used_by(*, is_node: bool) -> list[OutsideProgram]:
+    """Return the programs that a node uses, or those of a machine that is only a control node."""
+    return [program for program in PROGRAMS if is_node or program.on_control]
 
 
 def version_in(output: str) -> str:

@@ -107,6 +107,8 @@ class ToolsFact:
     missing_packages: tuple[str, ...] = ()
     """The Debian packages of the programs that are missing."""
     preflight: bool = False  # Whether this is a preflight check, before installation.
+    missing_optional: tuple[str, ...] = ()
+    """The names of the missing programs that only some features need."""
 
 
 @dataclass(frozen=True, slots=True)

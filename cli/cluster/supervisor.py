@@ -23,7 +23,7 @@ import structlog
 
 from holdfast.api import ready
 from holdfast.api.errors import ApiError, Reason
-from holdfast.cli.cluster import plan, startup_timeout
+from holdfast.cli.cluster import log_rotation, plan, startup_timeout
 from holdfast.cli.cluster.plan import ProcessSpec
 from holdfast.cli.cluster.settings import LocalClusterSettings
 from holdfast.cli.program_table import CONTROL, RUNTIME
@@ -110,7 +110,11 @@ class ProcessSupervisor:
 
     async def run(self) -> None:
         """Keep the processes running until cancelled. Raises ApiError if one fails permanently."""
-        raise await asyncio.shield(self._given_up)
+        while True:
+            log_rotation.rotate(self._settings.logs, LOG_BYTES_MAX)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(log_rotation.INTERVAL_S):
+                    raise await asyncio.shield(self._given_up)
 
     async def stop(self, *programs: str) -> None:
         """Stop the processes of these programs with SIGTERM, and with SIGKILL after ten seconds."""

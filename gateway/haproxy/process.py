@@ -17,6 +17,8 @@ import signal
 import socket
 from pathlib import Path
 
+from holdfast.api import installed_programs
+from holdfast.api.outside_programs import HAPROXY
 from holdfast.gateway.haproxy.config import ProxyHost
 from holdfast.gateway.haproxy.directory import HaproxyError, send_command, write_private
 
@@ -152,10 +154,11 @@ async def _master_state(directory: Path, reloads_min: int) -> tuple[int, int, in
 async def _run(directory: Path, executable: str, *arguments: str) -> None:
     search_path = os.pathsep.join([*os.get_exec_path(), "/usr/local/sbin", "/usr/sbin"])
     program = shutil.which(executable, path=search_path)
+    installed = await asyncio.to_thread(installed_programs.examine, HAPROXY, program)
     if program is None:
-        raise HaproxyError(
-            f"{executable} was not found: install the package haproxy (2.6 or later, with Lua)"
-        )
+        raise HaproxyError(f"{executable} was not found: {installed.cure}")
+    if installed.error:
+        raise HaproxyError(installed.error)
     output = directory / "haproxy.out"
     with output.open("wb") as file:
         child = await asyncio.create_subprocess_exec(

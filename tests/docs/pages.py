@@ -10,7 +10,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tests.api.support import page as pod_support
-from tests.docs import annotation_reference, command_reference, grpc_reference
+from tests.docs import (
+    annotation_reference,
+    command_reference,
+    grpc_reference,
+    outside_program_reference,
+)
 
 REFERENCE = Path(__file__).parents[2] / "docs/reference"
 PAGES: dict[str, Callable[[], str]] = {
@@ -18,6 +23,7 @@ PAGES: dict[str, Callable[[], str]] = {
     "programs.md": command_reference.programs_text,
     "grpc.md": grpc_reference.text,
     "annotations.md": annotation_reference.text,
+    "outside-programs.md": outside_program_reference.text,
     "pod-support.md": pod_support.text,
 }
 

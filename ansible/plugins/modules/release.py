@@ -26,6 +26,7 @@ description:
   - Installs the Debian packages that are missing, and the release from its bundle into a directory
     of its own. Programs keep running from the release that they were started from.
   - If it installs haproxy, it disables the service that the package starts.
+  - Warns about features for which a program is too old, and fails if pods could not run.
 options:
   release:
     description: The release's name, as given in the bundle's manifest.
@@ -76,6 +77,13 @@ PYTHON_PACKAGE = "python3.11-venv"
 HAPROXY_UNIT = "haproxy.service"
 LOCK_S = 300
 """How long to wait for the dpkg lock. A machine that has just booted may be installing updates."""
+FIND_OLD_PROGRAMS = """
+import json
+from holdfast.api.installed_programs import survey
+old = [each for each in survey(is_node=True) if each.path and each.error]
+print(json.dumps([(each.program.package, each.program.is_optional, each.error) for each in old]))
+"""
+"""A script for the release's own Python, because each release has its own minimum versions."""
 
 
 class InstallError(Exception):
@@ -203,6 +211,18 @@ def unpack(bundle: Path, folder: Path, release: str) -> None:
         raise InstallError(f"{bundle} holds the release {actual_release}, not {release}")
 
 
+def check_versions(module: AnsibleModule, release: str) -> None:
+    """Fail if a program is too old for pods, and warn if one is too old for another feature."""
+    command = [str(ROOT / release / "bin/python3"), "-I", "-c", FIND_OLD_PROGRAMS]
+    # A release that declares no minimum versions prints nothing.
+    output = subprocess.run(command, capture_output=True, text=True, check=False).stdout
+    for package, is_optional, error in json.loads(output or "[]"):
+        if package in (*module.params["packages"], "systemd"):
+            if not is_optional:
+                module.fail_json(msg=error)
+            module.warn(error)
+
+
 def main() -> None:
     """Run the Ansible module."""
     module = AnsibleModule(
@@ -240,6 +260,8 @@ def main() -> None:
             bundle.unlink()
         except (InstallError, OSError, tarfile.TarError) as error:
             module.fail_json(msg=str(error), **result)
+    if (ROOT / release / MANIFEST).exists() and (ROOT / release / "bin/python3").exists():
+        check_versions(module, release)
     module.exit_json(**result)
 
 

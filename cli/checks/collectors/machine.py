@@ -6,9 +6,9 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import ctypes
 import errno
+import functools
 import os
 import platform
 import re
@@ -21,9 +21,9 @@ from importlib import metadata
 from pathlib import Path
 from typing import NamedTuple
 
-from holdfast.api import gateway_files
+from holdfast.api import installed_programs, outside_programs
 from holdfast.cli.checks import facts
-from holdfast.cli.checks.collectors.runner import in_daemon_thread, run_command
+from holdfast.cli.checks.collectors.runner import in_daemon_thread
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.program_table import GATEWAY, MachineRole
 
@@ -50,20 +50,12 @@ class ExternalTool(NamedTuple):
     """The arguments that make it print its version, or None if it cannot."""
 
 
-_VERSION_FLAG = ("--version",)
 TOOLS = {
-    "containerd": ExternalTool("containerd", version_arguments=_VERSION_FLAG),
-    "runc": ExternalTool("runc", version_arguments=_VERSION_FLAG),
-    "CNI plugins": ExternalTool(
-        "containernetworking-plugins", ("/usr/lib/cni/bridge", "/opt/cni/bin/bridge"), ()
-    ),
-    "iptables": ExternalTool("iptables", version_arguments=_VERSION_FLAG),
-    "conntrack": ExternalTool("conntrack", version_arguments=_VERSION_FLAG),
-    "busybox": ExternalTool("busybox-static", ("/bin/busybox",)),
-    "ip": ExternalTool("iproute2"),
-    "nsenter": ExternalTool("util-linux"),
+    program.name: ExternalTool(program.package, program.paths, program.version_arguments)
+    for program in outside_programs.PROGRAMS
+    if not program.is_optional and program is not outside_programs.SYSTEMD
 }
-_VERSION = re.compile(r"\bv?(\d+\.\d[\w.+~-]*)")
+"""The programs that every node needs, however it is started."""
 SYNCS, SYNCED_BYTES = 15, 4096
 """The number and the size of the synced writes with which the disk's latency is measured."""
 _NOT_SYNCHRONIZED = 5  # TIME_ERROR of adjtimex(2)
@@ -204,37 +196,24 @@ def _median_sync_s(directory: Path) -> float:
 
 
 async def collect_tools(scope: CheckScope) -> facts.ToolsFact | None:
-    """Collect which of the programs that a node needs are installed, and their versions."""
-    if MachineRole.NODE not in scope.roles:
+    """Collect which outside programs are installed, and their versions."""
+    is_node = MachineRole.NODE in scope.roles
+    if not is_node and (scope.up or MachineRole.CONTROL not in scope.roles):
         return None
-    tools = dict(TOOLS)
+    required = set(TOOLS)
     if scope.instances_of(GATEWAY.name):  # Only a node whose gateway is in use needs HAProxy.
-        tools["haproxy"] = ExternalTool("haproxy", (gateway_files.find_haproxy(),), ("-v",))
-    paths = {name: _find_tool(name, tool) for name, tool in tools.items()}
-    installed = [name for name, path in paths.items() if path]
-    tool_versions = await asyncio.gather(
-        *(_version(paths[name], tools[name].version_arguments) for name in installed)
+        required.add(outside_programs.HAPROXY.name)
+    programs = await asyncio.gather(
+        *(
+            in_daemon_thread(functools.partial(installed_programs.find, program))
+            for program in outside_programs.used_by(is_node=is_node)
+            if not (scope.up and program is outside_programs.SYSTEMD)
+        )
     )
-    versions = {
-        name: version for name, version in zip(installed, tool_versions, strict=True) if version
-    }
-    missing = tuple(tool.package for name, tool in tools.items() if not paths[name])
-    return facts.ToolsFact(versions, missing, scope.preflight)
-
-
-def _find_tool(name: str, tool: ExternalTool) -> str:
-    """Return the path of a tool, or "" if it is not installed."""
-    if tool.paths:
-        return next((path for path in tool.paths if Path(path).exists()), "")
-    return shutil.which(name) or ""
-
-
-async def _version(program: str, arguments: tuple[str, ...] | None) -> str:
-    """Return the version in the first line of a program's output, or "" if there is none."""
-    if arguments is None:
-        return ""
-    with contextlib.suppress(OSError):
-        _, stdout = await run_command([program, *arguments])
-        match = _VERSION.search(stdout.partition("\n")[0])
-        return match[1] if match else ""
-    return ""
+    missing = [each.program for each in programs if not each.path]
+    return facts.ToolsFact(
+        {each.program.name: each.version for each in programs if each.version},
+        tuple(program.package for program in missing if program.name in required),
+        scope.preflight,
+        tuple(program.name for program in missing if program.is_optional),
+    )

@@ -7,8 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from holdfast.api import outside_programs
+from holdfast.api.outside_programs import InstalledProgram
 from holdfast.cli.checks import facts
-from holdfast.cli.checks.evaluators.versions import is_old_containerd, parse_version
+from holdfast.cli.checks.evaluators.versions import parse_version
 from holdfast.cli.checks.results import CheckResult, CheckStatus, failure, ok, problems_or, warning
 
 MIB, GIB = 1 << 20, 1 << 30
@@ -167,7 +169,7 @@ def check_conflicts(fact: facts.PreflightFact) -> list[CheckResult]:
 
 
 def check_tools(fact: facts.ToolsFact) -> list[CheckResult]:
-    """Check the external programs that the node agent and netproxy run."""
+    """Check that the outside programs are installed, and have their minimum versions."""
     problems = []
     if fact.missing_packages:
         missing, fix = (
@@ -176,10 +178,18 @@ def check_tools(fact: facts.ToolsFact) -> list[CheckResult]:
         )
         make_result = warning if fact.preflight else failure
         problems.append(make_result(f"not installed: {missing}", fix))
-    containerd = fact.versions.get("containerd", "")
-    if is_old_containerd(containerd):
-        problems.append(failure(f"containerd {containerd} is too old", "install 1.6 or newer"))
-    summary = ", ".join(f"{name} {version}".rstrip() for name, version in fact.versions.items())
+    versions = []
+    for program in outside_programs.PROGRAMS:
+        version = fact.versions.get(program.name, "")
+        # A running cluster reports a missing optional program where a feature needs it.
+        is_missing = fact.preflight and program.name in fact.missing_optional
+        installed = InstalledProgram(program, "" if is_missing else program.name, version)
+        if installed.problem:
+            make_result = warning if program.is_optional else failure
+            problems.append(make_result(installed.problem, installed.cure))
+        if version and program.minimum:
+            versions.append(f"{program.name} {version}")
+    summary = ", ".join(versions)
     return problems_or(summary, problems)
 
 

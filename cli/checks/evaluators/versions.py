@@ -10,10 +10,11 @@ from collections import Counter
 from collections.abc import Iterator
 
 from holdfast.api import release
+from holdfast.api.outside_programs import CONTAINERD
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.results import CheckResult, failure, problems_or, warning
 
-CONTAINERD_MIN = (1, 6)
+CONTAINERD_MIN = CONTAINERD.minimum_numbers
 _NUMBERS = re.compile(r"\d+(?:\.\d+)*", re.ASCII)
 
 
@@ -78,7 +79,10 @@ def _version_problems(fact: facts.ClusterFact, newest: str) -> Iterator[CheckRes
         )
     for node in fact.nodes:
         if is_old_containerd(node.runtime):
-            yield failure(f"{node.name} has containerd {node.runtime}", "install 1.6 or newer")
+            yield failure(
+                f"{node.name} has containerd {node.runtime}",
+                f"install {CONTAINERD.minimum} or newer",
+            )
 
 
 def _strip_v_prefix(version: str) -> str:

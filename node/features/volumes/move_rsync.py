@@ -15,6 +15,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Protocol
 
+from holdfast.api import installed_programs, outside_programs
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 
@@ -66,9 +67,10 @@ class TransferStream(Protocol):
 
 
 def require_program() -> None:
-    """Raise ApiError unless rsync is installed."""
-    if shutil.which("rsync", path=_PATH) is None:
-        raise ApiError(Reason.BAD_REQUEST, "rsync is not installed")
+    """Raise ApiError if rsync is missing or too old. This blocks."""
+    rsync = installed_programs.examine(outside_programs.RSYNC, shutil.which("rsync", path=_PATH))
+    if rsync.error:
+        raise ApiError(Reason.BAD_REQUEST, rsync.error)
 
 
 async def send(volume: Path, mountpoint: Path, stream: TransferStream, *, is_final: bool) -> None:

@@ -114,7 +114,7 @@ class VolumeMover:
                 raise ApiError(Reason.NOT_BUILT, "the agent needs an upgrade for this request")
 
     async def _send(self, volume: Path, stream: TransferStream, *, is_final: bool) -> None:
-        move_rsync.require_program()
+        await run_to_end(move_rsync.require_program)
         await run_to_end(lambda: _check_plain_directory(volume))
         now_ns = time.time_ns()
         if is_final:
@@ -145,7 +145,7 @@ class VolumeMover:
     async def _receive(
         self, paths: _MovePaths, request: VolumeMoveRequest, stream: TransferStream
     ) -> None:
-        move_rsync.require_program()
+        await run_to_end(move_rsync.require_program)
         manifest = await _read_manifest(stream)
         if await run_to_end(lambda: os.path.lexists(paths.volume)):
             message = f"{paths.volume} already exists, and is not overwritten: if it is left from "

@@ -12,10 +12,12 @@ import os
 import shutil
 import signal
 import tempfile
+import time
 from collections import deque
 from collections.abc import AsyncIterator, Iterator, Sequence
 from pathlib import Path
 
+from holdfast.api import installed_programs, outside_programs
 from holdfast.api.features.backups.restic import failures, layout
 from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess
@@ -24,6 +26,8 @@ ERROR_LINES_MAX = 10_000
 LINE_BYTES_MAX = 1 << 20
 STOP_S = 10.0
 """How long an interrupted restic may take to remove its lock."""
+CACHE_UNUSED_S_MAX = 30 * 86400
+_CACHES = "cache"
 _RUN_PREFIX = "run-"
 _INHERITED = ("PATH", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR")
 _SSH_OPTIONS = (
@@ -94,17 +98,16 @@ async def start(
 
     `launcher` is a command that prepares that directory, and then executes its further arguments.
     """
-    for program in ("restic", "ssh") if layout.sftp_server(access.url) else ("restic",):
-        if shutil.which(program) is None:
-            package = "openssh-client" if program == "ssh" else program
-            message = f"{program} is not installed: install the package {package}"
-            raise ResticError(ResticCause.NOT_INSTALLED, message)
+    restic = await _require(outside_programs.RESTIC)
+    if layout.sftp_server(access.url):
+        await _require(outside_programs.SSH)
+    await asyncio.to_thread(remove_old_caches, work_dir, time.time())
     with contextlib.ExitStack() as cleanup:
         try:
             run_dir = cleanup.enter_context(private_directory(work_dir))
             child = await asyncio.create_subprocess_exec(
                 *launcher,
-                *("setpriv", "--pdeathsig", "INT", "nice", "restic"),
+                *("setpriv", "--pdeathsig", "INT", "nice", restic),
                 *write_credentials(access, run_dir),
                 *arguments,
                 cwd=run_dir,
@@ -123,6 +126,25 @@ async def start(
             yield process
         finally:
             await process.stop()
+
+
+async def _require(program: outside_programs.OutsideProgram) -> str:
+    """Return the path of a program. Raises ResticError if it is missing or too old."""
+    installed = await asyncio.to_thread(installed_programs.find, program)
+    if installed.error:
+        raise ResticError(ResticCause.NOT_INSTALLED, installed.error)
+    return installed.path
+
+
+def remove_old_caches(work_dir: Path, now: float) -> None:
+    """Remove the caches of unused repositories. restic touches a cache whenever it opens it.
+
+    restic's own cleanup runs only in a prune, which a cluster that only reads backups never does.
+    """
+    for cache in (work_dir / _CACHES).glob("*"):
+        with contextlib.suppress(OSError):
+            if cache.is_dir() and now - cache.stat().st_mtime > CACHE_UNUSED_S_MAX:
+                shutil.rmtree(cache)
 
 
 def remove_leftovers(work_dir: Path) -> None:
@@ -173,7 +195,7 @@ def _environment(access: RepositoryAccess, run_dir: Path) -> dict[str, str]:
     return environment | {
         "HOME": str(run_dir),
         "TMPDIR": str(run_dir),
-        "RESTIC_CACHE_DIR": str(run_dir.parent / "cache"),
+        "RESTIC_CACHE_DIR": str(run_dir.parent / _CACHES),
         "RESTIC_REPOSITORY": access.credentials.get(layout.REST_URL, b"").decode() or access.url,
         "RESTIC_PASSWORD": access.password,
         "RESTIC_PROGRESS_FPS": "1",

@@ -1,0 +1,36 @@
+"""Generate the page on outside programs from `holdfast.api.outside_programs`."""
+
+from __future__ import annotations
+
+from holdfast.api import outside_programs
+
+_PAGE = """\
+# Outside programs
+
+<!-- Generated from api/outside_programs.py by `bin/docs --generate`. Do not edit. -->
+
+Holdfast uses these programs of the operating system. Its [Debian package](package.md) and the
+Ansible collection install them, and `holdfast check` compares their versions with this table. If an
+optional program is missing or too old, only the features that need it are unavailable.
+
+| Program | Package | Minimum | Reason for the minimum | Needed for | Optional | Machines |
+|---|---|---|---|---|---|---|
+{rows}
+
+Ubuntu 22.04 has HAProxy 2.4 and restic 0.12, which are too old. The Debian package therefore
+includes {shipped}. Holdfast uses these copies only where the machine's own are missing or
+too old, and does so even if Ansible or `holdfast up` runs the cluster.
+"""
+
+
+def text() -> str:
+    """Return the page as Markdown."""
+    programs = outside_programs.PROGRAMS
+    rows = (
+        f"| {each.name} | `{each.package}` | {each.minimum or 'Any'} | {each.minimum_for}"
+        f" | {each.needed_for} | {'Yes' if each.is_optional else 'No'}"
+        f" | {'All' if each.on_control else 'Nodes'} |"
+        for each in programs
+    )
+    shipped = " and ".join(f"`{each.name}`" for each in programs if each.is_shipped)
+    return _PAGE.format(rows="\n".join(rows), shipped=shipped)
