@@ -50,3 +50,10 @@ async def create(
             write.message.metadata.name = outcome.name
         results.append(outcome.error or write.message)
     return results
+
+
+async def write_together(client: Client, writes: Sequence[Write], *, dry_run: bool = False) -> None:
+    """Make all of at most 100 writes, or none. Raises ApiError."""
+    for outcome in await client.batch(writes, atomic=True, dry_run=dry_run):
+        if outcome.error is not None:
+            raise outcome.error

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from holdfast.api.objects import skeletons
 from holdfast.cli import creation, session
 from holdfast.cli.input import data_sources, generators
 from holdfast.cli.output import write_results
@@ -24,7 +25,7 @@ Verb = Callable[..., None]
 """The function of a click command."""
 
 
-def _create(target: ClusterTarget, tree: generators.Tree, opts: dict[str, Any]) -> None:
+def _create(target: ClusterTarget, tree: skeletons.Tree, opts: dict[str, Any]) -> None:
     creation.create(target, [creation.from_tree(tree)], opts, MANAGER)
 
 
@@ -153,7 +154,7 @@ def deployment(
     """Create a Deployment, as in `create deployment NAME --image=IMAGE [-- COMMAND]`."""
     if len(images) > 1 and arguments:
         raise click.UsageError("several --image and a command cannot be used together")
-    tree = generators.deployment(name, images, opts["replicas"], opts["port"], list(arguments))
+    tree = skeletons.deployment(name, images, opts["replicas"], opts["port"], list(arguments))
     _create(target, tree, opts)
 
 
@@ -318,7 +319,7 @@ def _create_service(
     ports = [generators.service_port(text) for text in tcp]
     if node_port:
         ports[0]["nodePort"] = node_port
-    tree = generators.service(name, {"app": name}, ports, type_)
+    tree = skeletons.service(name, {"app": name}, ports, type_)
     tree["metadata"]["labels"] = {"app": name}
     tree["spec"].update(fields)
     _create(target, tree, opts)

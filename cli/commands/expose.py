@@ -8,6 +8,7 @@ import click
 
 from holdfast.api import selectors
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.objects import skeletons
 from holdfast.cli import creation, session, shared_flags
 from holdfast.cli.extensions import ExtensibleCommand
 from holdfast.cli.input import generators, targets
@@ -119,7 +120,7 @@ def _service(exposed: Any, resource: str, opts: dict[str, Any]) -> dict[str, Any
     """Return the JSON of the Service for an object."""
     selector = _parse_pairs_flag(opts, "selector") or _selector(resource, exposed)
     ports = _service_ports(exposed, resource, opts)
-    tree = generators.service(opts["name"] or exposed.metadata.name, selector, ports, opts["type_"])
+    tree = skeletons.service(opts["name"] or exposed.metadata.name, selector, ports, opts["type_"])
     labels = _parse_pairs_flag(opts, "labels") or dict(exposed.metadata.labels)
     if labels:
         tree["metadata"]["labels"] = labels

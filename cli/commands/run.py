@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from holdfast.api.objects.skeletons import Tree
 from holdfast.cli import creation, interactive, session
 from holdfast.cli.input import generators
 from holdfast.cli.output import write_results
@@ -86,7 +87,7 @@ def command(target: ClusterTarget, name: str, arguments: tuple[str, ...], **opts
     sys.exit(session.run(target, work, MANAGER))
 
 
-def _pod_json(name: str, arguments: tuple[str, ...], opts: dict[str, Any]) -> generators.Tree:
+def _pod_json(name: str, arguments: tuple[str, ...], opts: dict[str, Any]) -> Tree:
     labels = generators.parse_pairs(
         [word for word in opts["labels"].split(",") if word], "--labels"
     )
@@ -111,11 +112,11 @@ def _pod_json(name: str, arguments: tuple[str, ...], opts: dict[str, Any]) -> ge
     return tree
 
 
-def _apply_overrides(tree: generators.Tree, text: str) -> generators.Tree:
+def _apply_overrides(tree: Tree, text: str) -> generators.Tree:
     from holdfast.api import codec, patches
 
     documents = codec.load_yaml(text.encode())
     if len(documents) != 1 or not isinstance(documents[0].tree, dict):
         raise click.UsageError("--overrides must be one JSON or YAML object")
-    merged: generators.Tree = patches.merge_patch(tree, documents[0].tree)
+    merged: Tree = patches.merge_patch(tree, documents[0].tree)
     return merged

@@ -9,14 +9,14 @@ import base64
 import json
 import re
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
+from holdfast.api.objects.skeletons import Tree, container, container_name
+
 if TYPE_CHECKING:
     from holdfast.api.selectors import LabelSelector
-
-Tree = dict[str, Any]
 
 DOCKER_KEY = ".dockerconfigjson"
 """The data key of an image pull Secret."""
@@ -57,24 +57,6 @@ def docker_config(server: str, user: str, password: str, email: str = "") -> dic
     entry = {"username": user, "password": password, "email": email, "auth": auth}
     tree = {"auths": {server: {key: value for key, value in entry.items() if value}}}
     return {DOCKER_KEY: json.dumps(tree).encode()}
-
-
-def deployment(
-    name: str, images: Iterable[str], replicas: int, port: int | None, command: list[str]
-) -> Tree:
-    """Return a Deployment with one container per image and the label app=NAME."""
-    labels = {"app": name}
-    containers = [container(_container_name(image), image, port, command) for image in images]
-    return {
-        "apiVersion": "apps/v1",
-        "kind": "Deployment",
-        "metadata": {"name": name, "labels": labels},
-        "spec": {
-            "replicas": replicas,
-            "selector": {"matchLabels": labels},
-            "template": {"metadata": {"labels": labels}, "spec": {"containers": containers}},
-        },
-    }
 
 
 def job(name: str, image: str, command: list[str]) -> Tree:
@@ -128,16 +110,6 @@ def quota(name: str, hard: Mapping[str, str], scopes: list[str]) -> Tree:
     }
 
 
-def container(name: str, image: str, port: int | None, command: list[str]) -> Tree:
-    """Return a container. An empty `command` keeps the image's entrypoint."""
-    tree: Tree = {"name": name, "image": image}
-    if port:
-        tree["ports"] = [{"containerPort": port}]
-    if command:
-        tree["command"] = command
-    return tree
-
-
 def pod(name: str, image: str, labels: dict[str, str], restart: str) -> Tree:
     """Return a Pod with one container of the same name."""
     return {
@@ -145,16 +117,6 @@ def pod(name: str, image: str, labels: dict[str, str], restart: str) -> Tree:
         "kind": "Pod",
         "metadata": {"name": name, "labels": labels or {"run": name}},
         "spec": {"containers": [{"name": name, "image": image}], "restartPolicy": restart},
-    }
-
-
-def service(name: str, selector: dict[str, str], ports: list[Tree], type_: str) -> Tree:
-    """Return a Service."""
-    return {
-        "apiVersion": "v1",
-        "kind": "Service",
-        "metadata": {"name": name},
-        "spec": {"selector": selector, "ports": ports, "type": type_},
     }
 
 
@@ -192,10 +154,5 @@ def parse_pairs(words: Iterable[str], flag: str) -> dict[str, str]:
 
 def pod_name_for(image: str, suffix: str) -> str:
     """Return a pod name derived from an image, such as "busybox-x7f2k"."""
-    name = re.sub(r"[^a-z0-9]+", "-", _container_name(image).lower()).strip("-")
+    name = re.sub(r"[^a-z0-9]+", "-", container_name(image).lower()).strip("-")
     return f"{name[:50]}-{suffix}"
-
-
-def _container_name(image: str) -> str:
-    """Return the image's last path element without tag and digest, as kubectl does."""
-    return image.rpartition("/")[2].partition("@")[0].partition(":")[0].replace("_", "-")

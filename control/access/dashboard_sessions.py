@@ -33,6 +33,7 @@ SESSIONS = "~dashboardsessions"
 TOKEN_PREFIX = "holdfast-session."  # noqa: S105
 LOGIN_S = 300
 SESSION_S = 12 * 3600
+"""How long a session lasts unless its login asks otherwise."""
 ROWS_PER_USER_MAX = 20
 """The most logins, and the most sessions, of one user. A further one replaces the oldest."""
 ROWS_MAX = 2000
@@ -63,7 +64,9 @@ class DashboardSessions:
         self._clock = clock
         self._random_bytes = random_bytes
 
-    async def create_login(self, user: str, credential: CertifiedUser | str) -> str:
+    async def create_login(
+        self, user: str, credential: CertifiedUser | str, session_s: int = 0
+    ) -> str:
         """Return a new login code for a certificate's owner or a bearer token. Raises ApiError."""
         code = self._new_secret()
         row: dict[str, Any] = {"user": user, "expires_at": self._clock() + LOGIN_S}
@@ -75,7 +78,7 @@ class DashboardSessions:
                 "user": user,
                 "groups": credential.identity.groups,
                 "issued_at_ms": credential.issued_at_ms,
-                "expires_at": min(credential.valid_until, self._clock() + SESSION_S),
+                "expires_at": min(credential.valid_until, self._clock() + (session_s or SESSION_S)),
             }
         await self._commit(self._insertion(self._key(LOGINS, code), row))
         return code

@@ -13,6 +13,7 @@ from holdfast.api.kinds import Kind
 from holdfast.api.rollout import history
 from holdfast.api.rollout.status import CHANGE_CAUSE
 from holdfast.control.cache.served_kinds import by_resource
+from holdfast.control.dashboard import users
 from holdfast.control.dashboard.extensions import extensions
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.viewer import DashboardViewer, Send
@@ -20,7 +21,7 @@ from holdfast.control.dashboard.viewer import DashboardViewer, Send
 
 async def run_action(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
     """Run the action that `verb` names, and send its progress. Raises ApiError."""
-    actions = {**_ACTIONS, **extensions().actions}
+    actions = {**_ACTIONS, **users.ACTIONS, **extensions().actions}
     action = actions.get(fields.text("verb"))
     if action is None:
         raise ApiError(Reason.BAD_REQUEST, f"verb must be one of {', '.join(actions)}")

@@ -229,9 +229,10 @@ class _PageSocket:
 
     async def _send_error(self, number: int, error: ApiError) -> None:
         status = statuses.failure(error)
-        await self._send(
-            {"id": number, "error": {key: status[key] for key in ("code", "reason", "message")}}
-        )
+        failure = {key: status[key] for key in ("code", "reason", "message")}
+        if causes := status["details"].get("causes"):
+            failure["causes"] = causes
+        await self._send({"id": number, "error": failure})
 
     async def _audited(self, work: _Work, send: Send) -> None:
         """Audit work that reads the cache directly. The API audits everything else."""

@@ -9,6 +9,7 @@ from typing import Any
 from holdfast.api.client import Client
 from holdfast.api.identity import Identity
 from holdfast.api.kinds import CUSTOM, is_custom
+from holdfast.control.access import decide
 from holdfast.control.cache import Cache
 from holdfast.control.cache.cache import UpdateCallback
 
@@ -29,6 +30,10 @@ class DashboardViewer:
     """Reading it bypasses authorization."""
     clock: Callable[[], float]
     """Returns Unix seconds."""
+
+    def may(self, verb: str, resource: str, namespace: str = "") -> bool:
+        """Return whether the user may make a request, without recording a denial."""
+        return decide(self.identity, verb, resource, namespace=namespace, view=self.cache).allowed
 
     def subscribe(self, resource: str, callback: UpdateCallback) -> Callable[[], None]:
         """Subscribe to the changes of one resource, and return the function that unsubscribes."""

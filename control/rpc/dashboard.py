@@ -10,6 +10,7 @@ from google.protobuf.message import Message
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import MEMBERS, Identity, federation_member_name
+from holdfast.api.login_links import SESSION_S_MAX
 from holdfast.api.rpc.v1 import dashboard_pb2 as wire
 from holdfast.control.access import RequestCredentials
 from holdfast.control.access.authentication import bearer_token
@@ -79,7 +80,7 @@ class DashboardService:
         return self._optional_access
 
     async def _create_login(
-        self, _request: wire.CreateLoginRequest, identity: Identity, credentials: RequestCredentials
+        self, request: wire.CreateLoginRequest, identity: Identity, credentials: RequestCredentials
     ) -> wire.DashboardLogin:
         if credentials.impersonation:
             message = "a login link cannot impersonate: run the command with that user's kubeconfig"
@@ -87,8 +88,12 @@ class DashboardService:
         is_cluster = MEMBERS in identity.groups or federation_member_name(identity)
         if identity.node or identity.gateway or is_cluster:
             raise ApiError(Reason.FORBIDDEN, f'"{identity.name}" cannot sign in to the dashboard')
+        if not 0 <= request.session_s <= SESSION_S_MAX:
+            raise ApiError(Reason.BAD_REQUEST, f"session_s must be from 0 to {SESSION_S_MAX}")
         credential = bearer_token(credentials) or self._access.certified_user(credentials)
-        code = await self._access.sessions.create_login(identity.name, credential)
+        code = await self._access.sessions.create_login(
+            identity.name, credential, request.session_s
+        )
         return wire.DashboardLogin(code=code)
 
     async def _redeem_login(

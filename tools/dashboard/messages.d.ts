@@ -15,6 +15,11 @@ interface Failure {
   code: number;
   reason: string;
   message: string;
+  causes?: FailureCause[];
+}
+interface FailureCause {
+  field?: string;
+  message: string;
 }
 /** An object. `namespace` is "" if it is cluster-scoped. */
 interface Target {
@@ -49,6 +54,29 @@ interface WorkloadRevision {
   images: string[];
   created: number;
   current: boolean;
+}
+
+interface RoleGrant {
+  role: string;
+  namespace: string;
+  binding: string;
+  isShared: boolean;
+  isBuiltIn: boolean;
+}
+interface AccessSubject {
+  kind: string;
+  namespace: string;
+  name: string;
+  user: string;
+  isMissing: boolean;
+  certificateExpiry: number;
+  grants: RoleGrant[];
+  grantCount: number;
+}
+interface UsersReply {
+  subjects: AccessSubject[];
+  roles: string[];
+  warnings: string[];
 }
 
 interface BackupRow {

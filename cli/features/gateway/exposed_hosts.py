@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.api import codec
+from holdfast.api.bulk.calls import write_together
 from holdfast.api.client.events import Write, WriteVerb
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.features.gateway import gateway
-from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES, is_default
-from holdfast.api.objects import load_balancer_pool
-from holdfast.api.objects.host_ports import HOST_PORTS_ANNOTATION
+from holdfast.api.features.gateway import exposure, gateway
+from holdfast.api.features.gateway.exposure import HTTP_PORT
+from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.cli import creation
 from holdfast.cli.input.pending_references import PendingObject, correct_warnings
 from holdfast.cli.output import write_results
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from holdfast.api.client import Client
     from holdfast.api.core.v1.core_pb2 import Service, ServicePort
 
-HTTP_PORT = 80
 POLLS_MAX = 20
 """How often the new Ingress is read while its status is empty."""
 POLL_S = 0.1
@@ -36,8 +35,10 @@ async def expose_host(client: Client, wanted: creation.NewObject, opts: dict[str
         existing = await client.get("services", name, namespace)
     service = wanted if existing is None else wanted._replace(message=existing)
     port = _backend_port(wanted.message, existing, opts)
-    ingress = creation.from_tree(_ingress(wanted.message, port, opts))
-    if await _needs_built_in_class(client):
+    ingress = creation.from_tree(
+        exposure.ingress_for(wanted.message, port, opts["host"], opts["path"], opts["issuer"])
+    )
+    if await exposure.needs_built_in_class(client):
         ingress.message.spec.ingressClassName = gateway.CLASS_NAME
     new_objects = [service, ingress] if existing is None else [ingress]
     dry_run, output_format = opts["dry_run"], opts["output"]
@@ -54,7 +55,7 @@ async def expose_host(client: Client, wanted: creation.NewObject, opts: dict[str
     click.echo(write_results.format_line(service.kind, name, verb, dry_run))
     click.echo(write_results.format_line(ingress.kind, name, "created", dry_run))
     if dry_run == "none":
-        click.echo(await _directions(client, namespace, name, opts))
+        click.echo(await _directions(client, namespace, name))
 
 
 def _backend_port(wanted: Service, existing: Service | None, opts: dict[str, Any]) -> int:
@@ -97,37 +98,6 @@ def _http_port(ports: list[ServicePort]) -> int:
     return likely[0].port
 
 
-def _ingress(service: Service, port: int, opts: dict[str, Any]) -> dict[str, Any]:
-    """Return the JSON of the Ingress, which has the Service's name and labels."""
-    name, host = service.metadata.name, opts["host"]
-    metadata = {
-        "name": name,
-        "namespace": service.metadata.namespace,
-        "labels": dict(service.metadata.labels),
-    }
-    backend = {"service": {"name": name, "port": {"number": port}}}
-    path = {"path": opts["path"] or "/", "pathType": "Prefix", "backend": backend}
-    spec: dict[str, Any] = {"rules": [{"host": host, "http": {"paths": [path]}}]}
-    if opts["issuer"]:
-        metadata["annotations"] = {gateway.ISSUER_ANNOTATION: opts["issuer"]}
-        spec["tls"] = [{"hosts": [host], "secretName": f"{name}-tls"}]
-    return {
-        "apiVersion": "networking.k8s.io/v1",
-        "kind": "Ingress",
-        "metadata": metadata,
-        "spec": spec,
-    }
-
-
-async def _needs_built_in_class(client: Client) -> bool:
-    """Return whether the gateway's class exists and none is the default, if the user may know."""
-    classes = []
-    with tolerating(Reason.FORBIDDEN):
-        classes = (await client.list(INGRESS_CLASSES)).objects
-    exists = any(item.metadata.name == gateway.CLASS_NAME for item in classes)
-    return exists and not any(map(is_default, classes))
-
-
 async def _create_together(
     client: Client, new_objects: list[creation.NewObject], opts: dict[str, Any]
 ) -> list[creation.NewObject]:
@@ -138,9 +108,7 @@ async def _create_together(
             await client.create(write.resource, write.message, dry_run=True) for write in writes
         ]
     else:
-        for outcome in await client.batch(writes, atomic=True):
-            if outcome.error is not None:
-                raise outcome.error
+        await write_together(client, writes)
         metadata = new_objects[0].message.metadata
         stored = [
             await client.get(write.resource, metadata.name, metadata.namespace) for write in writes
@@ -148,28 +116,11 @@ async def _create_together(
     return [new._replace(message=message) for new, message in zip(new_objects, stored, strict=True)]
 
 
-async def _directions(client: Client, namespace: str, name: str, opts: dict[str, Any]) -> str:
+async def _directions(client: Client, namespace: str, name: str) -> str:
     """Wait briefly for the Ingress's status, and return how to reach it or to get an address."""
     for _ in range(POLLS_MAX):
         ingress = await client.get(INGRESSES, name, namespace)
-        if entries := ingress.status.loadBalancer.ingress:
+        if ingress.status.loadBalancer.ingress:
             break
         await asyncio.sleep(POLL_S)
-    # An error on port 443 alone is the certificate, which is still being issued.
-    errors = (port.error for entry in entries for port in entry.ports if port.port == HTTP_PORT)
-    if error := next(filter(None, errors), ""):
-        command = f"holdfast why ingress/{name} -n {namespace}"
-        return f"The Ingress is not served ({error.rpartition('/')[2]}). See: {command}"
-    url = f"{'https' if opts['issuer'] else 'http'}://{opts['host']}{opts['path'] or '/'}"
-    if addresses := [entry.ip or entry.hostname for entry in entries if entry.ip or entry.hostname]:
-        return f"To reach {url}, point {opts['host']} at {', '.join(addresses)} in DNS."
-    watch = f"holdfast get ingress {name} -n {namespace}"
-    if ingress.spec.ingressClassName != gateway.CLASS_NAME:
-        return f"{url} has no address yet. An ingress controller must provide one. See: {watch}"
-    host_ports = f"{gateway.SETTINGS_NAMESPACE} {HOST_PORTS_ANNOTATION}=80,443"
-    return (
-        f"{url} has no address yet. An administrator can provide one in either way:\n"
-        f"  {load_balancer_pool.SET_POOL_COMMAND}\n"
-        f"  holdfast annotate namespace {host_ports}\n"
-        f"The address then appears in: {watch}"
-    )
+    return exposure.directions(ingress)

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import names
 from holdfast.cli import session
 from holdfast.cli.commands import expose
 from holdfast.cli.extensions import ExtensibleCommand
@@ -53,11 +52,13 @@ def _expose_host(target: ClusterTarget, opts: dict[str, Any]) -> bool:
 
 
 def _check_host_flags(opts: dict[str, Any], object_count: int) -> None:
+    from holdfast.api.features.gateway.exposure import is_host
+
     if not opts["host"]:
         raise click.UsageError("--path and --issuer need --host")
     if object_count != 1:
         raise click.UsageError("--host needs exactly one object to expose")
-    if names.subdomain(opts["host"].removeprefix("*.")) or not names.ip(opts["host"]):
+    if not is_host(opts["host"]):
         raise click.UsageError(f'--host: "{opts["host"]}" is not a lowercase DNS name')
     if opts["path"] and not opts["path"].startswith("/"):
         raise click.UsageError(f'--path: "{opts["path"]}" does not start with "/"')

@@ -1,7 +1,7 @@
 """Drive the dashboard of a test cluster with Playwright and Debian's Chromium.
 
 Set HOLDFAST_SCREENSHOTS to a directory to keep a picture of every page that a test inspects, in
-both themes.
+both themes and at the width of a phone.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from functools import cache
 from pathlib import Path
 from typing import Literal
 
-from playwright.sync_api import Browser, ConsoleMessage, Page, expect, sync_playwright
+from playwright.sync_api import Browser, ConsoleMessage, Page, ViewportSize, expect, sync_playwright
 
 from tests.machines.light.clusters import Cluster
 from tests.machines.namespaces import ROOT
@@ -30,6 +30,21 @@ FAILED_REQUEST = re.compile(r"Failed to load resource: .* status of (40[01349]|4
 RUN_AXE = """async () => (await axe.run({resultTypes: ["violations"]})).violations
     .filter(({impact}) => ["serious", "critical"].includes(impact))
     .flatMap(({id, nodes}) => nodes.map((node) => `${id}: ${node.html} ${node.failureSummary}`))"""
+PHONE: ViewportSize = {"width": 390, "height": 844}
+DESKTOP: ViewportSize = {"width": 1440, "height": 900}
+NEXT_FRAME = "() => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))"
+FIND_MISFITS = """() => {
+    const all = (selector) => [...document.querySelectorAll(selector)];
+    const frames = "html, header, main, dialog, .card, .card-flush, .tree-scroll, .log-scroll";
+    const controls = ".button, .input, .switch, .sidebar a, select, [role=tab], [role=option]";
+    const wide = all(frames).filter((item) => item.scrollWidth > item.clientWidth + 1);
+    const cut = all(".virtual tr").filter((row) => row.scrollHeight > row.clientHeight + 1);
+    const small = all(controls).filter(
+        (item) => item.offsetWidth && Math.min(item.offsetWidth, item.offsetHeight) < 44);
+    return Object.entries({wide, cut, small}).flatMap(
+        ([flaw, items]) => items.map((item) => `${flaw}: ${item.outerHTML.slice(0, 200)}`));
+}"""
+"""Returns what overflows or is too small for a finger. Only code may scroll sideways."""
 
 
 @cache
@@ -72,7 +87,7 @@ class BrowserTab:
             expect(self.page.get_by_role("main")).to_contain_text(text)
 
     def inspect(self, name: str) -> None:
-        """Wait until the page has loaded, and assert in both themes that it is accessible."""
+        """Wait until the page has loaded, and assert that it is accessible and fits a phone."""
         expect(self.page.get_by_role("progressbar", name="Loading")).to_have_count(0)
         if not self.page.evaluate("'axe' in window"):
             self.page.evaluate(axe_source())
@@ -83,7 +98,21 @@ class BrowserTab:
             violations += self.page.evaluate(RUN_AXE)
             if directory := os.environ.get("HOLDFAST_SCREENSHOTS"):
                 self.page.screenshot(path=Path(directory, f"{name}-{theme}.png"))
+        violations += self._phone_misfits(name)
         assert not violations, "\n".join([name, *violations])
+
+    def _phone_misfits(self, name: str) -> list[str]:
+        original = self.page.viewport_size or DESKTOP
+        self._resize(PHONE)
+        misfits: list[str] = self.page.evaluate(FIND_MISFITS)
+        if directory := os.environ.get("HOLDFAST_SCREENSHOTS"):
+            self.page.screenshot(path=Path(directory, f"{name}-phone.png"))
+        self._resize(original)
+        return misfits
+
+    def _resize(self, size: ViewportSize) -> None:
+        self.page.set_viewport_size(size)
+        self.page.evaluate(NEXT_FRAME)
 
 
 @contextlib.contextmanager
@@ -101,10 +130,16 @@ def chromium(lab: Cluster | None = None) -> Iterator[Browser]:
 
 
 @contextlib.contextmanager
-def browser_tab(browser: Browser, origin: str = ORIGIN) -> Iterator[BrowserTab]:
+def browser_tab(
+    browser: Browser, origin: str = ORIGIN, *, phone: bool = False
+) -> Iterator[BrowserTab]:
     """Yield a new tab, and assert afterwards that it logged no error."""
     with browser.new_context(
-        ignore_https_errors=True, viewport={"width": 1440, "height": 900}, reduced_motion="reduce"
+        ignore_https_errors=True,
+        viewport=PHONE if phone else DESKTOP,
+        is_mobile=phone,
+        has_touch=phone,
+        reduced_motion="reduce",
     ) as context:
         context.set_default_timeout(TIMEOUT_MS)
         tab = BrowserTab(context.new_page(), origin)

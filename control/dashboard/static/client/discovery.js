@@ -17,6 +17,9 @@ export const WORKLOADS = [
   "replicasets.apps",
 ];
 
+export const BINDINGS = "rolebindings.rbac.authorization.k8s.io";
+export const CLUSTER_BINDINGS = "clusterrolebindings.rbac.authorization.k8s.io";
+export const INGRESSES = "ingresses.networking.k8s.io";
 export const BACKUPS = "backups.holdfast.dev";
 export const SCHEDULES = "backupschedules.holdfast.dev";
 export const REPOSITORIES = "backuprepositories.holdfast.dev";

@@ -2,6 +2,8 @@
 import { useEffect, useRef, useState } from "../vendor/core.js";
 import { isTemporary, subscribe } from "./socket.js";
 
+const LISTING_REFRESH_MS = 5_000;
+
 /**
  * Both fields are absent while the first reply is awaited.
  * @template T
@@ -80,6 +82,25 @@ export function useLive(message, { identity, refreshMs } = {}) {
  */
 export function useCall(method, request, options) {
   return useLive(request && { call: { method, request } }, options);
+}
+
+/**
+ * @template T
+ * @typedef {Loaded<T> & {reload: () => void}} Listing
+ */
+
+/**
+ * Return the reply of an action that only reads. It is repeated every few seconds, and by `reload`.
+ * @param {{verb: string, namespace?: string} & Record<string, unknown>} action
+ * @returns {Listing<any>}
+ */
+export function useListing(action) {
+  const [reloads, setReloads] = useState(0);
+  const options = { identity: `${action.verb}/${action.namespace}`, refreshMs: LISTING_REFRESH_MS };
+  return {
+    ...useLive({ action, reloads }, options),
+    reload: () => setReloads((count) => count + 1),
+  };
 }
 
 /**

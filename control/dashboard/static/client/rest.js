@@ -6,10 +6,11 @@ const TIMEOUT_MS = 60_000;
 /** An error from the REST API or the socket. `code` is an HTTP status, or 0 without a reply. */
 export class ApiError extends Error {
   /** @param {Failure} failure */
-  constructor({ code, reason, message }) {
+  constructor({ code, reason, message, causes }) {
     super(message);
     this.code = code;
     this.reason = reason;
+    this.causes = causes;
   }
 }
 

@@ -4,6 +4,7 @@ import { effect, signal } from "../vendor/core.js";
 import { kindOf } from "./discovery.js";
 import { rest } from "./rest.js";
 import { token } from "./session.js";
+import { hello } from "./socket.js";
 
 const REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectrulesreviews";
 /** No namespace can have this name, so its review holds only the cluster-wide rules. */
@@ -68,6 +69,9 @@ export function may(verb, resource, namespace = "", name = "") {
       (!rule.resourceNames?.length || rule.resourceNames.includes(name)),
   );
 }
+
+/** Return whether the user may also do what no role grants, such as revoking certificates. */
+export const isAdministrator = () => hello.value?.groups.includes("system:masters");
 
 /** @param {string[] | undefined} values @param {string} value */
 function covers(values, value) {

@@ -10,6 +10,7 @@ import { VirtualTable, useReplyOffset, useWindow } from "../ui/table.js";
 import { Age, HealthBadge, healthStyle } from "../ui/text.js";
 import { html } from "../vendor/core.js";
 import { CreateButton } from "./create.js";
+import { DeployButton } from "./deploy.js";
 
 /** @type {import("../ui/table.js").Column<ApplicationSummary>[]} */
 const COLUMNS = [
@@ -68,6 +69,7 @@ export function ApplicationsPage() {
     <${PageHeader} title="Applications" badge=${loaded.data && html`<span class="badge">${count(loaded.data.total)}</span>`}>
       <${SearchField} label="Search applications" value=${search} onChange=${(/** @type {string} */ q) => setQuery({ q })} />
       <${CreateButton} />
+      <${DeployButton} />
     <//>
     ${whenLoaded(loaded, ({ applications, total }) => {
       if (!total && search) return html`<${Card}><${NoMatches} search=${search} /><//>`;
@@ -75,7 +77,7 @@ export function ApplicationsPage() {
         return html`
         <${Card}>
           <${EmptyState} icon="applications" title="No applications yet">
-            Deploy one with <code>holdfast apply -f FILE</code>, and it appears here.
+            Deploy an image, or run <code>holdfast apply -f FILE</code>, and it appears here.
           <//>
         <//>
       `;

@@ -11,8 +11,8 @@ import {
 } from "../panels/kind-card.js";
 import { namespace } from "../shell/router.js";
 import { sentence, unixTime } from "../ui/format.js";
-import { Card, PageHeader } from "../ui/layout.js";
-import { EmptyState, ErrorState } from "../ui/states.js";
+import { PageHeader } from "../ui/layout.js";
+import { EmptyState, NoAccess } from "../ui/states.js";
 import { Age } from "../ui/text.js";
 import { html } from "../vendor/core.js";
 
@@ -28,13 +28,12 @@ export function FederationPage() {
     may("list", SERVICE_IMPORTS, selected),
   ];
   const [hasMembers, hasPlacements, hasImports] = shown;
-  const message = "You may not list members, Placements or ServiceImports here.";
   return html`
     <${PageHeader} title="Federation" subtitle=${selected && `Placements and Services of namespace ${selected}`} />
     ${hasMembers && html`<${Members} />`}
     ${hasPlacements && html`<${Placements} namespace=${selected} />`}
     ${hasImports && html`<${SharedServices} namespace=${selected} />`}
-    ${shown.every((isShown) => isShown === false) && html`<${Card}><${ErrorState} error=${{ code: 403, message }} /><//>`}
+    ${shown.every((isShown) => isShown === false) && html`<${NoAccess}>You may not list members, Placements or ServiceImports here.<//>`}
   `;
 }
 

@@ -8,16 +8,36 @@ import { Button, CopyButton } from "../ui/controls.js";
 import { sentence } from "../ui/format.js";
 import { Card } from "../ui/layout.js";
 import { Notice } from "../ui/states.js";
+import { isPhone } from "../ui/viewport.js";
 import { batch, html, useLayoutEffect, useState } from "../vendor/core.js";
+
+const REQUESTED_KEY = "holdfast.requested";
+const REQUESTED_MS_MAX = 15 * 60_000;
+
+/** Remember the page that waits for a login, because a scanned link opens in another tab. */
+function rememberRequestedPage() {
+  const [section] = route.peek().path;
+  if (section && section !== "login")
+    localStorage.setItem(REQUESTED_KEY, JSON.stringify([location.hash, Date.now()]));
+}
+
+/** @returns {string} */
+function requestedPage() {
+  const [fragment, timeMs] = JSON.parse(localStorage.getItem(REQUESTED_KEY) ?? "[]");
+  return Date.now() - timeMs < REQUESTED_MS_MAX ? fragment : "";
+}
 
 /** Return the fragment to show after the login. */
 function nextFragment() {
   const { path, query } = route.peek();
-  return path[0] === "login" ? `#/${(query.next ?? "").replace(/^#?\/?/, "")}` : location.hash;
+  return path[0] === "login"
+    ? `#/${(query.next ?? (query.code ? requestedPage() : "")).replace(/^#?\/?/, "")}`
+    : location.hash;
 }
 
 /** @param {{token: string, next: string}} login */
 function enter({ token, next }) {
+  localStorage.removeItem(REQUESTED_KEY);
   batch(() => {
     navigate(next, { replace: true });
     startSession(token);
@@ -53,15 +73,20 @@ export function LoginPage() {
     document.title = "Sign in · Holdfast";
     const step = takePendingLogin();
     if (step) attempt(step);
+    else rememberRequestedPage();
   }, [route.value]);
 
   /** @param {SubmitEvent & {currentTarget: HTMLFormElement}} event */
   function submitToken(event) {
     event.preventDefault();
     const pasted = String(new FormData(event.currentTarget).get("token")).trim();
-    attempt(async () => enter({ token: await verifyToken(pasted), next: nextFragment() }));
+    const code = new URLSearchParams(pasted.split("#/login?")[1]).get("code");
+    attempt(async () =>
+      enter({ token: await (code ? redeemCode(code) : verifyToken(pasted)), next: nextFragment() }),
+    );
   }
 
+  const command = isPhone.value ? "holdfast dashboard --qr" : "holdfast dashboard";
   return html`
     <main class="login">
       <img src="icon.svg" alt="" />
@@ -77,15 +102,15 @@ export function LoginPage() {
           `,
           )}
           <div class="login-option">
-            <p>For a one-time login link, run this command:</p>
+            <p>${isPhone.value ? "On a computer, choose “Sign in on a phone” in the dashboard or run this command. Then scan the code." : "For a one-time login link, run this command:"}</p>
             <div class="copyable">
-              <pre class="code">holdfast dashboard</pre>
-              <${CopyButton} text="holdfast dashboard" label="Copy the command" />
+              <pre class="code">${command}</pre>
+              <${CopyButton} text=${command} label="Copy the command" />
             </div>
           </div>
           <div class="divider">or</div>
           <form class="login-option" onSubmit=${submitToken}>
-            <label class="field">Bearer token<input class="input" name="token" type="password" autocomplete="off" required /></label>
+            <label class="field">Bearer token or login link<input class="input" name="token" type="password" autocomplete="current-password" required /></label>
             <${Button} type="submit" variant=${config?.oidc.length ? undefined : "primary"} busy=${busy}>Sign in<//>
           </form>
         </div>

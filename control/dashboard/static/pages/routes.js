@@ -14,6 +14,7 @@ const PAGES = {
   backups: async () => (await import("./backups.js")).BackupsPage,
   changes: async () => (await import("./changes.js")).ChangesPage,
   create: async () => (await import("./create.js")).CreatePage,
+  deploy: async () => (await import("./deploy.js")).DeployPage,
   federation: async () => (await import("./federation.js")).FederationPage,
   list: async () => (await import("./list.js")).ListPage,
   logs: async () => (await import("./logs.js")).LogsPage,
@@ -21,18 +22,12 @@ const PAGES = {
   object: async () => (await import("./object.js")).ObjectPage,
   overview: async () => (await import("./overview.js")).OverviewPage,
   resources: async () => (await import("./kinds.js")).KindsPage,
+  users: async () => (await import("./users.js")).UsersPage,
 };
 /** The pages whose path is their name. */
-const SECTIONS = [
-  "applications",
-  "backups",
-  "changes",
-  "create",
-  "federation",
-  "logs",
-  "nodes",
-  "resources",
-];
+const SECTIONS = Object.keys(PAGES).filter(
+  (name) => !["application", "list", "object", "overview"].includes(name),
+);
 
 /** @type {Map<string, {value: unknown}>} Each page's component, as a signal. */
 const components = new Map();

@@ -3,12 +3,15 @@ import { route, setQuery } from "../shell/router.js";
 import { Button, SearchField, Select, Switch } from "../ui/controls.js";
 import { count, date, dateAndTime, plural, timeOfDay } from "../ui/format.js";
 import { EmptyState, ErrorState, Loading, NoMatches, Warnings } from "../ui/states.js";
+import { isPhone } from "../ui/viewport.js";
 import { html, useLayoutEffect, useMemo, useRef, useState } from "../vendor/core.js";
 import { LINES_MAX, useLogLines } from "./log-lines.js";
 import { UNLIMITED, usePeriod } from "./period.js";
 
 const LINE_PX = 20;
 const LINES_RENDERED = 160;
+/** A phone wraps lines, so their heights differ, and it renders all that it shows. */
+const WRAPPED_LINES_MAX = 500;
 const LINES_ABOVE = 30;
 const COLORS = 6;
 const SOURCE_CHARACTERS_MAX = 36;
@@ -50,10 +53,15 @@ export function LogViewer({ target, containers = [] }) {
 }
 
 /** @param {{lines: LogLine[], dropped: number, highlight: string, byContainer: boolean}} props */
-function LogLines({ lines, dropped, highlight, byContainer }) {
+function LogLines({ highlight, byContainer, ...latest }) {
   const scroller = useRef(/** @type {HTMLElement | null} */ (null));
   // The number of the first line in view, counting dropped lines, or null to stay at the end.
   const [anchor, setAnchor] = useState(/** @type {number | null} */ (null));
+  const wraps = isPhone.value;
+  // Wrapped lines are held while the user reads, because dropping one would move the others.
+  const held = useRef(latest);
+  if (!wraps || anchor === null) held.current = latest;
+  const { lines, dropped } = held.current;
   const lastDropped = useRef(dropped);
   const sources = useMemo(() => sourcesOf(lines, byContainer), [lines]);
 
@@ -63,7 +71,7 @@ function LogLines({ lines, dropped, highlight, byContainer }) {
     else if (dropped > lastDropped.current)
       element.scrollTop -= (dropped - lastDropped.current) * LINE_PX;
     lastDropped.current = dropped;
-  }, [lines, anchor === null]);
+  }, [lines, anchor === null, wraps]);
 
   /** @param {{currentTarget: HTMLElement}} event */
   function onScroll({ currentTarget: { scrollTop, scrollHeight, clientHeight } }) {
@@ -72,8 +80,9 @@ function LogLines({ lines, dropped, highlight, byContainer }) {
   }
 
   const showsDates = date(lines[0].timeNs / 1e9) !== date(Date.now() / 1000);
+  const rendered = wraps ? WRAPPED_LINES_MAX : LINES_RENDERED;
   const first = Math.max(
-    anchor === null ? lines.length - LINES_RENDERED : anchor - dropped - LINES_ABOVE,
+    anchor === null || wraps ? lines.length - rendered : anchor - dropped - LINES_ABOVE,
     0,
   );
   const style = {
@@ -83,8 +92,9 @@ function LogLines({ lines, dropped, highlight, byContainer }) {
   };
   return html`
     <div class="log-scroll mono" ref=${scroller} onScroll=${onScroll} tabindex="0" role="region" aria-label="Log lines">
-      <div style=${style}>
-        ${lines.slice(first, first + LINES_RENDERED).map(
+      <div style=${wraps ? {} : style}>
+        ${wraps && first > 0 && html`<p class="log-line muted">Search or download to see earlier lines.</p>`}
+        ${lines.slice(first, first + rendered).map(
           (line, index) => html`
           <div key=${dropped + first + index} class="log-line ${line.stderr ? "stderr" : ""}">
             <time class="muted" title=${dateAndTime(line.timeNs / 1e9)}>${showsDates && `${date(line.timeNs / 1e9)} `}${timeOfDay(line.timeNs / 1e9)}</time>

@@ -3,19 +3,22 @@ import { objectHref } from "../shell/router.js";
 import { plural } from "../ui/format.js";
 import { Icon } from "../ui/icons.js";
 import { healthStyle } from "../ui/text.js";
+import { isPhone } from "../ui/viewport.js";
 import { html } from "../vendor/core.js";
 import { layOut } from "./tree-layout.js";
 
 /** Lengths in pixels. The horizontal ones stretch together, within the two factors. */
 const ITEM = { width: 200, height: 84 };
 const GAP = { width: 30, height: 12 };
+const INDENT = 12;
 const STRETCH = { min: 0.85, max: 1.35 };
 /** A long name is shortened in the middle, because its end tells pods apart. */
 const SUFFIX_LENGTH = 5;
 
 /** @param {{tree: TreeReply, target: Target}} props */
 export function Tree({ tree: { items, omittedPods }, target }) {
-  const corners = layOut(items).map(({ column, row }) => ({
+  const cells = layOut(items);
+  const corners = cells.map(({ column, row }) => ({
     x: column * (ITEM.width + GAP.width),
     y: row * (ITEM.height + GAP.height),
   }));
@@ -28,10 +31,23 @@ export function Tree({ tree: { items, omittedPods }, target }) {
     minWidth: `${width * STRETCH.min}px`,
     maxWidth: `${width * STRETCH.max}px`,
   };
+  /** A phone lists the items, and indents each by its column. @param {number} index */
+  const position = (index) =>
+    isPhone.value
+      ? {
+          marginLeft: `${cells[index].column * INDENT}px`,
+          order: String(cells[index].row * items.length + cells[index].column),
+        }
+      : {
+          left: percent(corners[index].x),
+          top: `${corners[index].y}px`,
+          width: percent(ITEM.width),
+          height: `${ITEM.height}px`,
+        };
   return html`
     <section class="card" aria-label="Objects of the application">
       <div class="tree-scroll">
-        <div class="tree" style=${size}>
+        <div class="tree" style=${isPhone.value ? {} : size}>
           <svg viewBox="0 0 ${width} ${height}" preserveAspectRatio="none" aria-hidden="true">
             ${items.flatMap(({ parents }, index) => parents.map((parent) => html`<path d=${line(corners[parent], corners[index])} />`))}
           </svg>
@@ -39,7 +55,7 @@ export function Tree({ tree: { items, omittedPods }, target }) {
             (item, index) => html`
             <${TreeNode} key=${objectHref(item.object)} item=${item}
               isCurrent=${item.object.resource === target.resource && item.object.name === target.name}
-              style=${{ left: percent(corners[index].x), top: `${corners[index].y}px`, width: percent(ITEM.width), height: `${ITEM.height}px` }} />
+              style=${position(index)} />
           `,
           )}
         </div>

@@ -5,7 +5,7 @@ import { href, navigate } from "./router.js";
 import { mainSections, resourceSections } from "./sections.js";
 
 /** Which of the shell's dialogs is open. */
-export const overlay = signal(/** @type {"" | "palette" | "help"} */ (""));
+export const overlay = signal(/** @type {"" | "palette" | "help" | "drawer" | "phone"} */ (""));
 
 const sections = () => [...mainSections(), ...resourceSections()];
 let previousKey = "";

@@ -1,6 +1,8 @@
 // The sections of the dashboard that the user may open, for the sidebar and the command palette.
 import {
   BACKUPS,
+  BINDINGS,
+  INGRESSES,
   MEMBERS,
   PLACEMENTS,
   SCHEDULES,
@@ -16,7 +18,7 @@ import { namespace } from "./router.js";
 const COMMON_KINDS = [
   "pods",
   "services",
-  "ingresses.networking.k8s.io",
+  INGRESSES,
   "configmaps",
   "secrets",
   "persistentvolumeclaims",
@@ -58,6 +60,7 @@ export function mainSections() {
       key: "f",
       shown: [MEMBERS, PLACEMENTS, SERVICE_IMPORTS].some(mayList),
     },
+    { title: "Users", icon: "user", path: ["users"], key: "u", shown: mayList(BINDINGS) },
   ].filter((section) => section.shown);
 }
 

@@ -31,13 +31,14 @@ export function CopyButton({ text, label = "Copy" }) {
 
 /**
  * @param {{label: string, icon?: string, value: string, options: string[][],
- *   onChange: (value: string) => void}} props Each option is a value and its text.
+ *   onChange: (value: string) => void}} props Each option is a value and its text. Other
+ *   properties go to the <select>.
  */
-export function Select({ label, icon, value, options, onChange }) {
+export function Select({ label, icon, value, options, onChange, ...attributes }) {
   return html`
     <span class="select ${icon ? "with-icon" : ""}">
       ${icon && html`<${Icon} name=${icon} />`}
-      <select aria-label=${label} value=${value} onChange=${(/** @type {any} */ event) => onChange(event.currentTarget.value)}>
+      <select aria-label=${label} value=${value} ...${attributes} onChange=${(/** @type {any} */ event) => onChange(event.currentTarget.value)}>
         ${options.map(([option, text]) => html`<option key=${option} value=${option}>${text}</option>`)}
       </select>
       <${Icon} name="down" />

@@ -1,5 +1,5 @@
 // Modal dialogs. The browser's <dialog> keeps the focus inside, and closes on Escape.
-import { html, useId, useLayoutEffect, useRef } from "../vendor/core.js";
+import { html, useId, useLayoutEffect, useRef, useState } from "../vendor/core.js";
 import { Button } from "./controls.js";
 
 /**
@@ -48,4 +48,26 @@ export function Dialog({ title, onClose, onSubmit, footer, wide, persistent, chi
       </form>
     </dialog>
   `;
+}
+
+/** @typedef {(component: Function, props?: object) => void} OpenDialog */
+
+/**
+ * Return the open one of a page's dialogs, and the function that opens one.
+ * @param {() => void} [onClosed]
+ * @param {object} [shared] Properties that every dialog gets, besides `onClose`.
+ * @returns {[Markup, OpenDialog]}
+ */
+export function useDialog(onClosed, shared) {
+  const [shown, setShown] = useState(
+    /** @type {{component: Function, props?: object} | null} */ (null),
+  );
+  function onClose() {
+    setShown(null);
+    onClosed?.();
+  }
+  return [
+    shown && html`<${shown.component} ...${shared} ...${shown.props} onClose=${onClose} />`,
+    (component, props) => setShown({ component, props }),
+  ];
 }

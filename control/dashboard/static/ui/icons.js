@@ -83,6 +83,11 @@ const PATHS = {
   drain: "M4 13v7h16v-7M12 15V4M8 8l4-4 4 4",
   terminal: "M3 4h18v16H3zM7 9l3 3-3 3M13 15h4",
   reveal: "M2 12c5-9 15-9 20 0-5 9-15 9-20 0zM9 12a3 3 0 1 0 6 0 3 3 0 1 0-6 0",
+  menu: "M4 6h16M4 12h16M4 18h16",
+  phone: "M7 2.5h10v19H7zM11 18h2",
+  alerts: "M7 18v-6a5 5 0 0 1 10 0v6M4 18h16v3H4zM12 2v2M4 5.5L5.5 7M20 5.5L18.5 7",
+  certificates: "M12 3l8 3v6c0 5-4 8-8 9-4-1-8-4-8-9V6zM8.5 12l2.5 2.5 4.5-5",
+  upgrades: `${CIRCLE}M12 16V8M8.5 11.5L12 8l3.5 3.5`,
   plus: "M12 5v14M5 12h14",
   minus: "M5 12h14",
 };

@@ -39,6 +39,11 @@ export function ErrorState({ error }) {
   return html`<${EmptyState} ...${appearance}>${sentence(error.message)}<//>`;
 }
 
+/** Stands for a page that the user may not use. @param {{children: Markup}} props */
+export function NoAccess({ children }) {
+  return html`<section class="card"><${EmptyState} ...${ERRORS[403]}>${children}<//></section>`;
+}
+
 /**
  * Render loaded data, or else its error or a placeholder.
  * @template T

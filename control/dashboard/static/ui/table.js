@@ -1,10 +1,13 @@
 // A table of any length. Only the rows near the visible ones are requested and rendered.
 import { html, useLayoutEffect, useRef, useState } from "../vendor/core.js";
 import { Icon } from "./icons.js";
+import { isPhone } from "./viewport.js";
 
 /** The window moves in steps of this many rows, and reaches at least as far beyond the view. */
 const STEP = 30;
 const WINDOW = 150;
+/** On a phone, the cells after the first share lines of about this size, in pixels. */
+const PHONE_LINE = { width: 370, height: 42 };
 
 /**
  * Return the window to request from the server, and the properties that let a VirtualTable move it.
@@ -45,7 +48,7 @@ export function VirtualTable({
   offset,
   total,
   rowHref,
-  rowHeight = 38,
+  rowHeight: lineHeight = 38,
   query,
   onFirstRow,
 }) {
@@ -55,6 +58,8 @@ export function VirtualTable({
     onFirstRow(0);
   }, [query]);
   const width = columns.reduce((sum, column) => sum + column.width, 0);
+  const folded = isPhone.value ? fold(columns.slice(1)) : null;
+  const rowHeight = lineHeight + (folded?.lines ?? 0) * Math.max(PHONE_LINE.height, lineHeight - 4);
   /** @param {string} key @param {number} count */
   const gap = (key, count) =>
     count > 0 &&
@@ -62,12 +67,12 @@ export function VirtualTable({
 
   return html`
     <div class="card table-scroll" ref=${scroller} onScroll=${() => onFirstRow((scroller.current?.scrollTop ?? 0) / rowHeight)}>
-      <table class="table virtual" aria-label=${label} aria-rowcount=${total + 1} style=${{ minWidth: `${width}px`, "--row-height": `${rowHeight}px` }}>
+      <table class="table virtual" aria-label=${label} aria-rowcount=${total + 1} style=${{ minWidth: folded ? "" : `${width}px`, "--row-height": `${rowHeight}px` }}>
         <thead>
           <tr aria-rowindex="1">
             ${columns.map(
               (column) => html`
-              <th scope="col" aria-sort=${column.sorted} style=${{ width: `${(100 * column.width) / width}%` }}>
+              <th scope="col" aria-sort=${column.sorted} style=${{ width: folded ? "" : `${(100 * column.width) / width}%` }}>
                 ${
                   column.onSort
                     ? html`<button onClick=${column.onSort}>${column.title}${column.sorted && html`<${Icon} name=${column.sorted === "ascending" ? "up" : "down"} />`}</button>`
@@ -84,7 +89,7 @@ export function VirtualTable({
             (row, index) => html`
             <tr key=${rowHref(row)} aria-rowindex=${offset + index + 2} onClick=${followRowLink}>
               <td><a data-item href=${rowHref(row)}>${columns[0].render(row)}</a></td>
-              ${columns.slice(1).map((column) => html`<td>${column.render(row)}</td>`)}
+              ${columns.slice(1).map((column, place) => html`<td data-title=${column.title} style=${{ width: folded?.widths[place] }}>${column.render(row)}</td>`)}
             </tr>
           `,
           )}
@@ -93,6 +98,22 @@ export function VirtualTable({
       </table>
     </div>
   `;
+}
+
+/**
+ * Break columns into the lines of a phone. Return their number, and each column's part of its line.
+ * @param {{width: number}[]} columns
+ */
+function fold(columns) {
+  /** @type {number[]} The sum of the widths on each line. */
+  const sums = [];
+  const places = columns.map(({ width }) => {
+    if ((sums.at(-1) ?? Infinity) + width > PHONE_LINE.width) sums.push(0);
+    sums[sums.length - 1] += width;
+    return { width, line: sums.length - 1 };
+  });
+  const widths = places.map(({ width, line }) => `${Math.floor((100 * width) / sums[line])}%`);
+  return { lines: sums.length, widths };
 }
 
 /** @param {{target: HTMLElement, currentTarget: HTMLElement}} event */
@@ -109,7 +130,7 @@ export function PlainTable({ label, titles, rows }) {
   return html`
     <table class="table plain" aria-label=${label}>
       <thead><tr>${titles.map((title) => html`<th scope="col">${title}</th>`)}</tr></thead>
-      <tbody>${rows.map((cells) => html`<tr>${cells.map((cell) => html`<td>${cell}</td>`)}</tr>`)}</tbody>
+      <tbody>${rows.map((cells) => html`<tr>${cells.map((cell, index) => html`<td data-title=${index ? titles[index] : undefined}>${cell}</td>`)}</tr>`)}</tbody>
     </table>
   `;
 }

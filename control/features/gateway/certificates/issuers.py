@@ -62,6 +62,11 @@ class CertificateIssuer:
         return bool(self.directory)
 
 
+def issuer_names(view: ClusterView) -> list[str]:
+    """Return the sorted names of the built-in issuers and the administrator's."""
+    return sorted({CLUSTER_CA, *BUILT_IN_DIRECTORIES, *_settings(view)} - {DEFAULT_KEY})
+
+
 def find_issuer(view: ClusterView, name: str | None) -> CertificateIssuer:
     """Return the issuer of that name, or the default one for None. Raises IssuerSettingsError."""
     settings = _settings(view)
@@ -70,10 +75,10 @@ def find_issuer(view: ClusterView, name: str | None) -> CertificateIssuer:
             f"There is no default issuer; set the annotation {ISSUER_ANNOTATION}=letsencrypt, or "
             f'have an administrator name an issuer under the key "{DEFAULT_KEY}" of {_SETTINGS}'
         )
-    known = {CLUSTER_CA, *BUILT_IN_DIRECTORIES, *settings} - {DEFAULT_KEY}
+    known = issuer_names(view)
     if name not in known:
         raise IssuerSettingsError(
-            f'There is no issuer "{name[:100]}"; use one of {", ".join(sorted(known)[:20])}, or '
+            f'There is no issuer "{name[:100]}"; use one of {", ".join(known[:20])}, or '
             f"have an administrator add it to {_SETTINGS}"
         )
     try:

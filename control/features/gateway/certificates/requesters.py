@@ -110,13 +110,19 @@ def parse_requester(entry: CacheEntry) -> CertificateRequester | None:
         return None
     if metadata.HasField("deletionTimestamp"):
         return None
-    requester = CertificateRequester(entry, issuer)
     if has_cert_manager_annotations(metadata):
+        requester = CertificateRequester(entry, issuer)
         requester.problems.append(
             f"The annotation {gateway.ISSUER_ANNOTATION} is ignored while there are annotations "
             "of cert-manager; remove one or the other"
         )
         return None if issuer is None else requester
+    return parse_tls(entry, issuer)
+
+
+def parse_tls(entry: CacheEntry, issuer: str | None = None) -> CertificateRequester:
+    """Return the hosts and Secrets of an Ingress or Gateway, whoever fills these Secrets."""
+    requester = CertificateRequester(entry, issuer)
     (_read_ingress if requester.is_ingress else _read_gateway)(requester)
     for name in [name for name in requester.hosts if names.subdomain(name)]:
         requester.problems.append(f'"{name[:100]}" is not a valid name for a Secret')

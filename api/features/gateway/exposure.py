@@ -1,0 +1,82 @@
+"""Put a Service behind a host name, for `expose --host` and the dashboard's form."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from holdfast.api import names
+from holdfast.api.errors import Reason, tolerating
+from holdfast.api.features.gateway import gateway
+from holdfast.api.features.gateway.ingress import claims
+from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, is_default
+from holdfast.api.objects import load_balancer_pool
+from holdfast.api.objects.host_ports import HOST_PORTS_ANNOTATION
+
+if TYPE_CHECKING:
+    from holdfast.api.client import Client
+    from holdfast.api.core.v1.core_pb2 import Service
+    from holdfast.api.networking.v1.networking_pb2 import Ingress
+
+HTTP_PORT = 80
+
+
+def is_host(text: str) -> bool:
+    """Return whether a text is a lowercase DNS name or a wildcard, and not an IP address."""
+    return not names.subdomain(text.removeprefix("*.")) and bool(names.ip(text))
+
+
+def ingress_for(service: Service, port: int, host: str, path: str, issuer: str) -> dict[str, Any]:
+    """Return the JSON of the Ingress, which has the Service's name and labels."""
+    name = service.metadata.name
+    metadata = {
+        "name": name,
+        "namespace": service.metadata.namespace,
+        "labels": dict(service.metadata.labels),
+    }
+    backend = {"service": {"name": name, "port": {"number": port}}}
+    route = {"path": path or "/", "pathType": "Prefix", "backend": backend}
+    spec: dict[str, Any] = {"rules": [{"host": host, "http": {"paths": [route]}}]}
+    if issuer:
+        metadata["annotations"] = {gateway.ISSUER_ANNOTATION: issuer}
+        spec["tls"] = [{"hosts": [host], "secretName": f"{name}-tls"}]
+    return {
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "Ingress",
+        "metadata": metadata,
+        "spec": spec,
+    }
+
+
+async def needs_built_in_class(client: Client) -> bool:
+    """Return whether the gateway's class exists and none is the default, if the user may know."""
+    classes = []
+    with tolerating(Reason.FORBIDDEN):
+        classes = (await client.list(INGRESS_CLASSES)).objects
+    exists = any(item.metadata.name == gateway.CLASS_NAME for item in classes)
+    return exists and not any(map(is_default, classes))
+
+
+def directions(ingress: Ingress) -> str:
+    """Return how to reach the first path of an Ingress, or how to get it an address."""
+    namespace, name = ingress.metadata.namespace, ingress.metadata.name
+    entries = ingress.status.loadBalancer.ingress
+    # An error on port 443 alone is the certificate, which is still being issued.
+    errors = (port.error for entry in entries for port in entry.ports if port.port == HTTP_PORT)
+    if error := next(filter(None, errors), ""):
+        command = f"holdfast why ingress/{name} -n {namespace}"
+        return f"The Ingress is not served ({error.rpartition('/')[2]}). See: {command}"
+    if not (paths := claims.paths_of(ingress)) or not (host := paths[0].host):
+        return "The Ingress names no host."
+    url = f"{'https' if ingress.spec.tls else 'http'}://{host}{paths[0].path}"
+    if addresses := [entry.ip or entry.hostname for entry in entries if entry.ip or entry.hostname]:
+        return f"To reach {url}, point {host} at {', '.join(addresses)} in DNS."
+    watch = f"holdfast get ingress {name} -n {namespace}"
+    if ingress.spec.ingressClassName != gateway.CLASS_NAME:
+        return f"{url} has no address yet. An ingress controller must provide one. See: {watch}"
+    host_ports = f"{gateway.SETTINGS_NAMESPACE} {HOST_PORTS_ANNOTATION}=80,443"
+    return (
+        f"{url} has no address yet. An administrator can provide one in either way:\n"
+        f"  {load_balancer_pool.SET_POOL_COMMAND}\n"
+        f"  holdfast annotate namespace {host_ports}\n"
+        f"The address then appears in: {watch}"
+    )

@@ -1,0 +1,218 @@
+"""The actions of the page of users, and the login link for a phone. All run as the viewer.
+
+The fields `kind`, `namespace` and `name` name a subject. `scope` is the namespace in which a role
+applies, or "" for the whole cluster.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import re
+from collections.abc import Callable
+from typing import Any
+
+from holdfast.api import login_links, names
+from holdfast.api.authentication.v1.authentication_pb2 import TokenRequestSpec
+from holdfast.api.bulk.calls import write_together
+from holdfast.api.client.events import Write, WriteVerb
+from holdfast.api.core.v1.core_pb2 import ServiceAccount
+from holdfast.api.errors import Reason, tolerating
+from holdfast.api.rbac.v1.rbac_pb2 import ClusterRole, ClusterRoleBinding, RoleBinding
+from holdfast.api.rpc.v1 import cluster_pb2, dashboard_pb2
+from holdfast.control.access import authorize
+from holdfast.control.access.rbac.defaults import BOOTSTRAPPING
+from holdfast.control.dashboard.fields import JsonFields
+from holdfast.control.dashboard.forms import blaming, check_fields, form_error
+from holdfast.control.dashboard.subjects import (
+    ACCOUNT,
+    GROUP,
+    SUBJECT_KINDS,
+    USER,
+    SubjectDirectory,
+    SubjectKey,
+)
+from holdfast.control.dashboard.tables import SEARCH_CHARACTERS_MAX
+from holdfast.control.dashboard.viewer import DashboardViewer, Send
+from holdfast.control.timeslice import Slices
+
+OBJECTS_MAX = 2000
+"""The most objects of each kind that are read for the list."""
+SUBJECTS_MAX = 200
+TOKEN_DAYS_MAX = 365
+_RBAC = "rbac.authorization.k8s.io"
+_BINDINGS, _CLUSTER_BINDINGS = f"rolebindings.{_RBAC}", f"clusterrolebindings.{_RBAC}"
+_CLUSTER_ROLES = f"clusterroles.{_RBAC}"
+_ACCOUNTS = "serviceaccounts"
+_REQUESTS = "certificatesigningrequests.certificates.k8s.io"
+_USER_FACING_ROLES = ("view", "edit", "admin", "cluster-admin")
+_REVOKE = "/holdfast.api.rpc.v1.Access/RevokeCertificate"
+
+
+async def _list_users(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
+    """Send the subjects. It needs the RoleBindings, and adds whatever else the user may list."""
+    namespace = fields.text("namespace")
+    search = fields.text("search", SEARCH_CHARACTERS_MAX).strip().lower()
+    directory, roles, slices = SubjectDirectory(), dict.fromkeys(_USER_FACING_ROLES), Slices()
+    warnings: list[str] = []
+
+    async def read(resource: str, scope: str, add: Callable[[Any], None]) -> bool:
+        """Return whether all objects of the resource were added."""
+        if resource != _BINDINGS and not viewer.may("list", resource, scope):
+            return False
+        listed = await viewer.client.list(resource, scope, limit=OBJECTS_MAX)
+        for message in listed.objects:
+            add(message)
+            await slices.pause()
+        if listed.continue_token:
+            warnings.append(f"only the first {OBJECTS_MAX} {resource} were read")
+        return not listed.continue_token
+
+    def add_role(role: ClusterRole) -> None:
+        if BOOTSTRAPPING not in role.metadata.labels:
+            roles[role.metadata.name] = None
+
+    await read(_BINDINGS, namespace, directory.add_binding)
+    if not await read(_CLUSTER_BINDINGS, "", directory.add_binding):
+        warnings.append("others may have access through cluster-wide roles that are not shown")
+    has_accounts = await read(_ACCOUNTS, namespace, directory.add_account)
+    await read(_CLUSTER_ROLES, "", add_role)
+    if not namespace:
+        await read(_REQUESTS, "", directory.add_request)
+    keys = directory.matching(search, built_in=fields.flag("system"))
+    if len(keys) > SUBJECTS_MAX:
+        warnings.append(f"only {SUBJECTS_MAX} of {len(keys)} are shown: search for the others")
+    rows = [directory.row(key, namespace if has_accounts else None) for key in keys[:SUBJECTS_MAX]]
+    await send({"subjects": rows, "roles": list(roles), "warnings": warnings})
+
+
+def _subject(fields: JsonFields) -> SubjectKey:
+    kind, name = fields.text("kind"), fields.text("name")
+    check_fields(
+        kind="" if kind in SUBJECT_KINDS else f"must be one of {', '.join(SUBJECT_KINDS)}",
+        name="" if name.strip() else "a name is required",
+    )
+    return SubjectKey(kind, fields.required_text("namespace") if kind == ACCOUNT else "", name)
+
+
+async def _new_binding(viewer: DashboardViewer, subject: SubjectKey, fields: JsonFields) -> Write:
+    """Return the write that binds a ClusterRole. The same grant always has the same name."""
+    role, scope = fields.required_text("role"), fields.text("scope")
+    with blaming("role", Reason.NOT_FOUND), tolerating(Reason.FORBIDDEN):
+        await viewer.client.get(_CLUSTER_ROLES, role)
+    binding = RoleBinding() if scope else ClusterRoleBinding()
+    words = re.findall(r"[a-z0-9]+", f"{subject.name[:60]} {role[:60]}".lower())
+    digest = hashlib.sha256(repr((*subject, role)).encode()).hexdigest()[:6]
+    binding.metadata.name = "-".join((*words, digest))
+    binding.roleRef.kind, binding.roleRef.name = "ClusterRole", role
+    binding.subjects.add(kind=subject.kind, namespace=subject.namespace or None, name=subject.name)
+    return Write(WriteVerb.CREATE, _BINDINGS if scope else _CLUSTER_BINDINGS, binding, scope)
+
+
+async def _grant_role(viewer: DashboardViewer, fields: JsonFields, _send: Send) -> None:
+    subject = _subject(fields)
+    write = await _new_binding(viewer, subject._replace(name=subject.name.strip()), fields)
+    with blaming("role", Reason.ALREADY_EXISTS, Reason.FORBIDDEN):
+        await viewer.client.create(write.resource, write.message, write.namespace)
+
+
+async def _remove_role(viewer: DashboardViewer, fields: JsonFields, _send: Send) -> None:
+    """Take a subject out of a binding, and delete the binding if it has no other."""
+    subject, scope, name = _subject(fields), fields.text("scope"), fields.required_text("binding")
+    resource = _BINDINGS if scope else _CLUSTER_BINDINGS
+    binding = await viewer.client.get(resource, name, scope)
+    others = [item for item in binding.subjects if SubjectKey.of(item, scope) != subject]
+    if len(others) == len(binding.subjects):
+        return
+    if others:
+        del binding.subjects[:]
+        binding.subjects.extend(others)
+        await viewer.client.update(resource, binding)
+    else:
+        version = binding.metadata.resourceVersion
+        await viewer.client.delete(resource, name, scope, resource_version=version)
+
+
+async def _add_user(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
+    """Create a service account with its binding, or neither, and send a token."""
+    namespace, name = fields.required_text("namespace"), fields.text("name").strip()
+    check_fields(name=names.subdomain(name) if name else "a name is required")
+    subject, spec = SubjectKey(ACCOUNT, namespace, name), _token_spec(fields)
+    authorize(
+        viewer.identity,
+        "create",
+        _ACCOUNTS,
+        namespace=namespace,
+        name=name,
+        subresource="token",
+        view=viewer.cache,
+    )
+    account = ServiceAccount()
+    account.metadata.name = name
+    binding = await _new_binding(viewer, subject, fields)
+    writes = [Write(WriteVerb.CREATE, _ACCOUNTS, account, namespace), binding]
+    # A revoked account leaves its bindings behind.
+    with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN):
+        await viewer.client.get(binding.resource, binding.message.metadata.name, binding.namespace)
+        writes.pop()
+    with blaming("name", Reason.ALREADY_EXISTS):
+        await write_together(viewer.client, writes)
+    await _send_token(viewer, subject, spec, send)
+
+
+async def _create_token(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
+    account = SubjectKey(ACCOUNT, fields.required_text("namespace"), fields.required_text("name"))
+    await _send_token(viewer, account, _token_spec(fields), send)
+
+
+def _token_spec(fields: JsonFields) -> TokenRequestSpec:
+    return TokenRequestSpec(expirationSeconds=fields.integer("days", 1, TOKEN_DAYS_MAX, 1) * 86400)
+
+
+async def _send_token(
+    viewer: DashboardViewer, account: SubjectKey, spec: TokenRequestSpec, send: Send
+) -> None:
+    status = await viewer.client.account_token(account.name, account.namespace, spec)
+    await send({"token": status.token, "expiry": status.expirationTimestamp.seconds})
+
+
+async def _revoke(viewer: DashboardViewer, fields: JsonFields, _send: Send) -> None:
+    """Revoke a user's certificates, or delete a service account, which ends its tokens."""
+    subject = _subject(fields)
+    check_fields(
+        kind="a group has no credentials" if subject.kind == GROUP else "",
+        name="you would lock yourself out" if subject.user == viewer.identity.name else "",
+    )
+    if subject.kind == USER:
+        request = cluster_pb2.RevokeCertificateRequest(identity=subject.name)
+        await viewer.client.unary(_REVOKE, request, cluster_pb2.RevokeCertificateReply.FromString)
+    else:
+        await viewer.client.delete(_ACCOUNTS, subject.name, subject.namespace)
+
+
+async def _login_link(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
+    """Send a login link whose session ends no later than the viewer's. The URL is not contacted."""
+    if (origin := login_links.parse_origin(fields.text("url"))) is None:
+        raise form_error({"url": login_links.ORIGIN_RULE})
+    request = dashboard_pb2.CreateLoginRequest(session_s=login_links.SESSION_S_MAX)
+    read = dashboard_pb2.DashboardLogin.FromString
+    login = await viewer.client.unary(login_links.CREATE_LOGIN, request, read)
+    link = login_links.login_link(origin, login.code)
+    await send({"link": link, "image": await asyncio.to_thread(_qr_image, link)})
+
+
+def _qr_image(text: str) -> str:
+    import segno
+
+    return segno.make_qr(text).svg_data_uri(light="white", omitsize=True)
+
+
+ACTIONS = {
+    "users": _list_users,
+    "grant-role": _grant_role,
+    "remove-role": _remove_role,
+    "add-user": _add_user,
+    "create-token": _create_token,
+    "revoke": _revoke,
+    "login-link": _login_link,
+}

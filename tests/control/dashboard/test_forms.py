@@ -1,0 +1,126 @@
+"""Test the actions behind the dashboard's forms: deploying, users, certificates and login links."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+
+async def act(page, verb, **fields):
+    """Run an action, and return its last reply, if any."""
+    return [None, *await page.results(action={"verb": verb, **fields})][-1]
+
+
+async def rejected(page, verb, **fields):
+    """Return the messages of a rejected action by their fields."""
+    error = (await page.reply(await page.send(action={"verb": verb, **fields})))["error"]
+    return {cause["field"]: cause["message"] for cause in error["causes"]}
+
+
+@pytest.fixture
+def form(cluster):
+    namespace = cluster.namespace
+    return {
+        "namespace": namespace,
+        "name": "web",
+        "image": "shop:1",
+        "port": 8080,
+        "host": f"{namespace}.example",
+        "issuer": "cluster-ca",
+    }
+
+
+async def stored(page, resource, namespace, name):
+    target = {"resource": resource, "namespace": namespace, "name": name}
+    return (await page.reply(await page.send(object=target)))["data"]["object"]
+
+
+async def test_the_form_creates_what_the_command_line_would(page, form, run):
+    await act(page, "deploy", **form, environment="\ufeffA=b=c\r\n\r\n# note\r\nEMPTY=\r\n")
+    deployment = await stored(page, "deployments.apps", form["namespace"], "web")
+    [container] = deployment["spec"]["template"]["spec"]["containers"]
+    assert [(item["name"], item.get("value", "")) for item in container["env"]] == [
+        ("A", "b=c"),
+        ("EMPTY", ""),
+    ]
+    flags = (f"--host={form['host']}", "--issuer=cluster-ca", "--dry-run=client", "-ojson")
+    wanted = json.loads(await run("expose", "deployment/web", *flags))["items"][-1]
+    ingress = await stored(page, "ingresses.networking.k8s.io", form["namespace"], "web")
+    assert wanted["spec"].items() <= ingress["spec"].items()
+    assert f"https://{form['host']}/" in (await act(page, "directions", **form))["text"]
+    [row] = (await act(page, "certificates", **form))["certificates"]
+    assert (row["hosts"], row["issuer"], row["problems"]) == ([form["host"]], "cluster-ca", [])
+    for change, text in (
+        ({"name": "twin"}, "already serves"),
+        ({"namespace": "default"}, "belongs"),
+    ):
+        assert text in (await rejected(page, "deploy", **form | change))["host"]
+
+
+async def test_a_rejected_form_names_its_fields_and_creates_nothing(page, form, run):
+    wrong = {
+        "name": "A b",
+        "image": "",
+        "port": None,
+        "replicas": -1,
+        "host": "https://a.example",
+        "environment": "export A=1",
+    }
+    for change in (wrong, {"issuer": "nobody"}, {"namespace": "nowhere"}):
+        assert (await rejected(page, "deploy", **form | change)).keys() == change.keys()
+    await run("create", "service", "clusterip", "web", "--tcp=80")
+    assert "already exists" in (await rejected(page, "deploy", **form))["name"]
+    assert await stored(page, "deployments.apps", form["namespace"], "web") is None
+
+
+async def test_a_user_is_added_gets_roles_and_is_revoked(page, browser, form):
+    scope = form["namespace"]
+    ada = {"kind": "ServiceAccount", "namespace": scope, "name": "ada", "scope": scope}
+    token = (await act(page, "add-user", **ada, role="view"))["token"]
+    assert "name" in await rejected(page, "add-user", **ada, role="edit")
+    assert "role" in await rejected(page, "grant-role", **ada, role="nothing")
+    async with browser.page(token) as own:
+        for action in (
+            {"verb": "deploy", **form},
+            {"verb": "users", **ada},
+            {"verb": "certificates"},
+        ):
+            assert (await own.error(action=action))[0] == 403
+        await act(page, "grant-role", **ada, role="admin")
+        [row] = (await act(own, "users", namespace=scope))["subjects"]
+        assert [grant["role"] for grant in row["grants"]] == ["admin", "view"]
+        escalation = {**ada, "verb": "add-user", "name": "root", "role": "cluster-admin"}
+        for action in (escalation, {"verb": "revoke", "kind": "User", "name": "bob"}):
+            assert (await own.error(action=action))[0] == 403
+        assert await stored(page, "serviceaccounts", scope, "root") is None
+        assert "name" in await rejected(own, "revoke", **ada)
+    await act(page, "remove-role", **ada, binding=row["grants"][0]["binding"])
+    await act(page, "revoke", **ada)
+    [row] = (await act(page, "users", namespace=scope, search="ada"))["subjects"]
+    assert (row["isMissing"], row["grantCount"]) == (True, 1)
+    await act(page, "add-user", **ada, role="view")
+    assert await browser.user(token) == 401
+
+
+async def test_removing_a_role_keeps_the_other_subjects(page, cluster):
+    scope = cluster.namespace
+    binding = {
+        "apiVersion": "rbac.authorization.k8s.io/v1",
+        "kind": "RoleBinding",
+        "metadata": {"name": "team"},
+        "roleRef": {"kind": "ClusterRole", "name": "edit"},
+        "subjects": [{"kind": kind, "name": "ops"} for kind in ("User", "Group")],
+    }
+    await page.results(edit={"yaml": json.dumps(binding), "namespace": scope, "apply": True})
+    await act(page, "remove-role", kind="User", name="ops", scope=scope, binding="team")
+    [row] = (await act(page, "users", namespace=scope, search="ops"))["subjects"]
+    assert row["kind"] == "Group"
+
+
+async def test_a_phone_signs_in_with_a_link_from_the_page(page, browser):
+    assert "url" in await rejected(page, "login-link", url="http://cluster.example")
+    reply = await act(page, "login-link", url="https://cluster.example/dashboard/")
+    code = reply["link"].removeprefix("https://cluster.example/dashboard/#/login?code=")
+    _, login = await browser.post("login", code=code)
+    assert await browser.user(login["token"]) == page.hello["user"]
