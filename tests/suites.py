@@ -26,6 +26,8 @@ MACHINE_PACKAGES = (
     "ssh:openssh-client",
 )
 """What booted machines (tests/machines) need, in the format of `LongSuite.packages`."""
+PACKAGE_TOOLS = ("patchelf:patchelf", "readelf:binutils")
+"""What building the Debian package needs."""
 E2E_GROUP = "python -m tests.clients.conformance --group"
 """The command that runs one group of Kubernetes' e2e tests. The group's name follows it."""
 
@@ -50,10 +52,10 @@ class LongSuite(NamedTuple):
 SUITES = (
     LongSuite(
         "machines",
-        3,
-        "the booted test machines themselves: power, disks, network cuts",
+        10,
+        "the booted test machines themselves, and the package on Debian 12 and 13",
         tests=("tests/integration/machines",),
-        packages=MACHINE_PACKAGES,
+        packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
     ),
     LongSuite(
         "ansible",

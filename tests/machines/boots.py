@@ -145,8 +145,18 @@ class Boot:
                 status = Path(f"/proc/{pid}/status").read_text()
                 nspid_line = next(line for line in status.splitlines() if line.startswith("NSpid:"))
                 if nspid_line.split()[2:] == ["1"]:
-                    return ["nsenter", "--all", f"--target={pid}"]
+                    return [*self._joining_cpu_share(), "nsenter", "--all", f"--target={pid}"]
         raise RuntimeError(f"{self._group} is off")
+
+    def _joining_cpu_share(self) -> list[str]:
+        """Return the prefix that gives a command the machine's CPU share instead of its caller's.
+
+        It is empty with cgroup v2, where pausing the machine would then freeze the command too.
+        """
+        for folder in self._cgroup_dirs():
+            if (folder / "cpu.shares").exists():
+                return ["sh", "-c", 'echo 0 >"$0" && exec "$@"', f"{folder}/power/cgroup.procs"]
+        return []
 
     def _create_cgroups(self) -> list[Path]:
         """Create the machine's cgroup in every hierarchy, with a child for its supervisor."""
