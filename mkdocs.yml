@@ -74,6 +74,8 @@ nav:
       - reference/programs.md
       - reference/annotations.md
       - reference/limits.md
+      - reference/package.md
+      - reference/outside-programs.md
       - reference/grpc.md
       - reference/python.md
       - repository/bench/README.md

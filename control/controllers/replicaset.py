@@ -50,6 +50,8 @@ SYNC_WAIT_S = 0.1
 INTERVAL_S = 0.025
 RETRY_MAX_S = 60.0
 """The longest backoff before failed pods are replaced."""
+FINISHED_PODS_MAX = 100
+"""How many failed or evicted pods a ReplicaSet keeps for inspection."""
 FAILURE = "ReplicaFailure"
 
 
@@ -142,6 +144,8 @@ class ReplicaSetController:
                 else:
                     actions, needs_more = self._manage_replicas(view, owner, groups, staying)
                 actions = _with_on_failure(actions, partial(self._record_rejection, key))
+                old = _old_finished_pods(view, replica_set, groups)[: WRITES_MAX - 1 - len(actions)]
+                actions += [owner.delete_pod(view, name) for name in old]
         actions += status_writes(
             self._resource, replica_set, compute_status(replica_set, counts, rejection, now)
         )
@@ -168,6 +172,26 @@ class ReplicaSetController:
         namespace = replica_set.metadata.namespace
         chosen = scale_down.choose_victims(groups, batch_size, _pod_getter(view, namespace))
         return [owner.delete_pod(view, name) for name in chosen], batch_size < -missing
+
+
+def _old_finished_pods(
+    view: ClusterView, replica_set: apps.ReplicaSet, groups: scale_down.Groups
+) -> list[str]:
+    """Return the names of the oldest pods beyond FINISHED_PODS_MAX, except for completed work."""
+    finished = [names for group, names in groups.items() if group.state is ReplicaState.FINISHED]
+    if sum(map(len, finished)) <= FINISHED_PODS_MAX:
+        return []
+    may_complete = completion.may_complete(replica_set.spec.template)
+    namespace = replica_set.metadata.namespace
+    by_age = sorted(
+        (pod.message.metadata.creationTimestamp.seconds, name)
+        for names in finished
+        for name in names
+        if (pod := view.get("pods", namespace, name))
+        and not pod.is_deleting
+        and not (may_complete and pod.message.status.phase == "Succeeded")
+    )
+    return [name for _, name in by_age[:-FINISHED_PODS_MAX]]
 
 
 def _with_on_failure(

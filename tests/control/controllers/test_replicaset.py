@@ -19,6 +19,7 @@ from holdfast.control.controllers.garbagecollector import GarbageCollector
 from holdfast.control.controllers.pod_tally import ReplicaGroup, ReplicaState
 from holdfast.control.controllers.reconcile import ReconcileKey
 from holdfast.control.controllers.replicaset import (
+    FINISHED_PODS_MAX,
     ReplicaCounts,
     ReplicaSetController,
     compute_status,
@@ -83,6 +84,23 @@ async def test_pods_that_fail_at_startup_are_replaced_with_backoff(world: World)
         (name,) = (p.metadata.name for p in world.all("pods") if p.status.phase != "Failed")
         await world.change("pods", name, lambda p: setattr(p.status, "phase", "Failed"), "status")
     assert created_at == [0, 0, 1, 3, 7]
+
+
+async def test_only_the_newest_failed_pods_are_kept(world: World) -> None:
+    world.start(ReplicaSetController())
+    await world.create("replicasets.apps", replica_set(replicas=FINISHED_PODS_MAX // 2))
+    await world.settle()
+    rounds = []
+    for _ in range(3):
+        rounds.append({p.metadata.name for p in world.all("pods") if p.status.phase != "Failed"})
+        world.now += 100
+        for name in sorted(rounds[-1]):
+            await world.change(
+                "pods", name, lambda p: setattr(p.status, "phase", "Failed"), "status"
+            )
+        await world.settle()
+    failed = {p.metadata.name for p in world.all("pods") if p.status.phase == "Failed"}
+    assert failed == rounds[1] | rounds[2] and len(failed) == FINISHED_PODS_MAX
 
 
 async def test_scale_down_deletes_pending_and_newer_pods_first(world: World) -> None:
