@@ -34,6 +34,7 @@ FEATURES = (
     "tracing",
     "usage",
     "log_search",
+    "enrollment",
     "compose",
     "support",
 )

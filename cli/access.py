@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from google.protobuf.message import Message
 
+from holdfast.api.client.endpoint import token_listener
 from holdfast.api.rpc.v1 import cluster_pb2
 
 if TYPE_CHECKING:
@@ -29,6 +30,12 @@ async def create_token(
     )
     parse_reply = cluster_pb2.CreateTokenReply.FromString
     return (await _call(client, "CreateToken", request, parse_reply)).token
+
+
+async def join_command(client: Client, token: str) -> str:
+    """Return the command with which a machine presents a token to the leader."""
+    leader = max((await client.status()).members, key=lambda member: member.leader)
+    return f"holdfast join {token}@{token_listener(leader.endpoint)}"
 
 
 async def list_tokens(client: Client) -> list[cluster_pb2.TokenInfo]:

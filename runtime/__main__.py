@@ -3,7 +3,8 @@
 Run them with `python -m holdfast.runtime`.
 
 `holdfast up` runs the subcommand `containerd`, `holdfast down` runs `remove-pods` and
-`remove-host-ports`, and `holdfast check` runs `show`.
+`remove-host-ports`, and `holdfast check` runs `show`. `holdfast init` runs `wait` and
+`hosts-directory` when it adopts a cluster of `up`.
 """
 
 from __future__ import annotations
@@ -63,6 +64,27 @@ def _set_private_hostname(hostname: str) -> None:
         reason = os.strerror(ctypes.get_errno())
         raise click.ClickException(f"cannot create a UTS namespace for --hostname: {reason}")
     sethostname(hostname)
+
+
+@command.command("wait")
+@click.option("--socket", type=click.Path(path_type=Path), required=True)
+def wait(socket: Path) -> None:
+    """Wait until containerd is ready."""
+    try:
+        asyncio.run(containerd.wait_ready(socket, READY_TIMEOUT_S))
+    except TimeoutError as error:
+        raise click.ClickException(str(error)) from None
+
+
+@command.command("hosts-directory")
+def hosts_directory() -> None:
+    """Give the system's containerd a directory of hosts.toml files if needed, and print it."""
+    from holdfast.runtime.images import registries
+
+    try:
+        click.echo(registries.enable_hosts_directory(Path("/etc/containerd/config.toml"))[0])
+    except (ValueError, OSError) as error:
+        raise click.ClickException(str(error)) from None
 
 
 @command.command("show")

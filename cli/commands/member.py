@@ -50,7 +50,14 @@ async def list_(client: Client, _target: ClusterTarget) -> None:
 @command.command("add")
 @session.connected
 @duration_option("--ttl", default="1h", help="How long the token is valid.")
-async def add(client: Client, _target: ClusterTarget, ttl: float) -> None:
+@click.option(
+    "--print-join-command",
+    is_flag=True,
+    help="Print a `holdfast join` command, for a machine that has the Debian package.",
+)
+async def add(
+    client: Client, _target: ClusterTarget, ttl: float, print_join_command: bool = False
+) -> None:
     """Create a join token for one new control node, and print the command that uses it.
 
     The new member is a learner until it has caught up, and then becomes a voter. Keep the token
@@ -64,6 +71,9 @@ async def add(client: Client, _target: ClusterTarget, ttl: float) -> None:
     on_etcd = not any(member.peer for member in await members.list_members(client))
     store = "--store etcd://HOST:PORT,… " if on_etcd else ""
     token = await access.create_token(client, "a control node", int(ttl), uses=1, control=True)
+    if print_join_command:
+        click.echo(f"{await access.join_command(client, token)} --control")
+        return
     click.echo(
         "run this on the new machine, with an address that the other members can reach:",
         err=True,

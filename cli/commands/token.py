@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 @click.group("token")
 def command() -> None:
-    """Manage join tokens. To add a machine, run `holdfast node --join TOKEN@HOST` on it."""
+    """Manage join tokens. To add a machine, run `holdfast join TOKEN@HOST` on it."""
 
 
 @command.command("create")
@@ -30,13 +30,20 @@ def command() -> None:
     help="How many times the token can be used. 0 means no limit.",
 )
 @click.option("--description", default="", help="Description to show in `token list`.")
+@click.option("--print-join-command", is_flag=True, help="Print the whole `holdfast join` command.")
 async def create(
-    client: Client, _target: ClusterTarget, ttl: float, uses: int, description: str
+    client: Client,
+    _target: ClusterTarget,
+    ttl: float,
+    uses: int,
+    description: str,
+    print_join_command: bool = False,
 ) -> None:
     """Create a join token and print it. It contains the cluster's certificate and is shown once."""
     from holdfast.cli import access
 
-    click.echo(await access.create_token(client, description, int(ttl), uses))
+    token = await access.create_token(client, description, int(ttl), uses)
+    click.echo(await access.join_command(client, token) if print_join_command else token)
 
 
 @command.command("list")

@@ -4,15 +4,14 @@
 Debian and Ubuntu install the plugins in /usr/lib/cni, but containerd looks in /opt/cni/bin by
 default. Debian's containerd configuration overrides that default. Ubuntu ships no configuration,
 and the one that `containerd config default` writes names /opt/cni/bin. This module runs on the
-managed machine, with Python 3.10 or newer.
+managed machine, with Python 3.10 or newer. `holdfast init` and `join` import it through a link, so
+only `main` may import Ansible.
 """
 
 from __future__ import annotations
 
 import re
 from pathlib import Path
-
-from ansible.module_utils.basic import AnsibleModule
 
 DOCUMENTATION = r"""
 module: cni_plugins
@@ -64,8 +63,17 @@ def missing(searched: list[Path]) -> list[Path]:
     ]
 
 
+def create(link: Path) -> None:
+    """Link one plugin. Raises OSError."""
+    link.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+    link.unlink(missing_ok=True)  # a link whose target is gone
+    link.symlink_to(PACKAGED / link.name)
+
+
 def main() -> None:
     """Run the Ansible module."""
+    from ansible.module_utils.basic import AnsibleModule
+
     module = AnsibleModule(argument_spec={}, supports_check_mode=True)
     _, dump, _ = module.run_command(["containerd", "config", "dump"], check_rc=True)
     links = missing(directories(dump))
@@ -76,9 +84,7 @@ def main() -> None:
         if module.check_mode:
             continue
         try:
-            link.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-            link.unlink(missing_ok=True)  # a link whose target is gone
-            link.symlink_to(target)
+            create(link)
         except OSError as error:
             module.fail_json(msg=f"cannot link {link} to {target}: {error.strerror}")
     module.exit_json(changed=bool(links), links=[str(link) for link in links])

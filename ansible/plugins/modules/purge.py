@@ -5,6 +5,8 @@ The steps are idempotent and run in this order. The programs are stopped. Their 
 run with the settings from their units, removes the pods, the pod network and the gateway's HAProxy.
 Then the units, data, releases and settings are deleted. containerd, other containers and Debian
 packages stay.
+
+`holdfast leave` imports this file through a link, so only `main` may import Ansible.
 """
 
 from __future__ import annotations
@@ -13,8 +15,6 @@ import shlex
 import shutil
 import subprocess
 from pathlib import Path
-
-from ansible.module_utils.basic import AnsibleModule
 
 DOCUMENTATION = r"""
 module: purge
@@ -26,7 +26,7 @@ options:
   only:
     description: Remove only this program's units and state, and leave the rest of Holdfast running.
     type: str
-    choices: [gateway]
+    choices: [gateway, machine]
 author: The Holdfast maintainers (@holdfast)
 """
 
@@ -46,6 +46,8 @@ removed:
 UNITS = Path("/etc/systemd/system")
 NAMES = ("gateway", "netproxy", "node", "control")
 """Holdfast's programs. Each has a systemd unit named holdfast-NAME.service."""
+EXECUTOR = "machine"
+"""The one-shot unit that upgrades and reboots the machine."""
 CLEANED = ("gateway", "node", "netproxy")
 """The programs that leave processes, or state in containerd or the kernel, in cleanup order."""
 LINK = Path("/usr/local/bin/holdfast")
@@ -102,6 +104,13 @@ def remove(path: Path) -> None:
         path.unlink()
 
 
+def installed_units(only: str | None = None) -> dict[str, Path]:
+    """Return the unit file of each installed service, or of only one, by program name."""
+    names = [only] if only else [EXECUTOR, *NAMES]
+    units = {name: UNITS / f"holdfast-{name}.service" for name in names}
+    return {name: path for name, path in units.items() if path.exists()}
+
+
 def path_units(units: dict[str, Path]) -> list[Path]:
     """Return the installed path units that start these services on demand."""
     candidates = (path.with_suffix(".path") for path in units.values())
@@ -138,12 +147,14 @@ def remove_files() -> None:
 
 def main() -> None:
     """Run the Ansible module."""
+    from ansible.module_utils.basic import AnsibleModule
+
     module = AnsibleModule(
-        argument_spec={"only": {"type": "str", "choices": ["gateway"]}}, supports_check_mode=True
+        argument_spec={"only": {"type": "str", "choices": ["gateway", EXECUTOR]}},
+        supports_check_mode=True,
     )
     only = module.params["only"]
-    units = {name: UNITS / f"holdfast-{name}.service" for name in ([only] if only else NAMES)}
-    units = {name: path for name, path in units.items() if path.exists()}
+    units = installed_units(only)
     existing = [*path_units(units), *units.values()]
     if not only:
         existing += [LINK] if ours(LINK) else []

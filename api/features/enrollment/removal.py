@@ -1,0 +1,78 @@
+"""Take a node out of the cluster: check its volumes, drain it, revoke it and delete its Node.
+
+The client must be an administrator. Every function can be repeated, and raises ApiError.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+from holdfast.api import drain, identity
+from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.objects.storage import claims
+from holdfast.api.phrases import join_first
+from holdfast.api.rpc.v1 import cluster_pb2
+
+if TYPE_CHECKING:
+    from holdfast.api.client import Client
+    from holdfast.api.rpc.v1.enrollment_pb2 import LeaveRequest
+
+DRAIN_S_MAX = 3600
+_SHOWN_MAX = 5
+_REVOKE = "/holdfast.api.rpc.v1.Access/RevokeCertificate"
+
+
+async def claims_on(client: Client, node: str) -> str:
+    """Return the claims whose built-in volumes are on a node, as a phrase, or ""."""
+    volumes = (await client.list(claims.VOLUMES, fields=f"spec.nodeName={node}")).objects
+    references = [volume.spec.claimRef for volume in volumes if claims.is_builtin(volume)]
+    return join_first([f"{claim.namespace}/{claim.name}" for claim in references], _SHOWN_MAX)
+
+
+async def drain_node(client: Client, name: str, request: LeaveRequest) -> None:
+    """Evict a node's pods. Nothing changes if `request` does not allow all that would be lost."""
+    if not request.delete_data and (held := await claims_on(client, name)):
+        raise ApiError(
+            Reason.CONFLICT,
+            f"{name} holds the data of the claims {held}: move it with `holdfast drain {name}"
+            " --move-volumes --ignore-daemonsets`, or destroy it with --delete-data",
+        )
+    options = drain.DrainOptions(
+        force=request.force, delete_emptydir_data=True, ignore_daemonsets=True
+    )
+    await drain.pods_to_evict(client, name, options)
+    with tolerating(Reason.NOT_FOUND):
+        await drain.set_unschedulable(client, await client.get("nodes", name), True)
+    obstacle, timeout_s = _DrainObstacle(), min(request.timeout_s, DRAIN_S_MAX)
+    try:
+        async with asyncio.timeout(timeout_s):
+            pods = await drain.pods_to_evict(client, name, options)
+            await drain.evict_pods(client, pods, options, obstacle)
+    except TimeoutError:
+        message = f"{name} was not drained within {timeout_s} s, and stays cordoned"
+        raise ApiError(Reason.CONFLICT, f"{message}: {obstacle.message}") from None
+
+
+async def forget_node(client: Client, name: str) -> None:
+    """Revoke a node's certificates, so that it cannot register again, and delete its Node."""
+    for holder in (identity.for_gateway(name), identity.for_node(name)):
+        request = cluster_pb2.RevokeCertificateRequest(identity=holder.name)
+        await client.unary(_REVOKE, request, cluster_pb2.RevokeCertificateReply.FromString)
+    with tolerating(Reason.NOT_FOUND):
+        await client.delete("nodes", name)
+
+
+class _DrainObstacle:
+    """A `DrainObserver` that remembers what the drain waits for."""
+
+    message = "its pods have not stopped yet"
+
+    def eviction_blocked(self, message: str) -> None:
+        self.message = message
+
+    def pod_evicted(self, namespace: str, name: str) -> None:
+        pass
+
+    def pod_deleted(self, remaining: int) -> None:
+        pass

@@ -1,0 +1,1 @@
+"""Registers `init`, `join` and `leave`. They change the host, so their code is in `machines`."""

@@ -1,0 +1,1 @@
+../../../ansible/plugins/modules/cni_plugins.py

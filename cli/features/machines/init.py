@@ -1,0 +1,122 @@
+"""`holdfast init`: make this machine a cluster, adopt the one that it runs, or change a setting."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import click
+
+from holdfast.api.client import Client
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.network_defaults import POD_CIDR, SERVICE_CIDR
+from holdfast.api.tls import credentials
+from holdfast.cli import access
+from holdfast.cli.features.machines import (
+    cluster_calls,
+    host,
+    install_flags,
+    installation,
+    layout,
+    preflight,
+    purge,
+    reconfiguration,
+    releases,
+    settings,
+    units,
+    up_adoption,
+)
+from holdfast.cli.features.machines.host import HostCommand
+from holdfast.cli.features.machines.preflight import PreflightOptions
+from holdfast.cli.features.machines.settings import MachineSettings
+from holdfast.cli.program_table import MachineRole
+
+TOKEN_LIFETIME_S = 3600
+"""The printed token admits control nodes, which hold every secret, so it is short-lived."""
+
+
+@click.command("init")
+@install_flags.options
+@click.option("--pod-cidr", help=f"CIDR range of pods. Defaults to {POD_CIDR}.")
+@click.option("--service-cidr", help=f"CIDR range of Services. Defaults to {SERVICE_CIDR}.")
+@click.option("--port", type=int, help="Port of the gRPC API. Defaults to 6444.")
+@click.option(
+    "--adopt",
+    type=click.Path(path_type=Path, resolve_path=True, readable=False),
+    metavar="DATA_DIR",
+    help=f"Data directory of a cluster of `holdfast up`, if it is not {layout.DATA}.",
+)
+@click.option("--write-units", is_flag=True, hidden=True)  # An upgrade calls the new release so.
+@click.option("--stage", is_flag=True, hidden=True)  # Ansible calls the package so.
+def command(**flags: Any) -> None:
+    """Make this machine a cluster that starts at boot, and print the command that adds machines.
+
+    If the machine runs a cluster of `holdfast up` or of Ansible, that is adopted with its data. On
+    an installed machine, the command applies --set, and pods keep running. You can repeat it after
+    an interruption.
+    """
+    if flags["write_units"]:
+        units.write(settings.load())
+        return
+    given = install_flags.given_settings(flags)
+    options = PreflightOptions(flags["check"], flags["ignore_check"])
+    with host.locked():
+        if flags["stage"]:
+            click.echo(releases.stage_running())
+            return
+        installation.defer_to_current_release()
+        if not host.resumed(HostCommand.INIT) and purge.installed_units():
+            if flags["adopt"]:
+                raise ApiError(Reason.CONFLICT, "--adopt: this machine has a cluster already")
+            reconfiguration.run(given, options)
+            return
+        _create(given, flags["adopt"], options)
+        line = cluster_calls.call(cluster_calls.as_admin(), _join_command)
+        host.finish()
+    installation.report(
+        "The cluster is running. To add a machine, run this on it within an hour, with --control"
+        " for a control node. Keep it secret."
+    )
+    click.echo(line)
+
+
+def _create(given: Mapping[str, object], up_dir: Path | None, options: PreflightOptions) -> None:
+    marker, stored = host.unfinished(), host.stored_settings()
+    if marker and stored:
+        machine, up_dir = stored.changed(given), Path(marker.up_dir) if marker.up_dir else None
+        new_roles = []
+    else:
+        up_dir = up_dir or up_adoption.default_directory()
+        machine = _new_settings(given, up_dir)
+        new_roles = [] if up_dir else list(MachineRole)
+    preflight.conclude(preflight.check_machine(machine, new_roles), options)
+    release = installation.stage()
+    if up_dir:
+        up_adoption.copy_images(up_dir)
+    host.begin(HostCommand.INIT, str(up_dir or ""))
+    settings.save(machine)
+    if up_dir:
+        up_adoption.take_over(up_dir)
+    installation.install_files(machine, release)
+    installation.start_control(machine, None)
+    if not credentials.exist(layout.CREDENTIALS):
+        installation.certify_node(machine, installation.own_target(machine))
+    installation.start_node(machine)
+    if not up_dir:  # An adopted cluster keeps its choice of gateways and of their ports.
+        installation.enable_gateway(machine, take_ports=True)
+
+
+def _new_settings(given: Mapping[str, object], up_dir: Path | None) -> MachineSettings:
+    address = given.get("address") or host.default_address()
+    values = {"roles": list(MachineRole), "name": host.default_name(), "address": address, **given}
+    if up_dir:
+        values |= up_adoption.inherited_settings(up_dir, given)
+    machine = settings.parse(values)
+    settings.check_new_ranges(machine)
+    return machine
+
+
+async def _join_command(client: Client) -> str:
+    token = await access.create_token(client, "holdfast init", TOKEN_LIFETIME_S, control=True)
+    return await access.join_command(client, token)

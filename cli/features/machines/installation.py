@@ -1,0 +1,158 @@
+"""The steps that `init` and `join` share: install the files, and start a control node and a node.
+
+Every step does nothing that is already done. They raise what `host.locked` reports.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import sys
+from pathlib import Path
+
+import click
+
+from holdfast.api import atomic_files
+from holdfast.api.atomic_files import Durability
+from holdfast.api.client import Client
+from holdfast.api.errors import ApiError
+from holdfast.api.objects.host_ports import HOST_PORTS_ANNOTATION
+from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
+from holdfast.api.tls import bootstrap, credentials, tokens
+from holdfast.api.tls.tokens import JoinTarget
+from holdfast.cli import access, quorum
+from holdfast.cli.features.machines import (
+    cluster_calls,
+    firewall,
+    host,
+    layout,
+    releases,
+    system_services,
+    systemd,
+    units,
+)
+from holdfast.cli.features.machines.cluster_calls import as_admin, as_node
+from holdfast.cli.features.machines.preflight import GATEWAY_PORTS
+from holdfast.cli.features.machines.settings import MachineSettings, save
+
+_CONTROL_UNIT = "holdfast-control.service"
+_NODE_UNITS = ("holdfast-node.service", "holdfast-netproxy.service")
+_FIRST_START, _TOKEN = (layout.SETTINGS_DIR / f"control.{name}" for name in ("first", "token"))
+"""The files from which the control node's unit takes the arguments of its first start."""
+_OWN_TOKEN_S = 300
+
+
+def report(text: str) -> None:
+    """Print progress on standard error, which leaves standard output to the join command."""
+    click.echo(text, err=True)
+
+
+def is_self_managing() -> bool:
+    """Return whether the machine's current release has `init`, and so can upgrade itself."""
+    module = "lib/*/site-packages/holdfast/cli/features/machines/installation.py"
+    return any((releases.ROOT / releases.CURRENT).glob(module))
+
+
+def defer_to_current_release() -> None:
+    """Replace this process with the same command of the release that the machine runs.
+
+    The package that dpkg knows is outdated after `holdfast upgrade`, and must not render the units.
+    """
+    current = (releases.ROOT / releases.CURRENT).resolve()
+    if is_self_managing() and Path(sys.prefix).resolve() != current:
+        os.execv(layout.CURRENT_COMMAND, [layout.CURRENT_COMMAND, *sys.argv[1:]])
+
+
+def stage() -> str:
+    """Copy this release to /opt/holdfast, and return its name."""
+    release = releases.stage_running()
+    report(f"installing holdfast {release}")
+    return release
+
+
+def install_files(settings: MachineSettings, release: str) -> None:
+    """Store the settings, make a staged release the current one, and install the units."""
+    save(settings)
+    releases.switch(release)
+    layout.COMMAND.parent.mkdir(parents=True, exist_ok=True)
+    with atomic_files.staging(layout.COMMAND) as link:
+        link.symlink_to(layout.CURRENT_COMMAND)
+    layout.DATA.mkdir(exist_ok=True)
+    layout.DATA.chmod(0o700)
+    system_services.prepare_containerd()
+    system_services.disable_idle_haproxy()
+    firewall.open_ports(settings)
+    units.write(settings)
+    units.enable(settings)
+
+
+def start_control(settings: MachineSettings, target: JoinTarget | None) -> None:
+    """Start the control node, and wait until it votes.
+
+    If it has no data, it joins `target`, or else creates a cluster.
+    """
+    report(f"starting the control node {settings.name} at {settings.address}")
+    if not host.has_control_data():
+        systemd.systemctl("stop", _CONTROL_UNIT)
+        arguments = ""
+        if target:
+            atomic_files.write(_TOKEN, f"{target.token}\n".encode(), Durability.NEW)
+            arguments = f"--join-file {_TOKEN} --server {target.address}"
+        atomic_files.write(_FIRST_START, f"HOLDFAST_FIRST={arguments}\n".encode(), Durability.NEW)
+    try:
+        systemd.start(_CONTROL_UNIT)
+    except ApiError:
+        systemd.systemctl("stop", _CONTROL_UNIT)  # It would retry a rejected token for ever.
+        raise
+    _FIRST_START.unlink(missing_ok=True)
+    _TOKEN.unlink(missing_ok=True)
+    names = [settings.name]
+    cluster_calls.wait(as_admin, lambda client: quorum.check_members(client, as_admin(), names, ""))
+
+
+def own_target(settings: MachineSettings) -> JoinTarget:
+    """Return a new token with which a control node's machine also becomes a node."""
+    token = cluster_calls.call(
+        as_admin(), lambda client: access.create_token(client, settings.name, _OWN_TOKEN_S, uses=1)
+    )
+    return tokens.parse_target(f"{token}@{settings.address}:{settings.port + 1}")
+
+
+def certify_node(settings: MachineSettings, target: JoinTarget) -> None:
+    """Obtain and store the node's credentials. The token is never written to disk."""
+    systemd.systemctl("stop", *_NODE_UNITS)
+    layout.NODE_DIR.mkdir(mode=0o700, exist_ok=True)
+    credentials.save(layout.CREDENTIALS, asyncio.run(bootstrap.join(target, settings.name)))
+
+
+def start_node(settings: MachineSettings) -> None:
+    """Start the node's programs, and wait until the Node is Ready."""
+    report(f"starting the node {settings.name}")
+    for unit in _NODE_UNITS:
+        systemd.start(unit)
+
+    async def obstacle(client: Client) -> str:
+        node = await client.get("nodes", settings.name)
+        for condition in node.status.conditions:
+            if condition.type == "Ready":
+                is_ready = condition.status == "True"
+                return "" if is_ready else f"the node is not Ready: {condition.message}"
+        return "the node has not reported its status"
+
+    cluster_calls.wait(as_node, obstacle)
+
+
+def enable_gateway(settings: MachineSettings, *, take_ports: bool) -> None:
+    """Let a control node's machine run the gateway, and all gateways take ports 80 and 443."""
+
+    async def patch(client: Client) -> None:
+        label = {"metadata": {"labels": {GATEWAY_NODE_LABEL: "true"}}}
+        await client.patch("nodes", settings.name, "", "merge", json.dumps(label).encode())
+        if take_ports:
+            ports = {HOST_PORTS_ANNOTATION: ",".join(map(str, GATEWAY_PORTS))}
+            body = json.dumps({"metadata": {"annotations": ports}}).encode()
+            await client.patch("namespaces", "kube-system", "", "merge", body)
+
+    if settings.values["gateway"]:
+        cluster_calls.call(as_admin(), patch)

@@ -1,0 +1,201 @@
+"""`holdfast join`: add this machine to a cluster, as a node or as a control node that runs pods.
+
+The cluster checks the token, and the machine passes its preflight check, before anything changes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+from collections.abc import Mapping
+from typing import Any, BinaryIO
+
+import click
+
+from holdfast.api import build_info, times
+from holdfast.api.client import Endpoint
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.enrollment.cluster_settings import FOR_CONTROL_NODES
+from holdfast.api.rpc.v1 import enrollment_pb2 as wire
+from holdfast.api.tls import bootstrap, credentials, tokens
+from holdfast.api.tls.tokens import JoinTarget
+from holdfast.cli import members, session
+from holdfast.cli.features.machines import (
+    cluster_calls,
+    host,
+    install_flags,
+    installation,
+    layout,
+    preflight,
+    purge,
+    settings,
+    up_adoption,
+)
+from holdfast.cli.features.machines.cluster_calls import ENROLLMENT
+from holdfast.cli.features.machines.host import HostCommand
+from holdfast.cli.features.machines.preflight import PreflightOptions
+from holdfast.cli.features.machines.settings import MachineSettings
+from holdfast.cli.program_table import MachineRole
+
+_FILE_BYTES_MAX = 2 * tokens.TOKEN_CHARACTERS_MAX
+
+
+@click.command("join")
+@click.argument("line", metavar="[TOKEN@HOST]", default="")
+@click.option(
+    "--token-file",
+    type=click.File("rb"),
+    metavar="FILE",
+    help="Read TOKEN@HOST, or the whole printed command, from this file, which keeps it out of the"
+    " process list. Use - for standard input.",
+)
+@click.option("--control", is_flag=True, help="Also make this machine a control node.")
+@install_flags.options
+def command(line: str, token_file: BinaryIO | None, control: bool, **flags: Any) -> None:
+    """Add this machine to the cluster whose `holdfast init` printed TOKEN@HOST.
+
+    To get a new token, run `holdfast token create --print-join-command` for nodes, or
+    `holdfast member add --print-join-command` for a control node. You can repeat this command
+    after an interruption.
+    """
+    if bool(line) == bool(token_file):
+        raise click.UsageError("give either TOKEN@HOST or --token-file")
+    given = install_flags.given_settings(flags)
+    installation.defer_to_current_release()
+    if token_file:
+        line = token_file.read(_FILE_BYTES_MAX).decode("utf-8-sig", errors="replace")
+    target, line_says_control = parse_line(line)
+    options = PreflightOptions(flags["check"], flags["ignore_check"])
+    with host.locked():
+        machine = _plan(target, given, options, control=control or line_says_control)
+        _install(machine, target)
+    role = "control node" if machine.is_control else "node"
+    click.echo(f"{machine.name} has joined the cluster as a {role}")
+    if machine.is_control:
+        listed = cluster_calls.call(cluster_calls.as_admin(), members.list_members)
+        if len(listed) == 2 and listed[0].peer:
+            session.warn("two control nodes stop working if either fails: add a third")
+
+
+def parse_line(line: str) -> tuple[JoinTarget, bool]:
+    """Parse TOKEN@HOST or a printed join command, and return whether that has --control."""
+    words = line.split()
+    target = next((word for word in words if word.startswith(f"{tokens.PREFIX}.")), line)
+    return tokens.parse_target(target), "--control" in words
+
+
+def describe(target: JoinTarget, name: str, *, control: bool) -> wire.EnrollmentDescription:
+    """Have the cluster check the token and describe itself. Raises ApiError."""
+    try:
+        cluster: wire.EnrollmentDescription = _present(
+            target, "Describe", name, wire.EnrollmentDescription
+        )
+    except ApiError as error:
+        if error.reason is Reason.UNAVAILABLE:  # A wrong clock makes the TLS handshake fail.
+            now = times.time_text(int(time.time()))
+            error.message += f"; check the address, the firewalls and this machine's clock ({now})"
+        raise
+    if control and not cluster.admits_control:
+        raise ApiError(
+            Reason.UNAUTHORIZED,
+            "this token admits only nodes: `holdfast member add --print-join-command` prints one"
+            " for a control node",
+        )
+    return cluster
+
+
+def node_target(target: JoinTarget, name: str) -> JoinTarget:
+    """Return a token for a node, given one for either kind of machine. Raises ApiError."""
+    if not describe(target, name, control=False).admits_control:
+        return target
+    reply = _present(target, "ExchangeToken", name, wire.ExchangeTokenReply)
+    return JoinTarget(tokens.parse(reply.token), target.address)
+
+
+def _present(target: JoinTarget, method: str, name: str, reply_type: Any) -> Any:
+    token = target.token
+    request = wire.EnrollmentRequest(token_id=token.id, token_secret=token.secret, name=name)
+    return cluster_calls.call(
+        Endpoint((target.address,), token.ca_pem),
+        lambda client: session.call(client, ENROLLMENT + method, request, reply_type, "join"),
+    )
+
+
+def _plan(
+    target: JoinTarget, given: Mapping[str, object], options: PreflightOptions, *, control: bool
+) -> MachineSettings:
+    """Return the machine's settings, once the checks have passed."""
+    is_resumed, stored = host.resumed(HostCommand.JOIN), host.stored_settings()
+    _refuse_other_cluster(target, stored)
+    if stored and (stored.is_control or not control):
+        machine = stored.changed(given)
+        if machine != stored and not is_resumed:
+            message = "this machine has joined already: change settings with `holdfast init --set`"
+            raise ApiError(Reason.CONFLICT, message)
+        if not (host.has_control_data() if machine.is_control else _is_certified()):
+            describe(target, machine.name, control=machine.is_control)
+        preflight.conclude(preflight.check_machine(machine, ()), options)
+        return machine
+    name = stored.name if stored else str(given.get("name") or host.default_name())
+    cluster, received_at = describe(target, name, control=control), time.time()
+    roles = list(MachineRole) if control else [MachineRole.NODE]
+    shared = json.loads(cluster.settings)
+    of_control = {key: shared.pop(key) for key in FOR_CONTROL_NODES if key in shared}
+    for key in given.keys() & {"port", "pod_cidr", "service_cidr", "store"}:
+        raise ApiError(Reason.BAD_REQUEST, f"the setting {key} comes from the cluster: omit it")
+    if stored:
+        own = {**stored.changed(given).values, "port": shared["port"]}
+    else:
+        address = given.get("address") or host.default_address(cluster.endpoint.rpartition(":")[0])
+        own = {**shared, "name": name, "address": address}
+    machine = settings.parse({**own, **(of_control if control else {}), **given, "roles": roles})
+    new_roles = [MachineRole.CONTROL] if stored else roles
+    results = (
+        *preflight.check_machine(machine, new_roles),
+        *preflight.check_reachable((cluster.endpoint, cluster.peer if control else "")),
+        *preflight.check_cluster(cluster, name, new_roles, build_info.current(), received_at),
+    )
+    preflight.conclude(results, options)
+    return machine
+
+
+def _refuse_other_cluster(target: JoinTarget, stored: MachineSettings | None) -> None:
+    if up_adoption.default_directory():
+        problem = "has a cluster of `holdfast up`: remove it with `holdfast down --purge` first"
+    elif purge.installed_units() and not (stored and installation.is_self_managing()):
+        problem = "belongs to a cluster that Ansible installed: adopt it with `holdfast init`"
+    elif (trusted := _trusted_ca()) and target.token.ca_pem.strip() not in trusted:
+        problem = "belongs to another cluster: remove it with `holdfast leave` first"
+    else:
+        return
+    raise ApiError(Reason.CONFLICT, f"this machine {problem}")
+
+
+def _trusted_ca() -> bytes:
+    if layout.KUBECONFIG.exists():
+        return cluster_calls.as_admin().ca_pem
+    return cluster_calls.as_node().ca_pem if credentials.exist(layout.CREDENTIALS) else b""
+
+
+def _is_certified() -> bool:
+    """Return whether the node has credentials that the cluster has not revoked."""
+    return credentials.exist(layout.CREDENTIALS) and asyncio.run(
+        bootstrap.is_accepted(cluster_calls.as_node(), time.time())
+    )
+
+
+def _install(machine: MachineSettings, target: JoinTarget) -> None:
+    release = installation.stage()
+    host.begin(HostCommand.JOIN)
+    installation.install_files(machine, release)
+    if machine.is_control:
+        installation.start_control(machine, target)
+    if machine.is_node:
+        if not _is_certified():
+            own = installation.own_target(machine) if machine.is_control else None
+            installation.certify_node(machine, own or node_target(target, machine.name))
+        installation.start_node(machine)
+        if machine.is_control:
+            installation.enable_gateway(machine, take_ports=False)
+    host.finish()

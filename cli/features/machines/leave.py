@@ -1,0 +1,195 @@
+"""`holdfast leave`: remove this machine, or a dead one, from its cluster.
+
+Every refusal comes before the first change. The machine is erased only after the cluster has let
+it go, because that takes the machine's credentials.
+"""
+
+from __future__ import annotations
+
+import os
+from typing import Any
+
+import click
+
+from holdfast.api import kubeconfig
+from holdfast.api.client import Client, Endpoint
+from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.features.enrollment import removal
+from holdfast.api.objects import conditions
+from holdfast.api.rpc.v1.enrollment_pb2 import LeaveReply, LeaveRequest
+from holdfast.api.tls import credentials
+from holdfast.cli import members, quorum, session, waits
+from holdfast.cli.features.machines import (
+    cluster_calls,
+    host,
+    layout,
+    purge,
+    reconfiguration,
+    system_services,
+    systemd,
+)
+from holdfast.cli.features.machines.host import HostCommand
+from holdfast.cli.features.machines.installation import report
+from holdfast.cli.session import ClusterTarget
+
+_REPLY_S = 60
+"""How long the cluster may take for what follows the drain."""
+
+
+@click.command("leave")
+@session.flags
+@click.option(
+    "--dead",
+    metavar="NAME",
+    help="Remove this other machine, which is off for good. Needs an administrator's kubeconfig.",
+)
+@click.option("--force", is_flag=True, help="Also evict pods that have no controller.")
+@click.option("--delete-data", is_flag=True, help="Also destroy the data of the machine's volumes.")
+@click.option(
+    "--delete-cluster",
+    is_flag=True,
+    help="If this is the last control node, destroy the cluster and this machine's volumes.",
+)
+@click.option(
+    "--local",
+    is_flag=True,
+    help="Only erase this machine, without asking the cluster, even if that loses its quorum.",
+)
+@click.option(
+    "--timeout",
+    type=lambda text: waits.parse_whole_seconds(text, 1),
+    default="5m",
+    metavar="DURATION",
+    show_default=True,
+    help="How long the drain may take, at most 1h.",
+)
+def command(target: ClusterTarget, dead: str | None, **flags: Any) -> None:
+    """Drain this machine, remove it from its cluster, and erase Holdfast's data from it.
+
+    The command refuses to break the quorum, or to destroy volumes or the last control node. You
+    can repeat it after an interruption. The Debian package and containerd's images stay.
+    """
+    request = LeaveRequest(
+        force=flags["force"], delete_data=flags["delete_data"], timeout_s=flags["timeout"]
+    )
+    if dead is not None:
+        if flags["local"] or flags["delete_cluster"] or flags["force"]:
+            raise click.UsageError("--dead cannot go with --local, --delete-cluster or --force")
+        endpoint = kubeconfig.load(target.files, target.context)
+        session.run(target, lambda client: remove_dead(client, endpoint, dead, request))
+        click.echo(f"{dead} was removed from the cluster")
+        return
+    if target.kubeconfig or target.context or target.impersonation:
+        raise click.UsageError("--kubeconfig, --context and --as need --dead")
+    if os.geteuid():
+        raise ApiError(Reason.FORBIDDEN, "only root can remove this machine: use sudo")
+    with host.locked():
+        _leave(request, is_local=flags["local"], delete_cluster=flags["delete_cluster"])
+
+
+def _leave(request: LeaveRequest, *, is_local: bool, delete_cluster: bool) -> None:
+    marker = host.unfinished()
+    if not (marker or purge.installed_units() or layout.SETTINGS.exists()):
+        click.echo("this machine belongs to no installed cluster")
+        return
+    if marker and marker.up_dir:
+        message = "the cluster of `holdfast up` is partly adopted: run `holdfast init` again first"
+        raise ApiError(Reason.CONFLICT, message)
+    if marker is None or marker.command is not HostCommand.LEAVE:
+        if is_local or not _tell_cluster(request, delete_cluster=delete_cluster):
+            _check_local_data(may_delete=request.delete_data)
+            report("if the cluster still lists this machine, remove it with `leave --dead NAME`")
+        host.begin(HostCommand.LEAVE)
+    report("erasing this machine")
+    units = purge.installed_units()
+    if "node" in units:
+        systemd.start(system_services.CONTAINERD_UNIT)
+    purge.remove_programs(units)
+    purge.remove_files()
+    click.echo("this machine has left the cluster")
+
+
+def _tell_cluster(request: LeaveRequest, *, delete_cluster: bool) -> bool:
+    """Have the cluster remove this machine. Return False if it has no credentials that work."""
+    try:
+        if host.has_control_data() and layout.KUBECONFIG.exists():
+            name, admin = reconfiguration.current_settings().name, cluster_calls.as_admin()
+            cluster_calls.call(
+                admin, lambda client: remove_control(client, admin, name, request, delete_cluster)
+            )
+        elif credentials.exist(layout.CREDENTIALS):
+            report("draining this node")
+            cluster_calls.call(cluster_calls.as_node(), lambda client: remove_self(client, request))
+        else:
+            return False
+    except ApiError as error:
+        if error.reason is Reason.UNAUTHORIZED:
+            return False
+        if error.reason in (*quorum.TRANSIENT_REASONS, Reason.METHOD_NOT_ALLOWED):
+            error.message += "; to erase this machine without telling the cluster, add --local"
+        raise
+    return True
+
+
+def _check_local_data(*, may_delete: bool) -> None:
+    held = [layout.CONTROL_DIR] if host.has_control_data() else []
+    held += (layout.NODE_DIR / "volumes").glob("[!.]*")
+    if held and not may_delete:
+        message = f"{held[0]} may be the only copy of its data: add --delete-data to destroy it"
+        raise ApiError(Reason.CONFLICT, message)
+
+
+async def remove_self(client: Client, request: LeaveRequest) -> None:
+    """Have the leader remove the node as which the client is connected. Raises ApiError."""
+    await client.find_leader()  # This fails soon if the cluster is down.
+    path, timeout_s = cluster_calls.ENROLLMENT + "Leave", request.timeout_s + _REPLY_S
+    await client.unary(path, request, LeaveReply.FromString, timeout_s=timeout_s)
+
+
+async def remove_control(
+    client: Client, endpoint: Endpoint, name: str, request: LeaveRequest, delete_cluster: bool
+) -> None:
+    """Remove a live control node and its Node. The last one is left for the caller to erase."""
+    voters = [member.name for member in await members.list_members(client) if member.voter]
+    if voters == [name]:
+        if delete_cluster:
+            return
+        raise ApiError(
+            Reason.CONFLICT,
+            f"{name} is the last control node: add --delete-cluster to destroy the cluster and"
+            " this machine's volumes",
+        )
+    await _check_quorum(client, endpoint, name)
+    report(f"draining {name}")
+    await removal.drain_node(client, name, request)
+    await _remove(client, endpoint, name)
+
+
+async def remove_dead(client: Client, endpoint: Endpoint, name: str, request: LeaveRequest) -> None:
+    """Remove a machine that does not respond. Its pods start elsewhere. Raises ApiError."""
+    is_member = any(member.name == name for member in await members.list_members(client))
+    is_node = is_alive = False
+    with tolerating(Reason.NOT_FOUND, Reason.BAD_REQUEST):
+        node = await client.get("nodes", name)
+        is_node, is_alive = True, conditions.is_true(node.status.conditions, "Ready")
+    if not (is_member or is_node):
+        raise ApiError(Reason.NOT_FOUND, f"--dead: the cluster has no machine {name!r}")
+    if is_alive or (is_member and not await quorum.check_members(client, endpoint, [name], "")):
+        message = f"{name} is running: run `holdfast leave` on it, or turn it off first"
+        raise ApiError(Reason.CONFLICT, message)
+    if not request.delete_data and (held := await removal.claims_on(client, name)):
+        message = f"{name} holds the data of the claims {held}: add --delete-data to give it up"
+        raise ApiError(Reason.CONFLICT, message)
+    await _remove(client, endpoint, name)
+
+
+async def _check_quorum(client: Client, endpoint: Endpoint, name: str) -> None:
+    if reason := await quorum.check_removal(client, endpoint, name):
+        raise ApiError(Reason.CONFLICT, reason)
+
+
+async def _remove(client: Client, endpoint: Endpoint, name: str) -> None:
+    await _check_quorum(client, endpoint, name)
+    await removal.forget_node(client, name)
+    with tolerating(Reason.NOT_FOUND):
+        await members.remove(client, name)

@@ -1,0 +1,140 @@
+"""`holdfast init` on an installed machine: adopt it from Ansible, or apply changed settings.
+
+Both restart Holdfast's programs but no pod, and go back if the programs do not come up. Control
+nodes take turns through a Lease, so the command may be started on all of them at once.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Iterator, Mapping
+
+import click
+
+from holdfast.api import build_info, release
+from holdfast.api.client import Client
+from holdfast.api.coordination.v1.coordination_pb2 import Lease
+from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.cli import members, quorum
+from holdfast.cli.checks.evaluators.versions import parse_version
+from holdfast.cli.features.backups import download
+from holdfast.cli.features.machines import (
+    cluster_calls,
+    firewall,
+    host,
+    installation,
+    layout,
+    preflight,
+    purge,
+    releases,
+    settings,
+    unit_settings,
+    units,
+)
+from holdfast.cli.features.machines.cluster_calls import as_admin, as_node
+from holdfast.cli.features.machines.installation import report
+from holdfast.cli.features.machines.preflight import PreflightOptions
+from holdfast.cli.features.machines.settings import MachineSettings
+
+BACKUP = layout.DATA / "before-adoption.backup"
+TURN_S = 900
+"""How long the turn of a command that was killed keeps the other control nodes waiting."""
+_LEASES, _LEASE, _NAMESPACE = "leases.coordination.k8s.io", "holdfast-init", "kube-system"
+
+
+def run(given: Mapping[str, object], options: PreflightOptions) -> None:
+    """Make the machine run this release with its settings and `given`."""
+    is_adoption, before = not installation.is_self_managing(), current_settings()
+    if is_adoption or not layout.SETTINGS.exists():
+        unit_settings.check_nothing_lost(_unit_texts(), units.render(before))
+    machine = before.changed(given)
+    if is_adoption:
+        _check_order(machine)
+    if is_adoption or options.only_check:
+        preflight.conclude(preflight.check_machine(machine, ()), options)
+    firewall.open_ports(machine)
+    if is_adoption or units.outdated(machine):
+        staged = installation.stage()
+        with _turn(machine.name) if machine.is_control else contextlib.nullcontext():
+            if is_adoption and machine.is_control:
+                cluster_calls.call(as_admin(), lambda client: download.save(client, BACKUP))
+                report(f"the cluster is saved in {BACKUP}")
+            report("restarting Holdfast's programs; pods keep running")
+            from holdfast.cli.features.machines import switch
+
+            switch.switch(staged, write_units=lambda: units.write(machine))
+    if machine != host.stored_settings():
+        settings.save(machine)
+    units.enable(machine)
+    click.echo(f"{machine.name} runs holdfast {releases.current()} with {layout.SETTINGS}")
+    if machine.is_control and not (given or is_adoption):
+        report("To add a machine, run `holdfast token create --print-join-command`.")
+
+
+def current_settings() -> MachineSettings:
+    """Return the stored settings or, on a machine that is not adopted yet, those of its units."""
+    stored = host.stored_settings() if installation.is_self_managing() else None
+    return stored or settings.parse(unit_settings.recover(_unit_texts()))
+
+
+def _unit_texts() -> dict[str, str]:
+    return {name: path.read_text("utf-8") for name, path in purge.installed_units().items()}
+
+
+def _check_order(machine: MachineSettings) -> None:
+    """Raise ApiError unless the cluster can work with this release on this machine."""
+    own, endpoint = build_info.version(), as_admin() if machine.is_control else as_node()
+    for member in cluster_calls.call(endpoint, members.list_members):
+        problem = f"the control node {member.name} runs holdfast {member.version}"
+        if release.exceeds_skew(own, member.version):
+            raise ApiError(Reason.CONFLICT, f"{problem}: upgrade one minor release at a time")
+        is_older = () < parse_version(member.version)[:2] < parse_version(own)[:2]
+        if is_older and not machine.is_control:
+            raise ApiError(Reason.CONFLICT, f"{problem}: adopt the control nodes first")
+
+
+@contextlib.contextmanager
+def _turn(name: str) -> Iterator[None]:
+    """Wait until this control node may restart, and keep the others waiting during the block."""
+    if len(as_admin().addresses) == 1:  # It need not even run, so a bad setting can be repaired.
+        yield
+        return
+
+    async def obstacle(client: Client) -> str:
+        # Of two control nodes neither can be spared, so the API pauses.
+        is_pair = sum(member.voter for member in await members.list_members(client)) == 2
+        spare = "" if is_pair else name
+        return await take_turn(client, name, time.time()) or await quorum.check_members(
+            client, as_admin(), (), spare
+        )
+
+    try:
+        cluster_calls.wait(as_admin, obstacle)
+        yield
+    finally:
+        with contextlib.suppress(ApiError):  # The turn then expires.
+            cluster_calls.call(as_admin(), lambda client: end_turn(client, name))
+
+
+async def take_turn(client: Client, name: str, now: float) -> str:
+    """Take or renew the Lease. Return why that is not possible yet, or ""."""
+    lease = Lease()
+    lease.metadata.name = _LEASE
+    with tolerating(Reason.NOT_FOUND):
+        lease = await client.get(_LEASES, _LEASE, _NAMESPACE)
+    holder = lease.spec.holderIdentity
+    if holder not in ("", name) and now < lease.spec.renewTime.seconds + TURN_S:
+        return f"`holdfast init` is restarting the control node {holder}"
+    lease.spec.holderIdentity, lease.spec.renewTime.seconds = name, int(now)
+    with tolerating(Reason.ALREADY_EXISTS, Reason.CONFLICT):
+        write = client.update if lease.metadata.uid else client.create
+        await write(_LEASES, lease, namespace=_NAMESPACE)
+        return ""
+    return "`holdfast init` is restarting another control node"
+
+
+async def end_turn(client: Client, name: str) -> None:
+    """Delete the Lease if this control node holds it. Raises ApiError."""
+    if (await client.get(_LEASES, _LEASE, _NAMESPACE)).spec.holderIdentity == name:
+        await client.delete(_LEASES, _LEASE, _NAMESPACE)

@@ -1,0 +1,51 @@
+"""Run systemctl and the host's other programs. The functions block, and raise ApiError."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+from holdfast.api.errors import ApiError, Reason
+
+_LOG_LINES = 50
+
+
+def is_running() -> bool:
+    """Return whether systemd is this machine's init system, as sd_booted(3) does."""
+    return Path("/run/systemd/system").is_dir()
+
+
+def run(*command: str) -> str:
+    """Run a command that must succeed, and return its standard output."""
+    result = subprocess.run(
+        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace"
+    )
+    if result.returncode:
+        reason = (result.stderr.strip() or result.stdout.strip()).rpartition("\n")[2]
+        raise ApiError(Reason.INTERNAL, f"`{' '.join(command[:3])}` failed: {reason}")
+    return result.stdout
+
+
+def systemctl(*arguments: str) -> str:
+    """Run systemctl, and return its standard output."""
+    return run("systemctl", *arguments)
+
+
+def is_active(unit: str) -> bool:
+    """Return whether a unit has started and still runs."""
+    return systemctl("show", "--property=ActiveState", "--value", unit).strip() == "active"
+
+
+def start(unit: str) -> None:
+    """Start a unit unless it runs, and wait until it is ready."""
+    try:
+        systemctl("start", unit)
+    except ApiError:
+        raise ApiError(Reason.INTERNAL, f"{unit} does not start: {last_error(unit)}") from None
+
+
+def last_error(unit: str) -> str:
+    """Return the latest error that a unit's program printed, or else where to look for one."""
+    log = run("journalctl", f"--unit={unit}", "--output=cat", f"--lines={_LOG_LINES}")
+    errors = [line for line in log.splitlines() if line.lower().startswith("error: ")]
+    return errors[-1].partition(": ")[2] if errors else f"see `journalctl --unit {unit}`"

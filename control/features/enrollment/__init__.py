@@ -1,0 +1,1 @@
+"""The control node's side of `holdfast join` and `holdfast leave`."""
