@@ -77,6 +77,13 @@ SUITES = (
         packages=("/usr/sbin/haproxy:haproxy", "curl:curl"),
     ),
     LongSuite(
+        "lifecycle",
+        25,
+        "the Debian package on booted machines: init, join, leave, upgrade, reboot, rotate",
+        tests=("tests/integration/lifecycle",),
+        packages=MACHINE_PACKAGES,
+    ),
+    LongSuite(
         "tutorial",
         10,
         "the commands of docs/tutorial.md, on three booted machines",

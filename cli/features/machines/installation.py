@@ -9,6 +9,7 @@ import asyncio
 import json
 import os
 import sys
+from functools import partial
 from pathlib import Path
 
 import click
@@ -107,8 +108,12 @@ def start_control(settings: MachineSettings, target: JoinTarget | None) -> None:
         raise
     _FIRST_START.unlink(missing_ok=True)
     _TOKEN.unlink(missing_ok=True)
-    names = [settings.name]
-    cluster_calls.wait(as_admin, lambda client: quorum.check_members(client, as_admin(), names, ""))
+    cluster_calls.wait(as_admin, partial(control_problem, settings.name))
+
+
+async def control_problem(name: str, client: Client) -> str:
+    """Return why a control node does not vote or serve, or ""."""
+    return await quorum.check_members(client, as_admin(), [name], "")
 
 
 def own_target(settings: MachineSettings) -> JoinTarget:
@@ -131,16 +136,15 @@ def start_node(settings: MachineSettings) -> None:
     report(f"starting the node {settings.name}")
     for unit in _NODE_UNITS:
         systemd.start(unit)
+    cluster_calls.wait(as_node, partial(node_problem, settings.name))
 
-    async def obstacle(client: Client) -> str:
-        node = await client.get("nodes", settings.name)
-        for condition in node.status.conditions:
-            if condition.type == "Ready":
-                is_ready = condition.status == "True"
-                return "" if is_ready else f"the node is not Ready: {condition.message}"
-        return "the node has not reported its status"
 
-    cluster_calls.wait(as_node, obstacle)
+async def node_problem(name: str, client: Client) -> str:
+    """Return why a Node is not Ready, or ""."""
+    for condition in (await client.get("nodes", name)).status.conditions:
+        if condition.type == "Ready":
+            return "" if condition.status == "True" else f"{name} is not Ready: {condition.message}"
+    return f"{name} has not reported its status"
 
 
 def enable_gateway(settings: MachineSettings, *, take_ports: bool) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Iterator, Mapping
+from functools import partial
 
 import click
 
@@ -36,6 +37,7 @@ from holdfast.cli.features.machines.cluster_calls import as_admin, as_node
 from holdfast.cli.features.machines.installation import report
 from holdfast.cli.features.machines.preflight import PreflightOptions
 from holdfast.cli.features.machines.settings import MachineSettings
+from holdfast.cli.features.machines.switch import ReleaseSwitcher
 
 BACKUP = layout.DATA / "before-adoption.backup"
 TURN_S = 900
@@ -45,6 +47,9 @@ _LEASES, _LEASE, _NAMESPACE = "leases.coordination.k8s.io", "holdfast-init", "ku
 
 def run(given: Mapping[str, object], options: PreflightOptions) -> None:
     """Make the machine run this release with its settings and `given`."""
+    switcher = ReleaseSwitcher()
+    if not options.only_check:
+        switcher.recover()
     is_adoption, before = not installation.is_self_managing(), current_settings()
     if is_adoption or not layout.SETTINGS.exists():
         unit_settings.check_nothing_lost(_unit_texts(), units.render(before))
@@ -61,9 +66,7 @@ def run(given: Mapping[str, object], options: PreflightOptions) -> None:
                 cluster_calls.call(as_admin(), lambda client: download.save(client, BACKUP))
                 report(f"the cluster is saved in {BACKUP}")
             report("restarting Holdfast's programs; pods keep running")
-            from holdfast.cli.features.machines import switch
-
-            switch.switch(staged, write_units=lambda: units.write(machine))
+            switcher.switch(staged, lambda: units.write(machine), lambda: _health_problem(machine))
     if machine != host.stored_settings():
         settings.save(machine)
     units.enable(machine)
@@ -80,6 +83,21 @@ def current_settings() -> MachineSettings:
 
 def _unit_texts() -> dict[str, str]:
     return {name: path.read_text("utf-8") for name, path in purge.installed_units().items()}
+
+
+def _health_problem(machine: MachineSettings) -> str:
+    try:
+        if machine.is_control and (
+            problem := cluster_calls.call(
+                as_admin(), partial(installation.control_problem, machine.name)
+            )
+        ):
+            return problem
+        if machine.is_node:
+            return cluster_calls.call(as_node(), partial(installation.node_problem, machine.name))
+    except ApiError as error:
+        return error.message
+    return ""
 
 
 def _check_order(machine: MachineSettings) -> None:

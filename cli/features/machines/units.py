@@ -30,7 +30,12 @@ def render(settings: MachineSettings) -> dict[str, str]:
         values["ipv6_address" if ":" in cidr else "address"]
         for cidr in values["service_cidr"].split(",")
     )
-    derived = {"tells": True, "dns": settings.network.dns, "node_ips": ",".join(node_ips)}
+    derived = {
+        "tells": True,
+        "self_managing": True,
+        "dns": settings.network.dns,
+        "node_ips": ",".join(node_ips),
+    }
     variables = {PREFIX + name: value for name, value in {**values, **derived}.items()}
     return {
         path.stem: environment.from_string(path.read_text("utf-8")).render(variables)

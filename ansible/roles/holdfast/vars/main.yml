@@ -31,6 +31,9 @@ holdfast_leaving_name: >-
 # configuration directory.
 holdfast_tells: "{{ holdfast_release is version('0.2', '>=') }}"
 
+# Whether the release is 0.3 or later, and so can upgrade and reboot its machines by itself.
+holdfast_self_managing: "{{ holdfast_release is version('0.3', '>=') }}"
+
 # Whether the inventory allows this node to run the gateway, and whether the release has one. The
 # second is valid once install.yml has run.
 holdfast_is_gateway: >-
