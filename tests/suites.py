@@ -81,7 +81,7 @@ SUITES = (
         25,
         "the Debian package on booted machines: init, join, leave, upgrade, reboot, rotate",
         tests=("tests/integration/lifecycle",),
-        packages=MACHINE_PACKAGES,
+        packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
     ),
     LongSuite(
         "tutorial",

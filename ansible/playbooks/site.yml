@@ -202,6 +202,23 @@
       ansible.builtin.import_role:
         name: holdfast.cluster.gateway
 
+- name: Let the cluster upgrade and reboot its machines
+  hosts: "control:nodes:&{{ groups | holdfast.cluster.cluster_group(holdfast_cluster | default('')) }}"
+  become: true
+  gather_facts: false
+  vars: *connection
+  tasks:
+    - name: Install the machine's settings and units
+      when: holdfast_installed is defined and holdfast_self_managing
+      ansible.builtin.import_role:
+        name: holdfast.cluster.machine
+
+    - name: Remove them after a rollback to a release that cannot use them
+      when: holdfast_installed is defined and not holdfast_self_managing
+      ansible.builtin.import_role:
+        name: holdfast.cluster.machine
+        tasks_from: remove
+
 - name: Set the nodes' prices
   hosts: "nodes:&{{ groups | holdfast.cluster.cluster_group(holdfast_cluster | default('')) }}"
   become: true

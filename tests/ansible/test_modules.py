@@ -98,3 +98,23 @@ def test_only_missing_cni_plugins_are_linked(tmp_path):
     (second / "bridge").touch()
     (second / "loopback").touch()
     assert cni_plugins.missing([first, second]) == [first / "host-local", first / "portmap"]
+
+
+def test_a_release_is_self_installed_unless_it_is_a_bundle_or_ansible_linked_it(tmp_path):
+    current = tmp_path / "current"
+    assert not machine_info.is_self_installed(current)
+    (tmp_path / "b").mkdir()
+    current.symlink_to("b")
+    (current / "manifest.json").write_text("{}")
+    assert not machine_info.is_self_installed(current)
+    (current / "manifest.json").write_text('{"size_bytes": 1}')
+    assert machine_info.is_self_installed(current)
+    for linked in "ab":
+        (tmp_path / program.LINKED.name).write_text(linked)
+        assert machine_info.is_self_installed(current) == (linked == "a")
+
+
+def test_only_a_higher_version_number_is_known_to_be_newer():
+    may_be_older_than = load("filter/inventories.py").may_be_older_than
+    releases = {"0.2.0-9": True, "0.3.0+g9-a": True, "0.3.0+g1-a": False, "0.10.0+g0-a": False}
+    assert {name: may_be_older_than(name, "0.3.0+g1-a") for name in releases} == releases

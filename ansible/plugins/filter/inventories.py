@@ -265,8 +265,15 @@ def _has_data(host: str, hostvars: Hostvars, part: str) -> bool:
 
 
 def needs_checkout(groups: Groups, hostvars: Hostvars) -> bool:
-    """Return whether any machine has no bundle set and is installed from this checkout."""
-    return any(not hostvars[host].get("holdfast_bundle") for host in machines(groups))
+    """Return whether any machine has neither a bundle nor a package, and gets this checkout."""
+    sources = ("holdfast_bundle", "holdfast_package")
+    return any(not any(map(hostvars[host].get, sources)) for host in machines(groups))
+
+
+def may_be_older_than(release: str, other: str) -> bool:
+    """Return whether a release is another one than `other`, without a higher version number."""
+    own, others = ([*map(int, re.findall(r"\d+", text)[:3])] for text in (release, other))
+    return release != other and own <= others
 
 
 def dns_address(service_cidr: str) -> str:
@@ -286,6 +293,6 @@ class FilterModule:
         """Return the filters by name."""
         functions = (
             address, cluster_mistake, dns_address, inventory_mistake, needs_checkout, node_ips,
-            speaker, system_mistake,
+            may_be_older_than, speaker, system_mistake,
         )  # fmt: skip
         return {function.__name__: function for function in functions}

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import tarfile
+from pathlib import Path
+from typing import BinaryIO
 
 from ansible.errors import AnsibleError
 from ansible.plugins.lookup import LookupBase
@@ -13,6 +15,7 @@ name: manifest
 short_description: Read the manifest of a bundle
 description:
   - Reads manifest.json from bundles built by C(bin/bundle).
+  - For a Debian package built by C(bin/package), returns the same fields.
 options:
   _terms:
     description: Paths of bundles on the Ansible controller.
@@ -34,6 +37,18 @@ _raw:
 """
 
 
+def package_manifest(file: BinaryIO) -> dict[str, object]:
+    """Read a package's manifest from its control file. `file` is past the magic of deb(5)."""
+    file.read(60 + 4 + 60)  # The member debian-binary, and the header of control.tar.gz.
+    with tarfile.open(fileobj=file, mode="r|gz") as tar:
+        for member in tar:
+            if member.name == "./control":
+                field = tar.extractfile(member).read().partition(b"\nHoldfast-Manifest: ")[2]
+                # apt installs the dependencies. HAProxy is only recommended.
+                return {**json.loads(field.partition(b"\n")[0]), "packages": ["haproxy"]}
+    raise KeyError("control")
+
+
 class LookupModule(LookupBase):
     """The entry point through which Ansible loads the lookup."""
 
@@ -43,9 +58,12 @@ class LookupModule(LookupBase):
 
     def _read(self, path: str) -> dict[str, object]:
         try:
+            with Path(path).open("rb") as package:
+                if package.read(8) == b"!<arch>\n":
+                    return package_manifest(package)
             with tarfile.open(path) as tar:
                 file = tar.extractfile("manifest.json")
                 assert file is not None
                 return json.load(file)
         except (OSError, KeyError, ValueError, tarfile.TarError) as error:
-            raise AnsibleError(f"{path} is not a Holdfast bundle: {error}") from None
+            raise AnsibleError(f"{path} is not a Holdfast bundle or package: {error}") from None

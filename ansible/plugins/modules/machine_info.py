@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
@@ -27,6 +28,10 @@ release:
   description: The release that programs are started from. Empty if none is installed.
   returned: always
   type: str
+self_installed:
+  description: Whether that release came from C(holdfast upgrade), C(init) or C(join).
+  returned: always
+  type: bool
 control:
   description: Whether the machine has a control node's data.
   returned: always
@@ -56,12 +61,22 @@ def capable(status: str, capability: int) -> bool:
     return bool(int(fields["CapEff"], 16) >> capability & 1)
 
 
+def is_self_installed(current: Path) -> bool:
+    """Return whether the current release is a package's, and Ansible did not link it."""
+    manifest, linked = current / "manifest.json", current.with_name(".linked_by_ansible")
+    # The manifest of a bundle, which only Ansible installs, has no size.
+    if not manifest.exists() or "size_bytes" not in json.loads(manifest.read_bytes()):
+        return False
+    return not linked.exists() or linked.read_text("utf-8") != current.resolve().name
+
+
 def main() -> None:
     """Run the Ansible module."""
     module = AnsibleModule(argument_spec={}, supports_check_mode=True)
     module.exit_json(
         changed=False,
         release=CURRENT.resolve().name if CURRENT.is_symlink() else "",
+        self_installed=is_self_installed(CURRENT),
         control=any((CONTROL / name).exists() for name in STORES),
         node=NODE.exists(),
         protects=capable(Path("/proc/self/status").read_text("ascii"), CAP_SYS_RESOURCE),

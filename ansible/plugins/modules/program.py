@@ -84,6 +84,8 @@ reasons:
 
 ROOT = Path("/opt/holdfast")
 CURRENT = ROOT / "current"
+LINKED = ROOT / ".linked_by_ansible"
+"""Names the release that this module last made the current one. `machine_info` reads it."""
 COMMAND = Path("/usr/local/bin/holdfast")
 SETTINGS = Path("/etc/holdfast")
 UNITS = Path("/etc/systemd/system")
@@ -267,6 +269,8 @@ def apply(program: Program, wanted: dict[str, object], links: dict[Path, str]) -
     `wanted` holds the module's parameters, and `links` maps each symbolic link to its target. If
     the parameter `anew` is set, the node's credentials are deleted, so that it joins again.
     """
+    if linked(CURRENT) != wanted["release"]:
+        write(LINKED, str(wanted["release"]), 0o644)
     for path, target in links.items():
         if linked(path) != target:
             link(path, target)

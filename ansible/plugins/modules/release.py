@@ -4,7 +4,7 @@
 A bundle (see `bin/bundle`) is installed as the virtual environment /opt/holdfast/RELEASE. The
 manifest is written last, so a directory without one is an interrupted installation and is
 recreated. The module runs on the machine's own Python, 3.10 (Ubuntu 22.04) or newer, and needs only
-the standard library.
+the standard library. A Debian package is installed with apt, and then copies its own release there.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ options:
     elements: str
     default: []
   bundle:
-    description: The path of the bundle on the machine. The file is deleted after installation.
+    description: The path of the bundle or package on the machine. It is deleted afterwards.
     type: path
     required: true
 author: The Holdfast maintainers (@holdfast)
@@ -223,6 +223,23 @@ def check_versions(module: AnsibleModule, release: str) -> None:
             module.warn(error)
 
 
+def is_package(path: Path) -> bool:
+    """Return whether a file is a Debian package, rather than a bundle."""
+    with path.open("rb") as file:
+        return file.read(8) == b"!<arch>\n"
+
+
+def install_package(package: Path, folder: Path, release: str, missing: list[str]) -> None:
+    """Install Holdfast's package with the `missing` ones, and stage its release."""
+    copy = folder / "holdfast.deb"  # apt recognizes a file by its suffix
+    shutil.copyfile(package, copy)
+    copy.chmod(0o644)
+    install_packages(["--allow-downgrades", str(copy), *missing], folder)
+    run("/usr/bin/holdfast", "init", "--stage")
+    if not (ROOT / release / MANIFEST).exists():
+        raise InstallError(f"the package does not hold the release {release}")
+
+
 def main() -> None:
     """Run the Ansible module."""
     module = AnsibleModule(
@@ -252,11 +269,14 @@ def main() -> None:
         try:
             with tempfile.TemporaryDirectory(prefix=".bundle-", dir=ROOT) as folder:
                 Path(folder).chmod(0o755)  # apt reads the files as its own user
-                unpack(bundle, Path(folder), release)
-                if missing:
-                    install_packages(missing, Path(folder))
-                if release_is_missing:
-                    install(release, Path(folder))
+                if is_package(bundle):
+                    install_package(bundle, Path(folder), release, missing)
+                else:
+                    unpack(bundle, Path(folder), release)
+                    if missing:
+                        install_packages(missing, Path(folder))
+                    if release_is_missing:
+                        install(release, Path(folder))
             bundle.unlink()
         except (InstallError, OSError, tarfile.TarError) as error:
             module.fail_json(msg=str(error), **result)

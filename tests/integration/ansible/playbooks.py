@@ -65,6 +65,7 @@ def run_playbook(
     *arguments: str,
     inventory: Path | None = None,
     bundles: Mapping[str, Path] | None = None,
+    checkout: Path = ROOT,
 ) -> PlaybookResult:
     """Run a playbook on the machines and return its result, even if it fails.
 
@@ -79,7 +80,7 @@ def run_playbook(
             "-i",
             str(inventory or machines.inventory),
         ),
-        str(ROOT / f"ansible/playbooks/{playbook}.yml"),
+        str(checkout / f"ansible/playbooks/{playbook}.yml"),
         *(() if bundles else ("-e", f"holdfast_bundle={bundle()}")),
         *arguments,
     ]
@@ -123,5 +124,5 @@ def assert_no_token_leaked(machines: Machines, output: str) -> None:
         places = "/etc/systemd/system/holdfast-* /proc/[0-9]*/cmdline"
         haystack = machines.run(member.name, "sh", "-c", f"cat {places}; journalctl --no-pager")
         assert "hf1." not in haystack
-        assert not machines.run(member.name, "ls", "/etc/holdfast")
+        assert set(machines.run(member.name, "ls", "/etc/holdfast").split()) <= {"machine.yaml"}
     assert "hf1." not in output

@@ -120,6 +120,11 @@ holdfast_coordinator: ""
 # The bundle to install, built by `bin/bundle`. If empty, this checkout is installed, and machines
 # get the dependencies from their own package sources and Python index.
 holdfast_bundle: ""
+# The Debian package to install instead, built by `bin/package`. Machines then need no Python index.
+holdfast_package: ""
+# Whether to replace a release that `holdfast upgrade`, `init` or `join` installed with one whose
+# version number is not higher. Pass it with -e for one run.
+holdfast_allow_downgrade: false
 # The file that the playbook `backup` writes and the playbook `restore` reads.
 holdfast_backup: >-
   {{ inventory_dir }}/{{ holdfast_cluster or 'holdfast' }}-{{ now(fmt='%Y-%m-%d-%H%M%S') }}.backup

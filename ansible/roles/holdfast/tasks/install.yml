@@ -12,6 +12,20 @@
          | holdfast.cluster.kubeconfig_mistake(
              holdfast_groups.control | map('holdfast.cluster.address', hostvars) | list) }}
 
+# holdfast_release differs from the manifest's only if you asked for a rollback to that release.
+- name: Fail if the cluster's own upgrade would be undone
+  when:
+    - holdfast_machine.self_installed
+    - not holdfast_allow_downgrade | bool
+    - holdfast_release == holdfast_manifest.release
+    - holdfast_release | holdfast.cluster.may_be_older_than(holdfast_machine.release)
+  any_errors_fatal: true
+  ansible.builtin.fail:
+    msg: >-
+      {{ inventory_hostname }} runs {{ holdfast_machine.release }}, which Ansible did not install, and
+      {{ holdfast_release }} may be older: set holdfast_package to the package that it runs, or pass
+      -e holdfast_allow_downgrade=true
+
 # In check mode, the module's diff.after is empty if there is nothing to install.
 - name: Check whether the release is installed
   holdfast.cluster.release: &release

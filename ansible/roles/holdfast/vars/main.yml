@@ -2,13 +2,14 @@
 # Values derived from the variables and from the state of the machines. Do not set them.
 # holdfast_groups has the groups control, nodes and gateway, with only this cluster's machines.
 holdfast_groups: "{{ groups | holdfast.cluster.of_cluster(holdfast_cluster) }}"
-holdfast_bundle_file: "{{ (holdfast_bundle or hostvars.localhost.holdfast_built) | realpath }}"
+holdfast_bundle_file: >-
+  {{ (holdfast_package or holdfast_bundle or hostvars.localhost.holdfast_built) | realpath }}
 holdfast_manifest: "{{ lookup('holdfast.cluster.manifest', holdfast_bundle_file) }}"
 holdfast_release: "{{ holdfast_manifest.release }}"
 holdfast_packages: >-
   {{ holdfast_manifest.packages | reject('in', [] if holdfast_is_gateway else ['haproxy']) | list
      if 'nodes' in group_names else holdfast_manifest.packages | select('in', holdfast_backup_packages) | list
-                                    + ['ca-certificates', 'python3-venv'] }}
+                                    + ([] if holdfast_package else ['ca-certificates', 'python3-venv']) }}
 holdfast_backup_packages: [openssh-client, restic]
 holdfast_dns: "{{ holdfast_service_cidr | holdfast.cluster.dns_address }}"
 holdfast_node_ips: >-

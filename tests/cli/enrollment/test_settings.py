@@ -1,0 +1,176 @@
+"""A machine's settings and units, and that they agree with Ansible's."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+import pytest
+import yaml
+
+from holdfast.api.errors import ApiError
+from holdfast.api.features.enrollment.cluster_settings import FOR_CONTROL_NODES, FOR_NODES, PREFIX
+from holdfast.api.release import Release
+from holdfast.api.rpc.v1.enrollment_pb2 import EnrollmentDescription
+from holdfast.cli.features.machines import (
+    firewall,
+    install_flags,
+    preflight,
+    settings,
+    system_services,
+    unit_settings,
+    units,
+    up_adoption,
+)
+from holdfast.cli.features.machines.settings_table import SETTINGS
+from holdfast.cli.program_table import MachineRole
+from tests.ansible.plugins import ANSIBLE
+
+LEAST = {"roles": ["control", "node"], "name": "a", "address": "192.0.2.1"}
+MOST = yaml.safe_load("""
+{ipv6_address: "fd00::1", service_cidr: "fd00:96::/112,10.97.0.0/16", port: 444,
+ pod_cidr: "fd00:244::/56,10.245.0.0/16", store: "etcd://a:1,b:2/x?ca=/etc/ca.pem",
+ labels: {zone: a, rack: 7}, taints: ["a=b:NoSchedule"], max_pods: "20", usage_history: "no",
+ kubelet_port: 0, log_archive_size: 0, log_archive_age: 24h, floating_address: 192.0.2.9,
+ control_plane_endpoint: "api:443", tls_sans: ["*.example", "::1"], dns_servers: [192.0.2.53],
+ proxy_mode: iptables, log_level: debug, rebalance: 3, dashboard: false, tracing: false,
+ otlp_endpoint: "http://c/a%20b", otlp_protocol: grpc, otlp_headers_file: /etc/headers,
+ gateway_trace_ratio: 0.5, state_metrics: false, api_workers: 2, node_monitor_grace_period: 9,
+ unreachable_toleration_seconds: 1, not_ready_toleration_seconds: 0, change_history_hours: 0,
+ change_history_mib: 3, backup_directories: [/mnt/a, /mnt/b]}
+""")
+PLAYBOOK = """
+- hosts: all
+  gather_facts: false
+  tasks:
+  - import_role: {name: holdfast.cluster.machine}
+    when: false
+  - debug:
+      msg:
+        settings: "{{ machine_settings | to_nice_yaml }}"
+        openings: "{{ holdfast_openings }}"
+        units: "{{ query('template', *templates) }}"
+"""
+
+
+def services(machine: settings.MachineSettings) -> dict[str, str]:
+    rendered = units.render(machine)
+    return {name: rendered[f"holdfast-{name}.service"] for name in machine.programs}
+
+
+def test_the_defaults_and_templates_are_ansibles() -> None:
+    defaults = yaml.safe_load((ANSIBLE / "roles/holdfast/defaults/main.yml").read_text())
+    for name in SETTINGS.keys() - LEAST.keys():
+        assert SETTINGS[name].default == defaults[PREFIX + name], name
+    assert {*FOR_NODES, *FOR_CONTROL_NODES} <= SETTINGS.keys()
+    linked = {path.resolve() for path in units.TEMPLATES.iterdir()}
+    assert linked == set(ANSIBLE.resolve().glob("roles/*/templates/*"))
+
+
+def test_the_file_that_ansible_writes_gives_the_units_that_it_installs(tmp_path: Path) -> None:
+    expected = settings.parse(LEAST | MOST)
+    rendered = units.render(expected)
+    host = {PREFIX + name: value for name, value in (LEAST | MOST).items()}
+    host["templates"] = [str(units.TEMPLATES / f"{name}.j2") for name in rendered]
+    inventory = {group: {"hosts": {"a": host}} for group in ("control", "nodes")}
+    (tmp_path / "hosts.json").write_text(json.dumps(inventory))
+    (tmp_path / "play.yml").write_text(PLAYBOOK)
+    (tmp_path / "collections").symlink_to(ANSIBLE / "playbooks/collections")
+    program = Path(sys.executable).with_name("ansible-playbook")
+    result = subprocess.run(
+        [program, "-ihosts.json", "-clocal", "-eholdfast_release=0.3.0+g1-a", "play.yml"],
+        cwd=tmp_path,
+        env={**os.environ, "LC_ALL": "C.UTF-8", "ANSIBLE_NOCOLOR": "1", "HOME": str(tmp_path)},
+        input="",
+        capture_output=True,
+        text=True,
+    )
+    assert result.returncode == 0, result.stdout + result.stderr
+    found = json.JSONDecoder().raw_decode(result.stdout.partition("ok: [a] => ")[2])[0]["msg"]
+    assert yaml.safe_load(found["settings"]).keys() == {PREFIX + name for name in SETTINGS}
+    (tmp_path / "machine.yaml").write_text(found["settings"])
+    assert settings.load(tmp_path / "machine.yaml") == expected
+    assert found["units"] == list(rendered.values())
+    assert found["openings"] == firewall.openings(expected)
+
+
+@pytest.mark.parametrize(
+    "values",
+    [{}, MOST, {"roles": ["node"]}, {"roles": ["control"], "gateway": False, "placement": "pack"}],
+)
+def test_settings_are_recovered_from_units(values: dict[str, object]) -> None:
+    machine = settings.parse(LEAST | values)
+    assert settings.parse(unit_settings.recover(services(machine))) == machine
+    unit_settings.check_nothing_lost(services(machine), units.render(machine))
+
+
+def test_a_flag_that_was_added_by_hand_is_not_dropped() -> None:
+    machine = settings.parse(LEAST)
+    edited = services(machine)["node"].replace("--log-level", "--reserved=cpu=1 --log-level")
+    with pytest.raises(ApiError, match="--reserved"):
+        unit_settings.check_nothing_lost({"node": edited}, units.render(machine))
+
+
+def test_a_file_from_an_editor_or_a_later_release_is_read(tmp_path: Path) -> None:
+    machine, path = settings.parse(LEAST | MOST), tmp_path / "machine.yaml"
+    settings.save(machine, path)
+    path.write_text(path.read_text() + "holdfast_later: 1\n", "utf-8-sig", newline="\r\n")
+    assert settings.load(path) == machine
+
+
+@pytest.mark.parametrize("name", sorted(SETTINGS.keys() - {"roles"}))
+def test_no_value_can_add_anything_to_a_unit(name: str) -> None:
+    for value in ("1 --x", "1\n", "$HOME", "'1", "1\\", ";"):
+        with pytest.raises(ApiError, match=f"the setting {name} must be"):
+            install_flags.given_settings({"assignments": [f"{name}={value}"]})
+
+
+@pytest.mark.parametrize(
+    ("assignment", "problem"),
+    [
+        ("max-pod=1", "did you mean max_pods"),
+        ("labels", "has no value"),
+        ("name=b", "cannot change"),
+        ("pod_cidr=10.0.0.1/8", "pod_cidr"),
+        ("service_cidr=fd00::/112", "ipv6_address"),
+    ],
+)
+def test_bad_changes_are_rejected(assignment: str, problem: str) -> None:
+    with pytest.raises(ApiError, match=problem):
+        settings.parse(LEAST).changed(install_flags.given_settings({"assignments": [assignment]}))
+
+
+@pytest.mark.parametrize(
+    ("facts", "problems"),
+    [
+        ({}, {}),
+        ({"clock_ms": 990_000, "version": "0.3.1"}, {"clocks": "warning", "versions": "warning"}),
+        ({"clock_ms": 2_000_000, "has_node": True}, {"clocks": "failure", "name": "failure"}),
+        ({"version": "0.4.0", "format": 8}, {"versions": "failure"}),
+        ({"version": "0.5.0"}, {"versions": "failure"}),
+    ],
+)
+def test_a_machine_is_compared_with_the_cluster(facts: dict, problems: dict[str, str]) -> None:
+    cluster = EnrollmentDescription(**{"clock_ms": 1_000_000, "version": "0.3.0", **facts})
+    results = preflight.check_cluster(cluster, "a", list(MachineRole), Release("0.3.0", 7), 1000)
+    assert {name: result.status for name, result in results if result.fix} == problems
+
+
+@pytest.mark.parametrize("more", ["", "  restrict_oom_score_adj = false\n", None])
+def test_containerd_is_restricted_once(more: str | None) -> None:
+    plugin = "io.containerd.grpc.v1.cri"
+    before = "" if more is None else f'version = 2\n  [plugins."{plugin}"]\n{more}'
+    after = system_services.with_oom_restriction(before)
+    assert tomllib.loads(after)["plugins"][plugin] == {"restrict_oom_score_adj": True}
+    assert system_services.with_oom_restriction(after) == after
+
+
+def test_a_cluster_of_simulated_machines_is_not_adopted(tmp_path: Path) -> None:
+    (tmp_path / "control").mkdir()
+    (tmp_path / "up.json").write_text('{"runtime": "containerd", "nodes": 3, "port": 6444}')
+    with pytest.raises(ApiError, match="simulates machines"):
+        up_adoption.inherited_settings(tmp_path, {})
