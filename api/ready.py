@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import socket
+from collections.abc import Sequence
 
 VARIABLE = "HOLDFAST_READY_FD"
 SYSTEMD = "NOTIFY_SOCKET"
@@ -19,7 +20,7 @@ def announce() -> None:
 
     Does nothing if there is no supervisor, or on later calls.
     """
-    _notify_systemd(os.environ.pop(SYSTEMD, ""))
+    notify_systemd(os.environ.pop(SYSTEMD, ""), "READY=1")
     fd_text = os.environ.pop(VARIABLE, "")
     if not fd_text.isdigit():
         return
@@ -30,12 +31,13 @@ def announce() -> None:
     os.close(int(fd_text))
 
 
-def _notify_systemd(path: str) -> None:
-    """Send READY=1 to the socket at `path`. A leading @ marks an abstract socket."""
+def notify_systemd(path: str, message: str, descriptors: Sequence[int] = ()) -> None:
+    """Send a message to the socket at `path`, if any. A leading @ marks an abstract socket."""
     if not path.startswith(("/", "@")):
         return
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
         try:
-            sender.sendto(b"READY=1", path.replace("@", "\0", 1) if path[0] == "@" else path)
+            sender.connect(path.replace("@", "\0", 1) if path[0] == "@" else path)
+            socket.send_fds(sender, [message.encode()], descriptors)
         except OSError:
             return  # systemd is not listening

@@ -24,6 +24,7 @@ from holdfast.netproxy.address_holder import held_by
 from holdfast.netproxy.cluster_state import ProxyState
 from holdfast.netproxy.config import NetproxyConfig, of_family
 from holdfast.netproxy.dns.server import DnsServer
+from holdfast.netproxy.dns.sockets import DnsSocketStore
 from holdfast.netproxy.dns.upstream import UpstreamResolver, upstreams
 from holdfast.netproxy.dns.zone import DnsZone
 from holdfast.netproxy.filters import FilterError, PacketFilter, PortChanges
@@ -51,6 +52,8 @@ CHECK_S = 30.0
 """The interval between full resyncs."""
 RETRY_MIN_S = 0.1
 RETRY_MAX_S = 5.0
+DNS_GRACE_S = 0.5
+"""How long a proxy that stops still answers the queries that it has received."""
 SNAPSHOT_GAP_S = 5.0
 """The minimum interval between snapshots."""
 
@@ -124,7 +127,7 @@ class ProxyAgent:
                     group.create_task(self._serve_dns())
         finally:
             await self._health.serve([])
-            await self._server.stop()
+            await self._server.stop(DNS_GRACE_S)
             await self._upstream.close()
 
     def _collect_metrics(self, text: MetricsText) -> None:
@@ -291,23 +294,28 @@ class ProxyAgent:
         """Periodically recheck everything that other programs may have changed."""
         while True:
             self._report("sysctls", await sysctls.prepare(self._config.families))
-            own_addresses = (self._config.dns_address,)
-            servers = self._config.upstreams or await asyncio.to_thread(upstreams, own_addresses)
-            await self._upstream.set_servers(servers)
+            await self._find_upstreams()
             await asyncio.sleep(CHECK_S)
             self._filter.forget()
             self._router.forget()
             self._held = None
             self._replan()
 
+    async def _find_upstreams(self) -> None:
+        own_addresses = (self._config.dns_address,)
+        servers = self._config.upstreams or await asyncio.to_thread(upstreams, own_addresses)
+        await self._upstream.set_servers(servers)
+
     async def _serve_dns(self) -> None:
         """Start the DNS server, retrying while its address or port is unavailable."""
         address, port = self._config.dns_address, self._config.dns_port
+        store = DnsSocketStore.of_process()
+        await self._find_upstreams()  # Queries may be waiting already.
         backoff = JitteredBackoff(RETRY_MIN_S, RETRY_MAX_S)
         while True:
             try:
                 await kernel.add_address(address)
-                await self._server.start(address, port)
+                await self._server.start(address, port, store)
             except OSError as error:
                 log.error("dns cannot listen", address=address, port=port, why=str(error))
                 listener = ip_families.host_port(address, port)
@@ -321,14 +329,18 @@ class ProxyAgent:
             await asyncio.sleep(backoff.next_s(1.0))
 
     async def _save_snapshots(self) -> None:
-        """Write a snapshot some time after each change."""
+        """Write a snapshot some time after each change, and when the proxy stops."""
         while True:
             await self._unsaved.wait()
-            await asyncio.sleep(SNAPSHOT_GAP_S)
-            self._unsaved.clear()
-            if not self._informer.synced.is_set():
-                continue
             try:
-                await asyncio.to_thread(snapshot.save_encoded, self._snapshot, self.state.encoded())
-            except OSError as error:
-                log.warning("snapshot was not written", why=str(error))
+                await asyncio.sleep(SNAPSHOT_GAP_S)
+            finally:  # The next process answers the waiting DNS queries from the snapshot.
+                self._unsaved.clear()
+                if self._informer.synced.is_set():
+                    await self._save_snapshot()
+
+    async def _save_snapshot(self) -> None:
+        try:
+            await asyncio.to_thread(snapshot.save_encoded, self._snapshot, self.state.encoded())
+        except OSError as error:
+            log.warning("snapshot was not written", why=str(error))

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 import zlib
 from collections.abc import Callable
 from typing import cast
@@ -21,6 +22,7 @@ from holdfast.api.concurrency import TaskSet, cancel_and_wait
 from holdfast.netproxy.dns import answers
 from holdfast.netproxy.dns.answers import CnameChase, DnsAnswer, DnsForward
 from holdfast.netproxy.dns.forwarder import AnswerHandler, DnsForwarder
+from holdfast.netproxy.dns.sockets import BACKLOG, DnsSocketStore
 from holdfast.netproxy.dns.upstream import UpstreamResolver
 from holdfast.netproxy.dns.zone import DnsZone
 
@@ -39,6 +41,8 @@ CONNECTIONS_MAX = 256
 IDLE_S = 10.0
 """How long a TCP connection may be idle before it is closed."""
 STREAM_BYTES_MAX = 65535 + 2
+_ACCEPT_S = 0.01
+"""The time in which a connection that was just accepted gets its task."""
 
 log = structlog.get_logger()
 
@@ -49,7 +53,10 @@ _Peer = tuple[str | object, int]
 class _UdpListener(asyncio.DatagramProtocol):
     """The UDP socket of one address. A response must leave by the socket that got the query."""
 
-    def __init__(self, on_query: Callable[[_UdpListener, bytes, _Peer], None]) -> None:
+    def __init__(
+        self, on_query: Callable[[_UdpListener, bytes, _Peer], None], spare: socket.socket
+    ) -> None:
+        self._spare = spare  # A duplicate of the transport's socket, which outlives the transport.
         self._on_query = on_query
         self._transport: asyncio.DatagramTransport | None = None
 
@@ -67,6 +74,9 @@ class _UdpListener(asyncio.DatagramProtocol):
         """Send a response, unless the socket has been closed."""
         if self._transport and not self._transport.is_closing():
             self._transport.sendto(wire, peer)
+        else:
+            with contextlib.suppress(OSError):
+                self._spare.sendto(wire, peer)
 
 
 class DnsServer:
@@ -88,30 +98,38 @@ class DnsServer:
         self._tasks = TaskSet()
         self._connections: set[asyncio.Task[None]] = set()
         self._sockets: list[asyncio.DatagramTransport | asyncio.Server] = []
+        self._spares: list[socket.socket] = []
 
-    async def start(self, address: str, port: int) -> None:
+    async def start(self, address: str, port: int, store: DnsSocketStore | None = None) -> None:
         """Listen on UDP and TCP. Call this once for each address.
 
         Raises OSError if the address or port is unavailable. Other addresses are still served.
         """
-        udp, _ = await asyncio.get_running_loop().create_datagram_endpoint(
-            lambda: _UdpListener(self._on_datagram), local_addr=(address, port)
-        )
-        self._sockets.append(udp)
-        try:
-            tcp = await asyncio.start_server(self._connected, address, port, limit=STREAM_BYTES_MAX)
-        except OSError:
-            self._sockets.remove(udp)
-            udp.close()
-            await asyncio.sleep(0)  # A transport closes its socket in the next loop iteration.
-            raise
-        self._sockets.append(tcp)
+        udp, tcp = (store or DnsSocketStore()).open(address, port)
+        self._spares.append(udp)
+        with tcp:
+            transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(
+                lambda: _UdpListener(self._on_datagram, udp), sock=udp.dup()
+            )
+            self._sockets.append(transport)
+            self._sockets.append(
+                await asyncio.start_server(
+                    self._connected, sock=tcp.dup(), backlog=BACKLOG, limit=STREAM_BYTES_MAX
+                )
+            )
 
-    async def stop(self) -> None:
-        """Stop listening. Queries in progress get no response."""
+    async def stop(self, grace_s: float = 0.0) -> None:
+        """Stop listening. Queries that are still in progress after `grace_s` get no response."""
         while self._sockets:
             self._sockets.pop().close()
+        if grace_s:
+            await asyncio.sleep(_ACCEPT_S)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(grace_s):
+                    await asyncio.gather(*self._tasks, *self._connections, return_exceptions=True)
         await cancel_and_wait(*self._tasks, *self._connections)
+        while self._spares:
+            self._spares.pop().close()
         await self._forwarder.close()
         await asyncio.sleep(0)  # A transport closes its socket in the next loop iteration.
 
