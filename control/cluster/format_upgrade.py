@@ -3,7 +3,7 @@
 The leader runs this. The version rises automatically and never goes back, and releases that do not
 support it are rejected from then on. The leader therefore waits until all control nodes have
 supported the new version for SETTLED_S. During that time, you can still roll any or all of them
-back to the previous release.
+back to the previous release. After `holdfast upgrade`, it waits for the administrator instead.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class FormatUpgrader:
     """Raises the format on the leader.
 
     `members` returns the release of each control node. `on_raised` creates the objects that had to
-    wait for the new format.
+    wait for the new format. While any of `holds` returns true, the format does not rise by itself.
     """
 
     def __init__(
@@ -40,7 +40,9 @@ class FormatUpgrader:
         registry: Registry,
         members: Callable[[], Sequence[Release]],
         on_raised: Callable[[], Awaitable[None]] | None = None,
+        holds: Sequence[Callable[[], bool]] = (),
     ) -> None:
+        self._holds = holds
         self._on_raised = on_raised
         self._registry = registry
         self._members = members
@@ -50,15 +52,22 @@ class FormatUpgrader:
         clock = asyncio.get_running_loop().time
         last_lowest, stable_since = 0, 0.0
         while True:
-            lowest = min((member.format for member in self._members()), default=release.FIRST)
-            if lowest != last_lowest:
+            if (lowest := self._lowest()) != last_lowest or any(hold() for hold in self._holds):
                 last_lowest, stable_since = lowest, clock()
-            if clock() >= stable_since + SETTLED_S:
+            elif clock() >= stable_since + SETTLED_S:
                 try:
-                    if await self._registry.raise_format(last_lowest, term):
-                        log.warning("format raised", format=last_lowest)
-                        if self._on_raised is not None:
-                            await self._on_raised()
+                    await self.raise_now(term)
                 except StoreError as error:
                     log.info("format not raised", why=str(error))  # the next poll retries
             await asyncio.sleep(POLL_S)
+
+    async def raise_now(self, term: int = 0) -> None:
+        """Adopt the newest format that all control nodes support. Raises StoreError."""
+        number = self._lowest()
+        if await self._registry.raise_format(number, term):
+            log.warning("format raised", format=number)
+            if self._on_raised is not None:
+                await self._on_raised()
+
+    def _lowest(self) -> int:
+        return min((member.format for member in self._members()), default=release.FIRST)

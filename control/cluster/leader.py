@@ -60,8 +60,11 @@ class TermComponents:
         self._manager = manager
         self._api_endpoints = api_endpoints
         self._floating_address = floating_address
-        self._format_upgrader = FormatUpgrader(
-            manager.registry, manager.member_list.releases, self._bootstrap
+        self._format_upgrader = manager.format_upgrader = FormatUpgrader(
+            manager.registry,
+            manager.member_list.releases,
+            self._bootstrap,
+            manager.hooks.format_holds,
         )
         self._recorder = manager.new_recorder()
         self._term: LeaderTerm | None = None

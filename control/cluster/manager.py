@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from holdfast.control.audit.auditor import Auditor
     from holdfast.control.cache import Cache
     from holdfast.control.cluster.etcd_backend import EtcdBackend
+    from holdfast.control.cluster.format_upgrade import FormatUpgrader
     from holdfast.control.cluster.member_list import MemberList
     from holdfast.control.config import ControlConfig
     from holdfast.control.controllers.reconcile import Controller
@@ -124,6 +125,8 @@ class ControlHooks:
         self.routing: RouteProgrammer | None = None
         """Tells those who wait for a route when it is served."""
         self.crds: list[CrdBundle] = []
+        self.format_holds: list[Callable[[], bool]] = []
+        """While one of them returns true, the data format does not rise by itself."""
 
 
 @dataclass(kw_only=True)
@@ -175,6 +178,8 @@ class ControlManager:
     hooks: ControlHooks = field(default_factory=ControlHooks, init=False)
     term: LeaderTerm | None = field(default=None, init=False)
     """Set while this control node's controllers run."""
+    format_upgrader: FormatUpgrader = field(init=False, repr=False, compare=False)
+    """Set once all features have registered."""
     _shared: dict[object, object] = field(default_factory=dict, init=False)
 
     def add_crds(self, group: str, directory: Path) -> None:

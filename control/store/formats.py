@@ -60,8 +60,8 @@ def in_view(view: RowLookup) -> int:
 def until(number: int) -> str:
     """Return the end of a sentence that says until when a feature of a format is unavailable."""
     return (
-        f"until the cluster writes data format {number}, ten minutes after the last control node "
-        "is upgraded to this release"
+        f"until the cluster writes data format {number}: run `holdfast upgrade finish` after the "
+        "last control node is upgraded to this release"
     )
 
 

@@ -11,21 +11,22 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Sequence
 from enum import StrEnum
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from holdfast.api.upgrades.v1.upgrades_pb2 import ClusterUpgrade
+    from holdfast.api.upgrades.v1.upgrades_pb2 import ClusterUpgrade, ClusterUpgradeStatus
 
-RESOURCE = "clusterupgrades.holdfast.dev"
+RESOURCE: Final = "clusterupgrades.holdfast.dev"
 SERVICE = "holdfast.api.rpc.v1.Upgrades"
 NAME_PREFIX = "upgrade-"
 SHA256_PATTERN = "[0-9a-f]{64}"
 PACKAGE_BYTES_MAX = 1 << 30
 CHUNK_BYTES = 1 << 19
 """The size of the parts in which packages are sent."""
-PARALLELISM_MAX = 100
+PARALLELISM_MAX = 40
+"""One atomic commit must be able to withdraw as many requests, and to make as many new ones."""
 BACKUP_DIR = "/var/lib/holdfast/upgrade-backups"
 """It is outside the control node's data directory, which you empty for a restore."""
 
@@ -52,6 +53,14 @@ class UpgradePhase(StrEnum):
     ABANDONED = "Abandoned"
 
 
+class UpgradeTask(StrEnum):
+    """The actions that an upgrade requests of a Machine."""
+
+    STAGE = "StageRelease"
+    BACK_UP = "SaveBackup"
+    SWITCH = "SwitchRelease"
+
+
 _CLOSED = (UpgradePhase.FINISHED, UpgradePhase.ROLLED_BACK, UpgradePhase.ABANDONED)
 
 
@@ -65,6 +74,16 @@ def latest(upgrades: Iterable[ClusterUpgrade]) -> ClusterUpgrade | None:
     return max(upgrades, key=number_of, default=None)
 
 
+def name_after(previous: ClusterUpgrade | None) -> str:
+    """Return the name of the upgrade that follows the latest one."""
+    return f"{NAME_PREFIX}{number_of(previous) + 1 if previous else 1}"
+
+
+def backup_file(name: str) -> str:
+    """Return the path of the backup that precedes the upgrade of this name."""
+    return f"{BACKUP_DIR}/{name}.backup"
+
+
 def is_closed(upgrade: ClusterUpgrade) -> bool:
     """Return whether the upgrade will never act again."""
     return upgrade.status.phase in _CLOSED
@@ -76,6 +95,24 @@ def is_active(upgrade: ClusterUpgrade) -> bool:
     return not is_closed(upgrade) and (
         status.phase not in (UpgradePhase.UPGRADED, UpgradePhase.FAILED)
         or status.observedGeneration != upgrade.metadata.generation
+        or upgrade.spec.action == UpgradeAction.FINISH
+    )
+
+
+def can_go_back(upgrade: ClusterUpgrade) -> bool:
+    """Return whether the upgrade may still return machines to their previous release."""
+    return not is_closed(upgrade) and upgrade.spec.action != UpgradeAction.FINISH
+
+
+def holds_format(history: Sequence[ClusterUpgrade], running: Collection[str]) -> bool:
+    """Return whether the data format waits for `finish`, given the control nodes' releases.
+
+    An abandoned upgrade holds it while its release runs, as after the restore of its backup.
+    """
+    return any(
+        can_go_back(each)
+        or (each.status.phase == UpgradePhase.ABANDONED and each.spec.release in running)
+        for each in history
     )
 
 
@@ -84,9 +121,9 @@ def raises_format(upgrade: ClusterUpgrade) -> bool:
     return upgrade.spec.dataFormat > upgrade.status.previousDataFormat
 
 
-def previous_release(upgrade: ClusterUpgrade, machine: str) -> str:
+def previous_release(status: ClusterUpgradeStatus, machine: str) -> str:
     """Return the release to which a rollback returns a machine."""
-    return upgrade.status.otherPreviousReleases.get(machine, upgrade.status.previousRelease)
+    return status.otherPreviousReleases.get(machine, status.previousRelease)
 
 
 def why_not(upgrade: ClusterUpgrade, action: str) -> str:
@@ -99,7 +136,7 @@ def why_not(upgrade: ClusterUpgrade, action: str) -> str:
     if asked == UpgradeAction.ROLL_BACK:
         return f"a rollback of {name} was requested: start a new upgrade once it is complete"
     if is_closed(upgrade):
-        return f"{name} was abandoned: {upgrade.status.message}"
+        return f"{name} has ended: {upgrade.status.message}"
     is_upgraded = upgrade.status.phase == UpgradePhase.UPGRADED and not is_active(upgrade)
     if action == UpgradeAction.FINISH and not is_upgraded:
         return f"{name} has not upgraded every machine: see `holdfast upgrade status`"

@@ -20,6 +20,7 @@ import click
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.machines.machines import REBOOT, MachineRequestPhase
+from holdfast.api.features.upgrades.upgrades import UpgradeTask
 from holdfast.api.phrases import truncate
 
 if TYPE_CHECKING:
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
 
 ACTIONS = {
     REBOOT: f"{__name__}:reboot",
+    **dict.fromkeys(UpgradeTask, "holdfast.cli.features.upgrades.tasks:perform"),
 }
 """The "module:function" of each action.
 

@@ -29,7 +29,8 @@ from holdfast.cli.features.machines import releases
 
 GUARD = "holdfast-switch-guard.service"
 _GATEWAY = "holdfast-gateway.service"
-PROGRAMS = (*(f"holdfast-{name}.service" for name in ("control", "node", "netproxy")), _GATEWAY)
+_NETPROXY = "holdfast-netproxy.service"
+PROGRAMS = ("holdfast-control.service", "holdfast-node.service", _NETPROXY, _GATEWAY)
 """The units to restart, in order."""
 _GUARD_TEXT = """\
 [Unit]
@@ -43,6 +44,15 @@ ExecStart={python} -I -m holdfast.cli.features.machines.switch
 OOMScoreAdjust=-999
 """
 _UNIT_MODE = 0o644
+_DNS_TABLE = "table inet holdfast_switch"
+_DROP_DNS_REFUSALS = (
+    f"add {_DNS_TABLE} {{ chain output {{ type filter hook output priority 0; "
+    # The offsets, in bits, are those of the destination port in the packet that the error quotes.
+    "icmp type destination-unreachable icmp code 3 @th,240,16 53 drop; "
+    "icmpv6 type destination-unreachable icmpv6 code 4 @th,400,16 53 drop; }; }"
+)
+"""Makes resolvers repeat a query instead of failing while nothing listens. It is for the restart of
+a netproxy that is too old to leave its sockets with systemd."""
 
 
 class SwitchError(ReleaseError):
@@ -178,6 +188,7 @@ class ReleaseSwitcher(NamedTuple):
         atomic_files.sync(self.root)
         for path in (self._wanted_at_boot / GUARD, self.units / GUARD, self._reserve):
             path.unlink(missing_ok=True)
+        self._try_nft(f"delete {_DNS_TABLE}")
 
     def _undo(self) -> None:
         """Return to what the undo log says, if there is one. Untouched programs keep running."""
@@ -231,11 +242,17 @@ class ReleaseSwitcher(NamedTuple):
     def _restart(self, unit: str) -> str:
         """Restart a program, wait until it is ready, and return the ID of that start."""
         since = time.time()
+        if unit == _NETPROXY:
+            self._try_nft(_DROP_DNS_REFUSALS)
         try:
             self.run("systemctl", "restart", unit)
         except ReleaseError:
             raise ReleaseError(f"{unit} does not start: {self._last_line(unit, since)}") from None
         return self._invocations().get(unit, "")
+
+    def _try_nft(self, command: str) -> None:
+        with contextlib.suppress(ReleaseError):
+            self.run("nft", command)
 
     def _watch(self, started: Mapping[str, str], probe: Callable[[], str]) -> None:
         """Return once the machine is healthy, and is so again after `stable_s` without a crash."""

@@ -122,11 +122,7 @@ def _validate(new: RollingWorkload, old: RollingWorkload | None, *, is_available
     except ValueError as error:
         errors.invalid(_PATH, value, str(error))
     if not errors and not is_available and value != "false":
-        errors.forbidden(
-            _PATH,
-            f"unavailable until the cluster writes data format {formats.APPLICATIONS}, ten minutes "
-            "after the last control node is upgraded to this release",
-        )
+        errors.forbidden(_PATH, f"unavailable {formats.until(formats.APPLICATIONS)}")
     if errors:
         raise invalid(new.DESCRIPTOR.name, new.metadata.name, errors)
 

@@ -22,9 +22,17 @@ if TYPE_CHECKING:
 class MachineStrategy(Strategy):
     """Protects the status, and the record of a reboot that is about to happen."""
 
+    checks_permissions = True
+
     def before_create(self, new: Machine, context: RequestContext) -> None:
         if not context.caller.is_controller:
             super().before_create(new, context)
+
+    def admit(self, new: Machine, old: Machine | None, context: RequestContext) -> None:
+        is_changed = new.spec.request != old.spec.request if old else new.spec.HasField("request")
+        if is_changed and ADMINS not in context.caller.groups:
+            message = f"spec.request runs as root, so only the group {ADMINS} may change it"
+            raise ApiError(Reason.FORBIDDEN, message, machines.RESOURCE, new.metadata.name)
 
     def validate_status(self, _new: object, _old: object, context: RequestContext) -> list[Cause]:
         errors = FieldErrors()

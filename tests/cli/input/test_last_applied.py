@@ -95,15 +95,6 @@ BASES: dict[str, Tree] = {
         "spec": {"url": "/backups", "secretRef": {"namespace": "default", "name": "restic"}}
     },
     "backups.holdfast.dev": {"spec": {"repository": "main"}},
-    "clusterupgrades.holdfast.dev": {
-        "metadata": {"name": "upgrade-1"},
-        "spec": {
-            "clusterID": "other",
-            "release": "0.4.0",
-            "dataFormat": 7,
-            "packages": [{"architecture": "amd64", "sha256": "a" * 64}],
-        },
-    },
     "standbys.holdfast.dev": {"spec": {"repository": "main"}},
     "backupschedules.holdfast.dev": {
         "spec": {"schedule": "@daily", "template": {"repository": "main"}}
@@ -247,6 +238,7 @@ def test_every_supported_kind_is_covered() -> None:
     stored = {kind.resource for kind in kinds.all_kinds() if kind.built and "get" in kind.verbs}
     stored.remove("federationmembers.holdfast.dev")  # Users cannot create one.
     stored.remove("exportedservices.holdfast.dev")
+    stored.remove("clusterupgrades.holdfast.dev")  # Only one at a time can be created.
     # A Placement needs a template namespace, and Holdfast writes the other two kinds.
     stored -= {placements.RESOURCE, placements.PLACED, placements.REPORTS}
     assert stored == set(BASES), "add a minimal valid object of the new kind to BASES in this file"

@@ -1,0 +1,1 @@
+"""`holdfast upgrade`, and what each machine does for it."""

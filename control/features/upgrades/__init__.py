@@ -1,0 +1,1 @@
+"""Upgrades that the cluster performs itself: their packages, their steps and their health."""

@@ -1,0 +1,126 @@
+"""Test who may write a ClusterUpgrade and when, its health, and the store of packages."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from holdfast.api import release
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.machines import machines
+from holdfast.api.features.upgrades.upgrades import RESOURCE
+from holdfast.api.identity import Identity
+from holdfast.api.machines.v1.machines_pb2 import Machine
+from holdfast.api.rpc.v1.upgrades_pb2 import PackageChunk
+from holdfast.api.upgrades.v1.upgrades_pb2 import ClusterUpgrade
+from holdfast.control.cache import CacheEntry
+from holdfast.control.features.upgrades import health
+from holdfast.control.features.upgrades.packages import KEPT_MAX, PackageStore
+from holdfast.control.planning.diagnosis.context import DiagnosisContext
+from holdfast.control.registry import Intent, IntentVerb
+from tests.control.registry.world import World, world
+
+
+@pytest.fixture
+async def env(tmp_path: Path) -> AsyncIterator[World]:
+    async with world(tmp_path / "data") as cluster:
+        yield cluster
+
+
+def upgrade(number: int = 1, **changes: object) -> ClusterUpgrade:
+    spec = {"clusterID": "ours", "release": "0.4.0", "dataFormat": release.KNOWN + 1}
+    spec["packages"] = [{"architecture": "amd64", "sha256": "a" * 64}]
+    return ClusterUpgrade(metadata={"name": f"upgrade-{number}"}, spec=spec | changes)
+
+
+async def in_phase(env: World, phase: str) -> CacheEntry:
+    created = (await env.create(RESOURCE, upgrade())).copy_message()
+    created.status.phase, created.status.observedGeneration = phase, 1
+    return await env.update(RESOURCE, created, "status")
+
+
+async def test_only_administrators_write_upgrades_and_requests(env: World) -> None:
+    entry = await in_phase(env, "Failed")
+    changed = entry.copy_message()
+    changed.spec.attempt, changed.status.phase = 1, "Staging"
+    machine = Machine(metadata={"name": "a"}, spec={"request": {"id": "1", "action": "Any"}})
+    for intent in (
+        Intent(IntentVerb.CREATE, RESOURCE, "", "", upgrade(2)),
+        Intent.update_of(entry, changed),
+        Intent.update_of(entry, changed, "status"),
+        Intent.deletion_of(entry),
+        Intent(IntentVerb.CREATE, machines.RESOURCE, "", "", machine),
+    ):
+        (result,) = await env.registry.commit([intent], Identity("jane", ()))
+        assert isinstance(result, ApiError) and result.reason in (Reason.FORBIDDEN, Reason.INVALID)
+
+
+async def test_an_upgrade_must_be_valid_and_alone(env: World) -> None:
+    for bad, expected in (
+        (upgrade(2), "must be upgrade-1"),
+        (upgrade(release="../etc"), "spec.release"),
+        (upgrade(dataFormat=release.KNOWN - 1), "use a newer release"),
+        (upgrade(action="Finish"), "spec.action"),
+        (upgrade(packages=[{"architecture": "amd64", "sha256": "x"}]), "sha256"),
+    ):
+        with pytest.raises(ApiError, match=expected):
+            await env.create(RESOURCE, bad)
+    await in_phase(env, "Upgrading")
+    for write, expected in (
+        (env.create(RESOURCE, upgrade(2)), "is in progress"),
+        (env.delete(RESOURCE, "upgrade-1", ""), "is in progress"),
+        (env.update(RESOURCE, upgrade(release="0.4.1")), "is immutable"),
+        (env.update(RESOURCE, upgrade(action="Finish")), "has not upgraded every machine"),
+    ):
+        with pytest.raises(ApiError, match=expected):
+            await write
+
+
+@pytest.mark.parametrize(
+    ("phase", "at_once", "after_a_month"),
+    [
+        ("Upgrading", [], ["UpgradeStuck"]),
+        ("Failed", ["UpgradeFailed"], ["UpgradeFailed"]),
+        ("Upgraded", [], ["UpgradeUnfinished"]),
+        ("RolledBack", [], []),
+    ],
+)
+async def test_health(env: World, phase: str, at_once: list[str], after_a_month: list[str]) -> None:
+    machine = Machine(metadata={"name": "a"}, status={"controlRelease": "0.4.0"})
+    await env.create(machines.RESOURCE, Machine(metadata=machine.metadata))
+    await env.update(machines.RESOURCE, machine, "status")
+    entry = await in_phase(env, phase)
+    for age_s, expected in ((60, at_once), (30 * 86400, after_a_month)):
+        diagnosis = health.diagnose(DiagnosisContext(env.cache, env.now + age_s), entry, ())
+        assert [problem.reason for problem in diagnosis.lasting()] == expected
+
+
+def chunk(content: bytes, start: int = 0, end: int | None = None) -> PackageChunk:
+    sha256, data = hashlib.sha256(content).hexdigest(), content[start:end]
+    return PackageChunk(sha256=sha256, size_bytes=len(content), offset=start, data=data)
+
+
+def test_an_upload_resumes_and_is_served_only_when_it_is_intact(tmp_path: Path) -> None:
+    store, whole = PackageStore(tmp_path), chunk(b"abcdef")
+    assert [store.write(chunk(b"abcdef", *part)) for part in ((0, 2), (0, 2), (4, 6))] == [2, 2, 2]
+    with pytest.raises(ApiError, match="does not have"):
+        store.read(whole.sha256, 0)
+    assert PackageStore(tmp_path).write(chunk(b"abcdef", 2)) == 6
+    assert store.read(whole.sha256, 0) == whole
+    (tmp_path / f"{whole.sha256}.deb").write_bytes(b"rotten")
+    whole.data = b"wrong!"
+    with pytest.raises(ApiError, match="does not match"):
+        store.write(whole)
+    with pytest.raises(ApiError, match="hexadecimal"):
+        store.read("../other", 0)
+
+
+def test_the_number_of_packages_is_bounded(tmp_path: Path) -> None:
+    store, needed = PackageStore(tmp_path), chunk(b"0")
+    for number in range(10):
+        store.write(chunk(b"%d" % number), [needed.sha256])
+    assert len(list(tmp_path.iterdir())) == KEPT_MAX + 1
+    assert store.read(needed.sha256, 0) == needed

@@ -1,0 +1,202 @@
+"""`holdfast upgrade` on machines that were installed from the package.
+
+The shared cluster ends on the release that it had. What cannot be undone runs on a second cluster,
+which has one control node and one node.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import re
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from holdfast.api import package_files, release
+from tests.integration.lifecycle.applications import under_load
+from tests.integration.lifecycle.clusters import COMMAND_S, FIRST, InstalledCluster
+from tests.machines import packages, sets
+from tests.machines.light.waiting import until
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
+
+LOOKUPS = """
+import select, socket, sys
+query = b"id\\1\\0\\0\\1" + bytes(6) + b"\\3web\\7default\\3svc\\7cluster\\5local\\0\\0\\1\\0\\1"
+while not select.select([sys.stdin], [], [], 0.1)[0]:
+    with socket.socket(type=socket.SOCK_DGRAM) as server:
+        server.settimeout(120)
+        server.connect((sys.argv[1], 53))
+        server.send(query)
+        assert server.recv(512)[6:8] == b"\\0\\1"
+"""
+"""Asks cluster DNS until its input ends, and never repeats a query."""
+
+
+@pytest.fixture(scope="module")
+def newer() -> Path:
+    return packages.variant("next", data_format=release.KNOWN + 1)
+
+
+@pytest.fixture(scope="module")
+def broken() -> Path:
+    return packages.variant("next", broken=True)
+
+
+def upgrade_to(cluster: InstalledCluster, package: Path) -> tuple[str, ...]:
+    """Copy a package to the first machine, and return the arguments that install it."""
+    checksum = hashlib.sha256(package.read_bytes()).hexdigest()
+    return "upgrade", cluster.copy(FIRST, package), "--sha256", checksum
+
+
+def current(cluster: InstalledCluster, name: str) -> str:
+    return (cluster.machines.root(name) / "opt/holdfast/current").readlink().name
+
+
+def releases(cluster: InstalledCluster) -> set[str]:
+    """Return the releases that the machines point to, and from which their programs run."""
+    found = {current(cluster, name) for name in cluster.names}
+    script = "for p in $(systemctl show -P MainPID holdfast-control holdfast-node holdfast-netproxy"
+    script += " holdfast-gateway); do [ $p = 0 ] || readlink /proc/$p/exe; done"
+    for name in cluster.names:
+        found.update(Path(line).parts[3] for line in cluster.run(name, "sh", "-c", script).split())
+    return found
+
+
+def wait_for_machines(cluster: InstalledCluster) -> None:
+    cluster.wait_until_ready()
+    names = (f"machine/{name}" for name in cluster.names)
+    cluster.holdfast("wait", "--for=condition=Ready", *names, "--timeout=5m")
+
+
+@contextlib.contextmanager
+def undisturbed(cluster: InstalledCluster) -> Iterator[None]:
+    """Assert that no request, write or DNS lookup fails in the block, and that no pod restarts."""
+    wait_for_machines(cluster)
+    containers = cluster.containers()
+    unit = cluster.run(FIRST, "systemctl", "cat", "holdfast-netproxy")
+    lookups = ["/usr/lib/holdfast/bin/python3", "-c", LOOKUPS, *re.findall(r"--dns (\S+)", unit)]
+    with (
+        subprocess.Popen(
+            [*cluster.machines.entering(FIRST), *lookups], stdin=subprocess.PIPE
+        ) as resolver,
+        under_load(cluster) as users,
+    ):
+        yield
+    assert resolver.returncode == 0, "a DNS lookup failed"
+    assert not users.failed_writes
+    assert cluster.containers() == containers
+
+
+def test_bad_input_and_a_dry_run_change_nothing(cluster: InstalledCluster, newer: Path) -> None:
+    def state() -> object:
+        patterns = ("opt/holdfast/*", "var/lib/holdfast/control/packages/*")
+        roots = map(cluster.machines.root, cluster.names)
+        files = {path for root in roots for pattern in patterns for path in root.glob(pattern)}
+        return files, cluster.items("clusterupgrades")
+
+    wait_for_machines(cluster)
+    before, (_, path, _, checksum) = state(), upgrade_to(cluster, newer)
+    script = f"head -c 1000000 {path} | tee /var/tmp/cut.deb | sha256sum"
+    cut_checksum = cluster.run(FIRST, "sh", "-c", script).split()[0]
+    for source, given, expected in (
+        (path, cut_checksum, "does not match --sha256"),
+        ("/var/tmp/cut.deb", cut_checksum, "is incomplete or damaged"),
+        ("http://127.0.0.1:9/holdfast.deb", checksum, "Connection refused"),
+    ):
+        (line,) = cluster.refused("upgrade", source, "--sha256", given).splitlines()
+        assert expected in line
+    assert "3 machines" in cluster.holdfast("upgrade", path, "--sha256", checksum, "--dry-run")
+    assert state() == before
+
+
+def test_an_upgrade_outlives_terminal_and_leader_and_rolls_back(
+    cluster: InstalledCluster, newer: Path
+) -> None:
+    before, arguments = releases(cluster), upgrade_to(cluster, newer)
+    with undisturbed(cluster):
+        cluster.run(FIRST, "systemd-run", "--collect", "--unit=terminal", "holdfast", *arguments)
+        until(
+            lambda: {current(cluster, name) for name in cluster.names} != before,
+            "the first switch",
+            COMMAND_S,
+            1,
+        )
+        cluster.run(FIRST, "systemctl", "kill", "--signal=KILL", "terminal")
+        members = map(str.split, cluster.holdfast("member", "list").splitlines())
+        (leader,) = (words[0] for words in members if "leader" in words)
+        assert {current(cluster, leader)} == before
+        cluster.run(leader, "systemctl", "kill", "--signal=KILL", "holdfast-control")
+        cluster.wait_until_ready()
+
+        output = cluster.holdfast(*arguments)
+        assert "already in progress" in output and "holdfast upgrade finish" in output
+        assert releases(cluster) == {package_files.read(newer).release}
+        status = cluster.holdfast("upgrade", "status")
+        assert f"Data format:  {release.KNOWN}" in status
+        cluster.holdfast("backup", "inspect", *re.findall(r"Backup: +(\S+)", status), on=leader)
+
+        assert "RolledBack" in cluster.holdfast("upgrade", "rollback")
+        assert releases(cluster) == before
+
+
+def test_a_broken_release_goes_back_by_itself(cluster: InstalledCluster, broken: Path) -> None:
+    before = releases(cluster)
+    with undisturbed(cluster):
+        output = cluster.refused(*upgrade_to(cluster, broken))
+        assert "holdfast-control.service does not start" in output and "is back on" in output
+        assert releases(cluster) == before
+        assert "clusterupgrade/" in cluster.attempt(FIRST, "holdfast", "why", "-A").stdout
+        assert "RolledBack" in cluster.holdfast("upgrade", "rollback")
+
+
+def test_a_single_control_node_survives_each_failure_and_finishes(
+    newer: Path, broken: Path
+) -> None:
+    with sets.booted(1, 1, same=True, prepared=True) as machines:
+        cluster = InstalledCluster(machines)
+        packages.install(machines, cluster.names)
+        cluster.create()
+        wait_for_machines(cluster)
+        before, name = releases(cluster), package_files.read(newer).release
+
+        def assert_went_back(*arguments: str, cause: str) -> None:
+            assert cause in (output := cluster.refused(*arguments)), output
+            wait_for_machines(cluster)
+            assert releases(cluster) == before
+
+        def wait_for_switch(machine: str) -> None:
+            until(lambda: current(cluster, machine) == name, "the switch", COMMAND_S, 1)
+
+        assert_went_back(*upgrade_to(cluster, broken), cause="does not start")
+
+        # The power fails in the middle, and the new release cannot even be imported afterwards.
+        main = f"/opt/holdfast/{name}/lib/python3.11/site-packages/holdfast/cli/main.py"
+        cluster.holdfast(*upgrade_to(cluster, newer), "--detach")
+        wait_for_switch(FIRST)
+        cluster.run(FIRST, "sh", "-c", f"mv {main} {main}.away && sync --file-system /opt")
+        machines.power_off(FIRST)
+        machines.power_on(FIRST)
+        cluster.wait_until_ready()
+        assert_went_back("upgrade", "status", "--watch", cause="was interrupted")
+        assert_went_back("upgrade", "resume", cause="No module named")
+        cluster.run(FIRST, "mv", f"{main}.away", main)
+
+        # The process that switches the node is killed.
+        node = cluster.names[1]
+        cluster.holdfast("upgrade", "resume", "--detach")
+        wait_for_switch(node)
+        cluster.run(node, "systemctl", "kill", "--signal=KILL", "holdfast-machine.service")
+        assert "was interrupted" in cluster.refused("upgrade", "status", "--watch")
+        assert {current(cluster, node)} == before
+        assert "has not upgraded every machine" in cluster.refused("upgrade", "finish")
+
+        wait_for_machines(cluster)
+        cluster.holdfast(*upgrade_to(cluster, newer))
+        assert releases(cluster) == {name}
+        assert f"data format {release.KNOWN + 1}" in cluster.holdfast("upgrade", "finish")
+        assert "Finished" in cluster.holdfast("upgrade", "status", "--watch")
+        assert "can no longer be rolled back" in cluster.refused("upgrade", "rollback")
