@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
-from holdfast.api import phrases
+from holdfast.api import phrases, times
 from holdfast.api.identity import Identity
 from holdfast.api.objects import conditions
 
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
         BackupSpec,
         BackupVolumeStatus,
     )
+    from holdfast.api.core.v1.core_pb2 import Namespace
     from holdfast.api.messages import ObjectView
     from holdfast.api.meta.v1.meta_pb2 import Condition
 
@@ -40,6 +41,9 @@ FINALIZER = "holdfast.dev/backup-data"
 """Keeps a deleted Backup until its data has been deleted from the repository."""
 DELETE_DATA = "holdfast.dev/delete-data"
 """With the value "true", users may delete a completed Backup, and thereby its data."""
+SAVED_ANNOTATION = "holdfast.dev/last-backup"
+OLD_S = 7 * 86400.0
+"""The age from which a cluster's newest backup is too old, if no schedule says otherwise."""
 CLAIM_ANNOTATION = "holdfast.dev/backup"
 """With the value "false", backups leave out the claim's data."""
 RELAY_FEATURE = "BackupRelay"
@@ -137,6 +141,16 @@ def unreadable_reason(backup: Backup) -> str:
 def taken_at(backup: Backup) -> int:
     """Return the Unix time of the backup's data, or of its creation if it has not started."""
     return backup.status.startTime.seconds or backup.metadata.creationTimestamp.seconds
+
+
+def saved_at(kube_system: Namespace) -> float | None:
+    """Return when `holdfast backup save` last succeeded, in Unix seconds, or None."""
+    try:
+        return float(
+            times.parse_time(kube_system.metadata.annotations.get(SAVED_ANNOTATION, ""))[0]
+        )
+    except ValueError:
+        return None
 
 
 def age_order(backup: Backup) -> tuple[int, str]:

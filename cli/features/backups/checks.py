@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 NAMED_MAX = 5
 DAY_S = 86400.0
-BACKUP_OLD_S = 7 * DAY_S
+BACKUP_OLD_S = backups.OLD_S
 
 
 def register(checks: CheckRegistry) -> None:
@@ -38,7 +38,7 @@ def register(checks: CheckRegistry) -> None:
     standby = HealthCheck("standby", "the backups that standbys hold", StandbysFact, check_standbys)
     checks.add(standby, collect_standbys)
     checks.covered |= {backups.REPOSITORIES, backups.SCHEDULES, standbys.RESOURCE}
-    checks.covered |= {"Restoring", "RestoreFailed"}
+    checks.covered |= {"Restoring", "RestoreFailed", "NoRecentBackup"}
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,13 +12,14 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import times
 from holdfast.api.errors import ApiError
+from holdfast.api.features.backups import backups
 from holdfast.api.objects.load_balancer_pool import NAMESPACE
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
     from holdfast.api.core.v1 import core_pb2 as core
 
-ANNOTATION = "holdfast.dev/last-backup"
+ANNOTATION = backups.SAVED_ANNOTATION
 WRITE_TIMEOUT_S = 2.0
 """How long to wait for the write. A cluster that accepts no writes can still be backed up."""
 
@@ -37,7 +38,4 @@ async def record(client: Client, taken_at: float) -> bool:
 
 def recorded_time(namespace: core.Namespace) -> float | None:
     """Return the time of the last recorded backup in Unix seconds, or None if there is none."""
-    try:
-        return float(times.parse_time(namespace.metadata.annotations.get(ANNOTATION, ""))[0])
-    except ValueError:
-        return None
+    return backups.saved_at(namespace)

@@ -11,9 +11,11 @@ from typing import TYPE_CHECKING
 from holdfast.api.features.backups import backups, restores, standbys
 from holdfast.api.features.backups.backups import BackupPhase
 from holdfast.api.features.backups.standbys import StandbyReason
+from holdfast.api.features.operations import operations
 from holdfast.api.objects import conditions
 from holdfast.api.objects.storage import claims
-from holdfast.control.planning.diagnosis import storage
+from holdfast.control.features.backups import hooks
+from holdfast.control.planning.diagnosis import nodes, storage
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
 from holdfast.control.planning.diagnosis.rules import HealthRules
@@ -32,6 +34,8 @@ if TYPE_CHECKING:
 
 
 WARNINGS_MAX = 5
+FAILED_S = 86400.0
+"""How long a failed backup without a schedule is listed, unless a later one succeeds."""
 _REPOSITORY_HINTS = {
     "ResticNotInstalled": "install it on all control nodes and nodes",
     "WrongPassword": 'put the right password into the key "password" of the Secret {secret}',
@@ -47,8 +51,10 @@ def register(rules: HealthRules) -> None:
     """Add the feature's health rules."""
     rules.add(backups.REPOSITORIES, diagnose_repository, condition=backups.READY)
     rules.add(backups.SCHEDULES, diagnose_schedule, configuration=diagnose_configuration)
-    rules.add(backups.BACKUPS, diagnose_backup, configuration=diagnose_configuration, rank=None)
+    rules.add(backups.BACKUPS, diagnose_backup, configuration=diagnose_configuration)
     rules.add(standbys.RESOURCE, diagnose_standby)
+    rules.extend([operations.RESOURCE], _mute_hook)
+    rules.cluster_rules.append(_diagnose_age)
     rules.populators.append((_add_restore, restores.CONDITION))
 
 
@@ -121,7 +127,16 @@ def diagnose_backup(
             "BackupDeleted", f"it is being deleted: {status.message or 'its data is being removed'}"
         )
     elif status.phase == BackupPhase.FAILED:
-        diagnosis.report("BackupFailed", f"it failed: {status.message}", state=ProblemState.FAILED)
+        diagnosis.report(
+            "BackupFailed",
+            f"it failed: {status.message}",
+            "once the cause is fixed, take another backup",
+            state=ProblemState.FAILED,
+            since=status.completionTime.seconds,
+            origins=(Key(backups.REPOSITORIES, "", backup.spec.repository),),
+            is_muted=context.now >= status.completionTime.seconds + FAILED_S
+            or _is_superseded(context, backup),
+        )
     elif not backups.is_finished(backup):
         diagnosis.summary = f"it is {status.phase.lower()}: {status.message or 'not started'}"
         activity = conditions.condition(status.conditions, backups.RECONCILING)
@@ -131,12 +146,65 @@ def diagnose_backup(
             diagnosis.report("BackupWaiting", diagnosis.summary, state=ProblemState.IN_PROGRESS)
     elif damage := backups.damage(backup):
         hint = "repair the repository with restic first, or a new backup may reuse the damaged data"
-        diagnosis.report("BackupDamaged", f"it is damaged: {damage}", hint, blocks=False)
+        diagnosis.report(
+            "BackupDamaged",
+            f"it is damaged: {damage}",
+            hint,
+            since=conditions.condition(
+                status.conditions, backups.VERIFIED
+            ).lastTransitionTime.seconds,
+            blocks=False,
+            is_muted=_is_superseded(context, backup),
+        )
     _add_warnings(diagnosis, backup, "")
     repository = context.get(backups.REPOSITORIES, "", backup.spec.repository)
     if repository is not None and diagnosis.problems:
         diagnosis.related.append(repository)
     return diagnosis
+
+
+def _is_superseded(context: DiagnosisContext, backup: Backup) -> bool:
+    """Return whether a bad backup is left to its schedule or its cluster, or has been repeated."""
+    is_foreign = backup.status.cluster not in ("", backups.cluster_uid(context.cluster))
+    if is_foreign or backup.spec.schedule:
+        return True
+    wanted = set(backup.spec.namespaces)
+    return any(
+        backups.taken_at(good) >= backups.taken_at(backup)
+        and (not good.spec.namespaces or (wanted and wanted <= set(good.spec.namespaces)))
+        for good in context.once(_good_backups)
+    )
+
+
+def _good_backups(context: DiagnosisContext) -> list[Backup]:
+    cluster = backups.cluster_uid(context.cluster)
+    stored = (entry.message for entry in context.cluster.list(backups.BACKUPS))
+    return [item for item in stored if item.status.cluster == cluster and backups.is_good(item)]
+
+
+def _diagnose_age(context: DiagnosisContext) -> dict[str, Diagnosis]:
+    """Report that `backup save` is no longer run. A schedule reports its own delays."""
+    namespace, diagnosis = context.get("namespaces", "", "kube-system"), Diagnosis()
+    saved_at = backups.saved_at(namespace.message) if namespace else None
+    schedules = context.cluster.list(backups.SCHEDULES)
+    if saved_at is None or any(not entry.message.spec.suspend for entry in schedules):
+        return {}
+    newest_at = max([saved_at, *map(backups.taken_at, context.once(_good_backups))])
+    if context.now > newest_at + backups.OLD_S:
+        diagnosis.report(
+            "NoRecentBackup",
+            f"the newest backup was taken {context.ago(newest_at)}",
+            "run `holdfast backup save FILE` daily, or set up `holdfast backup schedule`",
+            since=newest_at + backups.OLD_S,
+            label="Overdue",
+        )
+    return {"backups": diagnosis}
+
+
+def _mute_hook(_context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """Leave the failure of a hook to its backup."""
+    if hooks.OPERATION_NAME.match(entry.key.name):
+        diagnosis.update(is_muted=True)
 
 
 def _add_warnings(diagnosis: Diagnosis, backup: Backup, prefix: str) -> None:
@@ -182,14 +250,14 @@ def diagnose_standby(
     standby = entry.message
     diagnosis = Diagnosis(summary=standbys.summary(standby, context.now))
     if condition := standbys.problem(standby):
-        hint = f"`holdfast why backuprepository/{standby.spec.repository}`"
-        is_repository = condition.reason == StandbyReason.REPOSITORY
         diagnosis.report(
-            condition.reason,
-            condition.message,
-            hint if is_repository else "",
-            since=condition.lastTransitionTime.seconds,
+            condition.reason, condition.message, since=condition.lastTransitionTime.seconds
         )
+        if condition.reason == StandbyReason.REPOSITORY:
+            diagnosis.suggest(f"`holdfast why backuprepository/{standby.spec.repository}`")
+            diagnosis.update(origins=(Key(backups.REPOSITORIES, "", standby.spec.repository),))
+        elif condition.reason == StandbyReason.NODE and context.may("list", "nodes"):
+            diagnosis.update(origins=tuple(context.once(nodes.absent_nodes))[:1])
     for warning in standby.status.warnings:
         diagnosis.note("StandbyWarning", warning)
     return diagnosis

@@ -8,6 +8,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
@@ -27,6 +28,8 @@ PARALLELISM = 100
 KEEP_S = 86400
 """How long the Operation of a failed hook is kept, with the command's output."""
 _SLACK_S = 120
+OPERATION_NAME = re.compile(rf"backup-[0-9a-f-]{{12}}-({BEFORE}|{AFTER})-\d+-")
+"""Matches the results of `operation_name`."""
 
 
 def operation_name(backup: Backup, hook: BackupHook, stage: str, attempt: int = 1) -> str:

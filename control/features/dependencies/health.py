@@ -5,18 +5,20 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.dependencies import dependency_states
-from holdfast.api.objects import dependencies
+from holdfast.api.objects import dependencies, readiness
 from holdfast.api.objects.dependencies import PODS, SERVICES, Dependency, DependencyNode
 from holdfast.api.rollout import status as rollout_status
 from holdfast.control.features.dependencies.lookup import CachedNamespace
 from holdfast.control.planning import workloads
-from holdfast.control.planning.diagnosis import revisions
+from holdfast.control.planning.diagnosis import pod_states, revisions
 from holdfast.control.planning.diagnosis.result import ProblemState
 from holdfast.control.planning.diagnosis.rules import HealthRules
+from holdfast.control.store.commands import Key
 
 if TYPE_CHECKING:
     from holdfast.api.messages import ApiObject
@@ -28,11 +30,14 @@ CHAIN_MAX = 8
 """The most dependencies that one sentence follows."""
 PODS_MAX = 50
 """The most pods of a dependency that are searched for a cause."""
+_SYMPTOMS = ("ContainerExited", "ProbeNotPassed", "LivenessProbeFailed", "StartupProbeFailed")
+"""The reasons with which a pod may fail because something that it needs is down."""
 
 
 def register(rules: HealthRules) -> None:
     """Add the feature's health rules."""
     rules.extend({SERVICES, *dependencies.WORKLOADS.values()}, _add_dependencies)
+    rules.extend(workloads.OWNERS, _add_origins)
 
 
 def add_waits(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
@@ -129,4 +134,44 @@ def _add_dependencies(context: DiagnosisContext, entry: CacheEntry, diagnosis: D
             state=ProblemState.FAILED,
             since=revisions.last_transition(entry),
             detail=failure,
+            origins=tuple(
+                Key(item.resource, entry.key.namespace, item.name)
+                for item in dependencies.of(message)
+                if dependencies.failure_of(item, get(item.resource, item.name))
+            ),
         )
+
+
+def _add_origins(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """Attribute a workload's crashes and failing requests to the dependencies that are down."""
+    if not (context.is_survey and (diagnosis.inherited or diagnosis.shared)):
+        return
+    down = [
+        key
+        for item in dependencies.of(entry.message)
+        for key in context.once(_failing_providers, entry.key.namespace, item)
+    ]
+    diagnosis.inherited = [
+        replace(item, origins=(*item.origins, *down)) if item.reason in _SYMPTOMS else item
+        for item in diagnosis.inherited
+    ]
+    for incident in diagnosis.shared.values() if down else ():
+        incident.update(origins=tuple(down))
+
+
+def _failing_providers(context: DiagnosisContext, namespace: str, item: Dependency) -> list[Key]:
+    """Return the workloads behind a dependency whose pods all fail."""
+    if (target := context.get(item.resource, namespace, item.name)) is None:
+        return []
+    providers = [target]
+    if item.resource == SERVICES and (selector := dict(target.message.spec.selector)):
+        providers = [*context.selected_workloads(namespace, selector)]
+    return [
+        provider.key
+        for provider in providers
+        if context.may_read(*provider.key)
+        and all(
+            pod_states.failing_since(context, pod) or not readiness.pod_ready(pod.message)
+            for pod in workloads.pods_of(context, provider)
+        )
+    ]

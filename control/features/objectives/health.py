@@ -92,6 +92,10 @@ def diagnose(
             label="Not met",
             origins=tuple(workload.key for workload in diagnosis.related),
             blocks=False,
+            # It stays missed until an outage has left its window, which can take weeks.
+            is_past=any(
+                item.rate <= 1 for item in objective.status.burnRates if item.window in ("5m", "1h")
+            ),
         )
     diagnosis.summary = attainment(objective)
     if workloads := objective.status.workloads:

@@ -22,15 +22,17 @@ if TYPE_CHECKING:
 
 GROUPS_MAX = 5
 """The most distinct results that are reported."""
+FAILED_S = 3600.0
+"""How long a failed Operation is listed among the problems."""
 
 
 def register(rules: HealthRules) -> None:
     """Add the feature's health rules."""
-    rules.add(operations.RESOURCE, diagnose, rank=None, condition=operations.COMPLETE)
+    rules.add(operations.RESOURCE, diagnose, condition=operations.COMPLETE)
 
 
 def diagnose(
-    _context: DiagnosisContext, entry: CacheEntry[Operation], _pods: Sequence[CacheEntry]
+    context: DiagnosisContext, entry: CacheEntry[Operation], _pods: Sequence[CacheEntry]
 ) -> Diagnosis:
     """Report what an Operation waits for, or in which pods it did not succeed."""
     status, key = entry.message.status, entry.key
@@ -44,7 +46,11 @@ def diagnose(
     has_failed = conditions.is_true(status.conditions, operations.FAILED)
     if has_failed:
         diagnosis.report(
-            "OperationFailed", f"it did not succeed: {diagnosis.summary}", state=ProblemState.FAILED
+            "OperationFailed",
+            f"it did not succeed: {diagnosis.summary}",
+            state=ProblemState.FAILED,
+            since=status.completionTime.seconds,
+            is_muted=context.now >= status.completionTime.seconds + FAILED_S,
         )
     pods_by_result: dict[str, list[str]] = {}
     for target in status.pods:

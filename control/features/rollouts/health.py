@@ -59,6 +59,7 @@ def _add_supervision(context: DiagnosisContext, entry: CacheEntry, diagnosis: Di
         diagnosis.problems, diagnosis.hints = own.problems + rest, own.hints + diagnosis.hints
         if revisions.has_failed(entry):
             owners.fail_rollout(entry, diagnosis, rollouts.ROLLED_BACK)
+            diagnosis.update(rollouts.ROLLED_BACK, topic="rollback")
     for problems in (diagnosis.problems, diagnosis.inherited):
         for index, problem in enumerate(problems):
             is_of_pods = problem.pod is not None or problem.reason in workloads.REJECTIONS

@@ -62,6 +62,7 @@ def diagnose_move(
             "MoveWaiting",
             f"it is {waiting}",
             state=context.lasting_after(move.metadata.creationTimestamp.seconds, WAITING_S),
+            since=move.metadata.creationTimestamp.seconds,
             label=move.status.phase,
             detail=waiting,
             headline=waiting,

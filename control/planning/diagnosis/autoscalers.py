@@ -30,6 +30,8 @@ _TARGETS = {
     (kind.group, kind.kind): kind.resource for kind in map(kinds.by_resource, workloads.OWNERS)
 }
 AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
+METRICS_S = 300.0
+"""How long an autoscaler may lack metrics, as it does while pods start."""
 
 
 def diagnose_autoscaler(
@@ -41,6 +43,8 @@ def diagnose_autoscaler(
     spec, status = entry.message.spec, entry.message.status
     diagnosis = diagnose_configuration(context, entry, ())
     if diagnosis.problems:
+        created_at = entry.message.metadata.creationTimestamp.seconds
+        diagnosis.update(state=context.lasting_after(created_at), since=created_at)
         return diagnosis
     for condition_type, text in (
         ("AbleToScale", "it cannot scale its target"),
@@ -51,6 +55,9 @@ def diagnose_autoscaler(
             diagnosis.report(
                 reason_code(condition.reason, "NotScaling"),
                 f"{text} ({condition.reason}){detail_suffix(condition.message)}",
+                state=context.lasting_after(condition.lastTransitionTime.seconds, METRICS_S),
+                origins=tuple(target.key for target in diagnosis.related),
+                is_muted=condition.reason == "ScalingDisabled",  # Its target was scaled to 0.
                 since=condition.lastTransitionTime.seconds,
                 detail=condition.message,
                 blocks=False,

@@ -282,8 +282,13 @@ def volume(context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEn
         diagnosis.report(
             "ReclaimFailed",
             f"it could not be reclaimed{detail_suffix(message.status.message)}",
+            "remove its data yourself, and then delete it",
+            f"holdfast delete pv/{entry.key.name}",
+            since=message.status.lastPhaseTransitionTime.seconds,
             blocks=False,
         )
+    if context.is_brief:
+        return diagnosis
     if name := node_of(message):
         node = context.get("nodes", "", name)
         if context.is_missing("nodes", "", name):

@@ -59,14 +59,15 @@ def health_rules() -> HealthRules:
         configuration=services.diagnose_configuration,
         rank=ProblemRank.TRAFFIC,
     )
-
-    unlisted = partial(rules.add, rank=None)
-    unlisted(claims.VOLUMES, storage.volume)
-    unlisted(
+    add(claims.VOLUMES, storage.volume)
+    rules.add(
         autoscalers.AUTOSCALERS,
         autoscalers.diagnose_autoscaler,
         configuration=autoscalers.diagnose_configuration,
+        rank=ProblemRank.OBJECTIVE,
     )
+
+    unlisted = partial(rules.add, rank=None)
     unlisted(deletions.NAMESPACES, deletions.diagnose_namespace)
     unlisted(eviction.RESOURCE, policies.disruption_budget, pods=policies.covered_pods)
     unlisted("resourcequotas", policies.diagnose_quota)

@@ -2,7 +2,8 @@
 
 A problem whose origin has a lasting problem too, such as a pod's node, is left to that. An incident
 that several objects share belongs to the first of them, and only if none has another problem. A
-problem with a topic stands beside the other problems of its object, and explains nothing.
+problem with a topic stands beside the other problems of its object, and explains only those
+with the same topic and origins, as when Ingresses share a certificate.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -47,6 +48,7 @@ class CauseGraph:
         self._unwell = unwell
         self._stand_ins = stand_ins
         self._problems: dict[ProblemKey, list[HealthProblem]] = {}
+        self._first_alike: dict[Hashable, ProblemKey] = {}
         self._explained_by: dict[ProblemKey, ProblemKey] = {}
 
     def build(self) -> Iterator[None]:
@@ -93,6 +95,9 @@ class CauseGraph:
             # Of problems that explain each other, the last one stays.
             if is_unwell and (cause == key or self._root_of(cause) != key):
                 return cause
+        if problem.topic and problem.origins:
+            first = self._first_alike.setdefault((problem.topic, problem.origins), key)
+            return None if self._root_of(first) == key else first
         return None
 
     def _root_of(self, key: ProblemKey) -> ProblemKey:

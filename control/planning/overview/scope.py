@@ -6,6 +6,8 @@ from collections.abc import AsyncIterator, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING, TypeVar
 
+import structlog
+
 from holdfast.api.objects import owners
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.cache.served_kinds import by_resource
@@ -20,6 +22,7 @@ if TYPE_CHECKING:
     from holdfast.control.planning.overview.tracker import SuspectTracker
     from holdfast.control.store.commands import Key
 
+log = structlog.get_logger()
 Item = TypeVar("Item")
 
 LIMIT_DEFAULT = 50
@@ -75,8 +78,15 @@ class OverviewScope:
                 yield entry
 
     def examine(self, entry: CacheEntry) -> Diagnosis:
-        """Return the health of an object."""
-        return self.caller.rules.examine(self.caller, entry)
+        """Return the health of an object. A rule that fails must not hide the other objects."""
+        try:
+            return self.caller.rules.examine(self.caller, entry)
+        except Exception as error:
+            log.debug("a health rule failed", key="/".join(entry.key), exc_info=True)
+            cause = f"Holdfast cannot examine it ({type(error).__name__})"
+            diagnosis = Diagnosis()
+            diagnosis.report("HealthUnknown", cause, "report this as a bug", subject=entry.key)
+            return diagnosis
 
     def workload_of(self, entry: CacheEntry) -> CacheEntry | None:
         """Return the outermost workload that controls an object, readable or not, or None."""

@@ -12,7 +12,6 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.control.planning.diagnosis import pod_states, signals, table
-from holdfast.control.planning.diagnosis.autoscalers import AUTOSCALERS
 from holdfast.control.planning.diagnosis.services import SLICES
 from holdfast.control.timeslice import Slices
 
@@ -27,7 +26,7 @@ _PAGE = 200
 _TRACKED = ("pods", "events")
 _WATCHED = frozenset(
     (
-        *("pods", SLICES, AUTOSCALERS),
+        *("pods", SLICES),
         *(
             f"{scope}{name}.rbac.authorization.k8s.io"
             for scope in ("", "cluster")

@@ -19,6 +19,7 @@ from holdfast.api.objects import host_ports, load_balancer_pool
 from holdfast.api.objects.conditions import condition
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.control.cache.indexes import SERVICE
+from holdfast.control.features.gateway.certificates import secrets
 from holdfast.control.features.gateway.certificates.requesters import NO_SECRET, parse_requester
 from holdfast.control.features.gateway.certificates.status import (
     CertificateState,
@@ -27,9 +28,15 @@ from holdfast.control.features.gateway.certificates.status import (
 from holdfast.control.features.gateway.controllers.endpoints import SERVED
 from holdfast.control.features.gateway.controllers.exposure import Exposure, ExposureRequest, expose
 from holdfast.control.features.gateway.controllers.gateway_api.gateways import service_name
-from holdfast.control.planning.diagnosis import services
+from holdfast.control.planning.diagnosis import nodes, services
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
-from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem, ProblemState
+from holdfast.control.planning.diagnosis.result import (
+    Diagnosis,
+    DiagnosisHint,
+    HealthProblem,
+    ProblemState,
+)
+from holdfast.control.planning.diagnosis.rules import CLUSTER
 from holdfast.control.store.commands import Key
 
 if TYPE_CHECKING:
@@ -45,11 +52,19 @@ _UNREADABLE_NAMES = (
     ValueError,
 )
 _CERTIFICATE_HINT = "put a valid certificate for this host into the Secret"
+_ISSUER_HINT = (
+    "check that the issuer is reachable, and that the host leads to the gateway's port 80"
+)
 EMPTY_SECRET_HINT = "put a certificate and its key into that Secret"  # noqa: S105
 SECRET_HINTS = (_CERTIFICATE_HINT, EMPTY_SECRET_HINT)
 """The hints that do not apply to an automatic certificate."""
 NOT_SERVED = "Not served"
 BAD_CERTIFICATE = "Invalid certificate"
+CERTIFICATE_TOPIC = "certificate"
+EXPIRY_WARNING_S = 14 * 86400.0
+"""How early a certificate that Holdfast does not renew is reported, unless it is short-lived."""
+GATEWAY_START_S = 60.0
+"""How long no gateway may accept connections."""
 ISSUANCE_S = 120.0
 """How long a new Ingress or Gateway may wait for its certificates."""
 PROBLEMS_MAX = 20
@@ -136,6 +151,32 @@ def check_entrance(
         )
 
 
+def check_outage(
+    context: DiagnosisContext, entrance: GatewayEntrance, diagnosis: Diagnosis
+) -> None:
+    """Report it if no gateway has served an entrance for a while, so that its sites are down."""
+    service = context.cluster.get("services", *entrance.service)
+    served = condition(service.message.status.conditions, SERVED) if service else None
+    if served is None or not context.has_lasted(served.lastTransitionTime.seconds, GATEWAY_START_S):
+        return
+    absent = context.once(nodes.absent_nodes).items()
+    lost = [key for key, node in absent if node.metadata.labels.get(GATEWAY_NODE_LABEL) == "true"]
+    diagnosis.report(
+        "NoGateway",
+        f"no gateway accepts connections: {served.message}",
+        f"check the nodes with the label {GATEWAY_NODE_LABEL}=true, and their gateway's log",
+        since=served.lastTransitionTime.seconds,
+        label=NOT_SERVED,
+        origins=(*lost[:1], *([Key(CLUSTER, "", "gateway")] if entrance.gateway else [])),
+    )
+
+
+def diagnose_shared_entrance(context: DiagnosisContext) -> dict[str, Diagnosis]:
+    """Examine the way in that all Ingresses share."""
+    check_outage(context, GatewayEntrance(), diagnosis := Diagnosis())
+    return {"gateway": diagnosis}
+
+
 def progress_of(
     context: DiagnosisContext, entry: CacheEntry, entrance: GatewayEntrance | None = None
 ) -> str:
@@ -159,17 +200,44 @@ def check_certificates(
     subject = f"the certificate for {host}" if host else "the certificate"
     names = format_names(_host_names(leaf)) or "no host name"
     start, end = leaf.not_valid_before_utc, leaf.not_valid_after_utc
-    report = partial(diagnosis.report, hint=_CERTIFICATE_HINT, label=BAD_CERTIFICATE, blocks=False)
+    report = partial(
+        diagnosis.report,
+        hint=_CERTIFICATE_HINT,
+        label=BAD_CERTIFICATE,
+        blocks=False,
+        topic=CERTIFICATE_TOPIC,
+    )
     if not _covers(leaf, host):
         report("CertificateHostMismatch", f"the certificate is for {names}, not for {host}")
     elif end.timestamp() < now:
-        report("CertificateExpired", f"{subject} expired on {_date(end)}")
+        report("CertificateExpired", f"{subject} expired on {_date(end)}", since=end.timestamp())
     elif start.timestamp() > now:
         report("CertificateNotYetValid", f"{subject} is not valid before {_date(start)}")
     else:
         remaining = duration(end.timestamp() - now)
         return f"for {names}, expires on {_date(end)} (in {remaining}), issuer: {_issuer(leaf)}"
     return ""
+
+
+def check_renewal(secret: CacheEntry, now: float, diagnosis: Diagnosis) -> None:
+    """Report a certificate that is still valid, but should have been replaced by now."""
+    if (stored := secrets.read_certificate(secret.message)) is None:
+        return
+    lifetime_s = stored.expires_at - stored.leaf.not_valid_before_utc.timestamp()
+    late_at = stored.expires_at - min(EXPIRY_WARNING_S, lifetime_s / 6)
+    if not secrets.write_rejection(secret.message):
+        late_at = stored.renew_at + lifetime_s / 100  # That leaves time for several attempts.
+    if late_at <= now <= stored.expires_at:
+        diagnosis.report(
+            "CertificateNotRenewed",
+            f'the certificate in the Secret "{secret.key.name}" expires on '
+            f"{_date(stored.leaf.not_valid_after_utc)}, and has not been renewed",
+            _CERTIFICATE_HINT,
+            since=late_at,
+            label="Certificate expires",
+            blocks=False,
+            topic=CERTIFICATE_TOPIC,
+        )
 
 
 def _issuer(certificate: x509.Certificate) -> str:
@@ -224,21 +292,25 @@ def check_issuance(
         if order is None or status.state is CertificateState.VALID:
             continue
         diagnosis.hints[:] = [hint for hint in diagnosis.hints if hint.text not in SECRET_HINTS]
+        manual = [p.reason for p in diagnosis.problems if p.step and p.step.text in SECRET_HINTS]
+        if manual:
+            diagnosis.update(*manual, step=DiagnosisHint(_ISSUER_HINT))
         certified = stored.hosts if stored and stored.expires_at > context.now else frozenset()
         if status.state is CertificateState.DUE and set(hosts) & set(order.hosts) - certified:
             problems.append(
                 f'the certificate from {order.issuer.name} for the Secret "{status.secret}" is '
                 "pending"
             )
-    # They explain a certificate that clients reject, and are notices while the old one is good.
-    is_rejected = any(item.label == BAD_CERTIFICATE for item in diagnosis.lasting())
-    state = ProblemState.LASTING if is_rejected else ProblemState.NOTICE
+    # They explain a certificate that is rejected or overdue, and are notices otherwise.
+    explained = [item for item in diagnosis.lasting() if item.topic == CERTIFICATE_TOPIC]
     for problem in problems[:PROBLEMS_MAX]:
         if problem not in diagnosis.problems:
             diagnosis.report(
                 "CertificateNotIssued",
                 problem,
-                state=state,
-                label=BAD_CERTIFICATE,
+                state=ProblemState.LASTING if explained else ProblemState.NOTICE,
+                label=explained[0].label if explained else BAD_CERTIFICATE,
+                origins=explained[0].origins if explained else (),
                 blocks=False,
+                topic=CERTIFICATE_TOPIC,
             )

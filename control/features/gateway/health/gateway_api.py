@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING
 
+from holdfast.api import times
 from holdfast.api.crd.objects import content_of
 from holdfast.api.features.gateway import gateway
 from holdfast.control.features.gateway.controllers import certificates
@@ -60,7 +61,9 @@ def register(rules: HealthRules) -> None:
         rules.add(resource, diagnose_route, rank=ProblemRank.TRAFFIC, condition=None)
         rules.routes[resource] = _targets
     rules.add(gateway.GATEWAYS, diagnose_gateway, rank=ProblemRank.TRAFFIC, condition=None)
-    rules.add(gateway.LISTENER_SETS, _diagnose_listener_set, rank=None, condition=None)
+    rules.add(
+        gateway.LISTENER_SETS, _diagnose_listener_set, rank=ProblemRank.TRAFFIC, condition=None
+    )
 
 
 def diagnose_gateway(
@@ -79,6 +82,7 @@ def diagnose_gateway(
         "RefNotPermitted",
         state=context.lasting_after(created_at, entrances.ISSUANCE_S),
         label=entrances.BAD_CERTIFICATE,
+        topic=entrances.CERTIFICATE_TOPIC,
         blocks=False,
     )
     if not is_ours:
@@ -86,6 +90,8 @@ def diagnose_gateway(
     entrance = entrances.GatewayEntrance(entry.key)
     diagnosis.progress = diagnosis.progress or entrances.progress_of(context, entry, entrance)
     listeners = content["spec"].get("listeners", ())
+    if not diagnosis.problems and context.is_survey:
+        entrances.check_outage(context, entrance, diagnosis)
     if not diagnosis.problems and not context.is_brief:
         ports = [listener["port"] for listener in listeners]
         entrances.check_entrance(context, entrance, ports, diagnosis)
@@ -147,6 +153,8 @@ def _diagnose_listener_set(
 ) -> Diagnosis:
     diagnosis = generic.diagnose(context, entry)
     _require(context, entry, generic.status_of(entry), _PARENT_CONDITIONS, diagnosis)
+    if parent := parent_key(spec_of(entry)["parentRef"], entry.key.namespace):
+        diagnosis.update(origins=(Key(parent.resource, parent.namespace, parent.name),))
     return diagnosis
 
 
@@ -185,6 +193,7 @@ def _require(
             diagnosis.update(
                 reason_code(condition["reason"], name),
                 state=context.failed_after(meta.creationTimestamp.seconds),
+                since=times.parse_time(condition["lastTransitionTime"])[0],
                 label=entrances.NOT_SERVED,
                 detail=diagnosis.progress,
             )
@@ -323,7 +332,7 @@ def check_certificates(context: DiagnosisContext, entry: CacheEntry, diagnosis: 
 def _check_certificates(
     context: DiagnosisContext, namespace: str, listener: Tree, diagnosis: Diagnosis
 ) -> None:
-    usable = []
+    usable, own = [], Diagnosis()
     for reference in listener.get("tls", {}).get("certificateRefs", ()):
         secret_namespace = reference.get("namespace") or namespace
         # Every client receives the certificate, unless it needs a ReferenceGrant that is missing.
@@ -333,8 +342,9 @@ def _check_certificates(
             return  # it is missing, which the status says, or it might be the right one
         with contextlib.suppress(certificates.UnusableSecretError):
             usable.append(certificates.serving_certificate(secret.message))
+            entrances.check_renewal(secret, context.now, own)
     if usable:
-        own, hostname = Diagnosis(), listener.get("hostname", "")
+        hostname = listener.get("hostname", "")
         host = "" if hostname.startswith("*") else hostname
         entrances.check_certificates(usable, host, context.now, own)
         merge_diagnosis(own, f'its listener "{listener["name"]}"', diagnosis)

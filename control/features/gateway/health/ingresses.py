@@ -53,6 +53,7 @@ def register(rules: HealthRules) -> None:
     """Add the feature's health rules."""
     rules.add(INGRESSES, diagnose, rank=ProblemRank.TRAFFIC, condition=None)
     rules.routes[INGRESSES] = _targets
+    rules.cluster_rules.append(entrances.diagnose_shared_entrance)
 
 
 def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry]) -> Diagnosis:
@@ -74,6 +75,7 @@ def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheE
         IngressReason.INVALID_CERTIFICATE,
         state=context.lasting_after(created_at, entrances.ISSUANCE_S),
         label=entrances.BAD_CERTIFICATE,
+        topic=entrances.CERTIFICATE_TOPIC,
     )
     entrances.check_entrance(
         context, entrance, frontends.PORTS, diagnosis, needs_address=not context.is_brief
@@ -91,7 +93,7 @@ def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheE
 
 
 def check_certificates(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
-    """Report the certificates of a served Ingress that are expired or are for other hosts.
+    """Report the certificates of a served Ingress that expire, have expired or are for other hosts.
 
     The caller need not be allowed to read their Secrets, because every client receives them.
     """
@@ -101,7 +103,12 @@ def check_certificates(context: DiagnosisContext, entry: CacheEntry, diagnosis: 
         if secret := context.cluster.get("secrets", namespace, name):
             with contextlib.suppress(certificates.UnusableSecretError):  # see `add_problems`
                 certificate = certificates.serving_certificate(secret.message)
-                entrances.check_certificates([certificate], host, context.now, diagnosis)
+                own = Diagnosis()
+                if entrances.check_certificates([certificate], host, context.now, own):
+                    entrances.check_renewal(secret, context.now, own)
+                own.update("CertificateExpired", "CertificateNotRenewed", origins=(secret.key,))
+                if not set(own.problems) <= set(diagnosis.problems):
+                    diagnosis.include(own)
 
 
 def backends_of(entry: CacheEntry) -> Iterator[tuple[str, str, int | str]]:
