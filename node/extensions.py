@@ -24,14 +24,16 @@ if TYPE_CHECKING:
     from holdfast.node.machine.pod import PodMachine
     from holdfast.node.pod_manager import PodManager
     from holdfast.node.stats.collector import UsageRecorder
+    from holdfast.node.stats.full_volumes import ClaimObserver
     from holdfast.node.streams.dial import Perform, TicketStream
+    from holdfast.node.uplink.writer import StatusWriter
     from holdfast.node.volumedata.context import Action, TaskRelay
     from holdfast.node.volumedata.executor import VolumeTaskExecutor
 
 
 @dataclass(slots=True)
 class AgentParts:
-    """What one real agent offers to the features, and, in the last three fields, what they add."""
+    """What one real agent offers to the features, and, in the last four fields, what they add."""
 
     deps: NodeDependencies
     settings: AgentSettings
@@ -41,6 +43,9 @@ class AgentParts:
     """Returns the pods' state machines by UID, or None until all are known."""
     leave_services: Callable[[str], Awaitable[bool]]
     """Waits until no proxy sends new connections to the pod with this UID."""
+    writer: StatusWriter
+    """Records Events."""
+    claim_observers: list[ClaimObserver] = field(default_factory=list)
     performers: dict[str, Perform] = field(default_factory=dict)
     """The handlers of the leader's requests, by their field in the ticket."""
     usage_recorder: UsageRecorder | None = None

@@ -1,4 +1,4 @@
-"""The warning Events about a pod that report faults which no status shows.
+"""The warning Events that report faults which no status shows.
 
 Nodes and the control node write them, and diagnoses read them.
 
@@ -17,6 +17,10 @@ DENIED = "NetworkPolicyDenied"
 """The reason for a connection that a policy denied. The Event is about the isolated pod."""
 VOLUME_FULL = "VolumeFull"
 """The reason for a volume without free space or inodes. The Event repeats while that lasts."""
+VOLUME_FILLING = "VolumeFilling"
+"""The reason for a volume that will be full within a day. The Event is about its claim."""
+FILLING_REPEAT_S = 60.0
+"""How often that Event repeats while the forecast holds."""
 DENIED_CLIENT = "denied-client"
 """The cache's index of Events by the result of `denied_client`."""
 

@@ -174,7 +174,7 @@ class NodeAgent:
         )
         tasks = VolumeTaskExecutor(context)
         parts = AgentParts(
-            deps, settings, self.pods, tasks, self._synced_pods, self._leave_services
+            deps, settings, self.pods, tasks, self._synced_pods, self._leave_services, self.writer
         )
         parts.performers["volume_task"] = lambda ticket, stream: tasks.serve(
             ticket.volume_task, stream.write, stream.read
@@ -191,6 +191,7 @@ class NodeAgent:
             self.pleg.relist_durations,
             proxies,
             self._parts.usage_recorder,
+            self._parts.claim_observers,
         )
 
     def _proxy_listener(self, socket: Path) -> ProxyListener:

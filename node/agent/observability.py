@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 
 from holdfast.api.metrics.histogram import BucketCounts
@@ -38,12 +38,14 @@ class AgentObservability:
         relist_durations: BucketCounts,
         proxies: Path,
         history: UsageRecorder | None = None,
+        claim_observers: Sequence[full_volumes.ClaimObserver] = (),
     ) -> None:
         self.exporter = NodeExporter(deps, machines, relist_durations, proxies)
         self.history = history
         self._deps = deps
         self._machines = machines
         self._record = record
+        self._claim_observers = claim_observers
 
     def on_pod_changed(self, machine: PodMachine) -> None:
         """Handle a change of a pod's status."""
@@ -74,7 +76,9 @@ class AgentObservability:
 
     async def _check_volumes(self) -> None:
         pod_directory = self._deps.node_context.pod_directory
-        await full_volumes.report(self._machines, pod_directory, self._record)
+        await full_volumes.report(
+            self._machines, pod_directory, self._record, self._claim_observers
+        )
 
 
 async def _repeat(every_s: float, work: Callable[[], Awaitable[None]], failure: str) -> None:

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import os
 import threading
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from holdfast.api.core.v1 import core_pb2 as core
@@ -26,11 +26,17 @@ FREE_BYTES_MIN = 16 << 20
 FREE_SHARE_MIN = 0.01
 """A volume is full if it has less than this share, and less than FREE_BYTES_MIN, available."""
 
+ClaimName = tuple[str, str]
+"""The namespace and the name of a claim."""
+ClaimObserver = Callable[[Mapping[ClaimName, os.statvfs_result]], Awaitable[None]]
+"""Receives the measurements of the claims that pods write to."""
+
 
 async def report(
     machines: Mapping[str, PodMachine],
     pod_directory: Callable[[str], Path],
     record: Callable[[PodMachine, RecordPodEvent], None],
+    observers: Sequence[ClaimObserver] = (),
 ) -> None:
     """Check the volumes of all running pods once. A mount that hangs makes this call hang."""
     mounted = [
@@ -44,12 +50,16 @@ async def report(
         return
     loop, finished = asyncio.get_running_loop(), asyncio.Event()
     messages: list[tuple[PodMachine, str]] = []
+    measured: dict[ClaimName, os.statvfs_result] = {}
 
     def check_all() -> None:
         try:
             for machine, pod, directory in mounted:
                 with contextlib.suppress(OSError):  # The pod's volumes are being removed.
                     messages.extend((machine, text) for text in check_pod(pod, directory))
+                    for volume, stats in _measure(pod, directory):
+                        if claims.is_claim(volume):
+                            measured[pod.metadata.namespace, claims.name_of(pod, volume)] = stats
         finally:
             with contextlib.suppress(RuntimeError):  # The agent has stopped.
                 loop.call_soon_threadsafe(finished.set)
@@ -59,17 +69,25 @@ async def report(
     await finished.wait()
     for machine, message in messages:
         record(machine, RecordPodEvent("Warning", fault_events.VOLUME_FULL, message))
+    for observe in observers if measured else ():
+        await observe(measured)
 
 
 def check_pod(pod: core.Pod, directory: Path) -> Iterator[str]:
     """Yield a message for each full volume that a container of the pod may write to."""
+    for volume, stats in _measure(pod, directory):
+        if state := describe(stats):
+            claim = f' (claim "{claims.name_of(pod, volume)}")' if claims.is_claim(volume) else ""
+            yield f'volume "{volume.name}"{claim} is full: {state}'
+
+
+def _measure(pod: core.Pod, directory: Path) -> Iterator[tuple[core.Volume, os.statvfs_result]]:
     containers: Sequence[core.Container] = (*pod.spec.initContainers, *pod.spec.containers)
     writable = {m.name for item in containers for m in item.volumeMounts if not m.readOnly}
     paths = mounter.paths(pod, directory)
     for volume in filter(_can_fill_up, pod.spec.volumes):
-        if volume.name in writable and (state := describe(os.statvfs(paths[volume.name]))):
-            claim = f' (claim "{claims.name_of(pod, volume)}")' if claims.is_claim(volume) else ""
-            yield f'volume "{volume.name}"{claim} is full: {state}'
+        if volume.name in writable:
+            yield volume, os.statvfs(paths[volume.name])
 
 
 def describe(stats: os.statvfs_result) -> str:

@@ -28,7 +28,7 @@ PARALLELISM = 100
 KEEP_S = 86400
 """How long the Operation of a failed hook is kept, with the command's output."""
 _SLACK_S = 120
-OPERATION_NAME = re.compile(rf"backup-[0-9a-f-]{{12}}-({BEFORE}|{AFTER})-\d+-")
+OPERATION_NAME = re.compile(rf"backup-[0-9a-f]{{12}}-({BEFORE}|{AFTER})-\d+-")
 """Matches the results of `operation_name`."""
 
 

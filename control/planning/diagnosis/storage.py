@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.kinds.columns.storage import class_of, node_of
-from holdfast.api.objects import readiness
+from holdfast.api.objects import fault_events, readiness
 from holdfast.api.objects.storage import claims, matching
 from holdfast.control.cache.indexes import CLAIM
 from holdfast.control.controllers.persistentvolume import local_provisioner
@@ -55,6 +55,7 @@ def diagnose_claim(
     """Examine a PersistentVolumeClaim. `pods` are the pods that `waiting_pods` found for it."""
     diagnosis = diagnose_configuration(context, entry, pods)
     message: core.PersistentVolumeClaim = entry.message
+    _check_growth(context, entry, diagnosis)
     if context.is_brief:
         return diagnosis
     if claims.is_bound(message):
@@ -88,6 +89,23 @@ def diagnose_claim(
             "creates a volume where the first pod runs (WaitForFirstConsumer)",
         )
     return diagnosis
+
+
+def _check_growth(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """Report a volume that will be full within a day, for as long as its node repeats that."""
+    event = next(
+        (e for e in context.events(entry) if e.reason == fault_events.VOLUME_FILLING), None
+    )
+    if event and context.now < event_history.seen_at(event) + 2 * fault_events.FILLING_REPEAT_S:
+        diagnosis.report(
+            event.reason,
+            event_history.message_of(event),
+            "delete files from the volume, or make it larger",
+            since=event.firstTimestamp.seconds,
+            label="Filling up",
+            blocks=False,
+            topic="space",
+        )
 
 
 def diagnose_configuration(

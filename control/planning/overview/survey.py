@@ -114,7 +114,7 @@ class ProblemSurveyor:
         earlier = self._explained_at.get(namespace, {})
         explained = self._explained_at[namespace] = {
             key: at for key, at in earlier.items() if key in unsettled and now < at + AFTERMATH_S
-        } | dict.fromkeys(effects, now)
+        } | {key: now for key in effects if not key.topic}
         due = [r for r in roots if r.key not in explained and not _is_planned(context, r.key)]
         began_at, listed = self._began_at.get(namespace, {}), []
         for root in due[:PROBLEMS_MAX]:

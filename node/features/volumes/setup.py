@@ -1,10 +1,22 @@
-"""Connects snapshots, clones and moves to the node agent."""
+"""Connects snapshots, clones, moves and the forecast for volumes to the node agent."""
 
 from __future__ import annotations
 
+import asyncio
+import os
+import time
+from collections.abc import Mapping
+from functools import partial
+
+from holdfast.api import kinds
 from holdfast.api.features.volumes import moves
+from holdfast.api.objects import events, fault_events
+from holdfast.api.objects.storage import claims
 from holdfast.node.extensions import AgentParts, NodeHooks
+from holdfast.node.features.volumes import growth
 from holdfast.node.features.volumes.moves import VolumeMover
+from holdfast.node.machine.instructions import RecordPodEvent
+from holdfast.node.stats.full_volumes import ClaimName
 
 
 def register(hooks: NodeHooks) -> None:
@@ -19,3 +31,17 @@ def register(hooks: NodeHooks) -> None:
 def _attach(agent: AgentParts) -> None:
     mover = VolumeMover(agent.volume_tasks, agent.deps.objects)
     agent.performers["volume_move"] = lambda ticket, stream: mover.serve(ticket.volume_move, stream)
+    agent.claim_observers.append(partial(_warn_of_growth, agent, growth.VolumeForecaster()))
+
+
+async def _warn_of_growth(
+    agent: AgentParts,
+    forecaster: growth.VolumeForecaster,
+    volumes: Mapping[ClaimName, os.statvfs_result],
+) -> None:
+    disk = await asyncio.to_thread(os.statvfs, agent.deps.node_context.data)
+    for namespace, name in forecaster.observe(volumes, disk, time.monotonic()):
+        if claim := await agent.deps.objects.claim(namespace, name):
+            reference = events.object_reference(kinds.by_resource(claims.CLAIMS), claim)
+            event = RecordPodEvent("Warning", fault_events.VOLUME_FILLING, growth.MESSAGE)
+            agent.writer.record_about(reference, event)

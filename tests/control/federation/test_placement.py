@@ -18,10 +18,13 @@ from holdfast.api.features.federation.placements import (
 from holdfast.api.objects import conditions, template_namespaces
 from holdfast.api.placements.v1.placements_pb2 import PlacedObjectSpec, PlacedState
 from holdfast.api.rollout.status import deployment_status
+from holdfast.api.rpc.v1.resources_pb2 import WaitTarget
 from holdfast.control.features.federation.members import FederationView, MemberCluster, PeerState
 from holdfast.control.features.federation.placement import shares
 from holdfast.control.features.federation.placement.state import PeerKnowledge
 from holdfast.control.features.federation.placement.status import PlacementStatusController
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, Permits, permit_all
+from holdfast.control.planning.readiness.targets import wait_result
 from tests.sim.federation.clusters import (
     TARGET,
     TEMPLATES,
@@ -433,3 +436,15 @@ async def test_a_takeover_by_an_outdated_cluster_deletes_nothing(
     assert [item.report.phase for item in clusters["za"].all(placements.REPORTS, "")] == [
         "Orphaned"
     ]
+
+
+async def test_a_wait_quotes_a_placement_only_to_its_readers(clusters: SimulatedFederation) -> None:
+    overrides = [{"cluster": "us", "kind": "Deployment", "patch": "spec: {minReadySeconds: -1}"}]
+    await _apply(clusters, deployment(), _only("us", overrides=overrides))
+    target = WaitTarget(resource=DEPLOYMENTS, namespace=TEMPLATES, name="web")
+
+    def reason(permits: Permits) -> str:
+        return wait_result(DiagnosisContext(clusters["eu"].cache, 0, permits), target).reason
+
+    assert "minReadySeconds" in reason(permit_all)
+    assert reason(lambda _, kind, *__: kind == DEPLOYMENTS) == "it is not ready in all clusters"

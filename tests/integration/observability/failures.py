@@ -50,11 +50,11 @@ class EverydayFailure:
         return f"{self.namespace}/{self.subject}".removeprefix("/")
 
 
-def _object(api_version: str, kind: str, name: str, **content: Any) -> Manifest:
+def manifest(api_version: str, kind: str, name: str, **content: Any) -> Manifest:
     return {"apiVersion": api_version, "kind": kind, "metadata": {"name": name}, **content}
 
 
-def _deployment(
+def deployment(
     name: str,
     replicas: int = 1,
     volumes: Sequence[Manifest] = (),
@@ -71,15 +71,15 @@ def _deployment(
     selector = {"matchLabels": {"app": name}}
     content = {"replicas": replicas, "selector": selector, "template": template}
     metadata = {"name": name, "annotations": annotations or {}}
-    return _object("apps/v1", "Deployment", name, metadata=metadata, spec=content)
+    return manifest("apps/v1", "Deployment", name, metadata=metadata, spec=content)
 
 
-def _service(name: str, app: str, target_port: int = 8080) -> Manifest:
+def service(name: str, app: str, target_port: int = 8080) -> Manifest:
     spec = {"selector": {"app": app}, "ports": [{"port": 80, "targetPort": target_port}]}
-    return _object("v1", "Service", name, spec=spec)
+    return manifest("v1", "Service", name, spec=spec)
 
 
-def _shell(script: str) -> list[str]:
+def shell(script: str) -> list[str]:
     return ["sh", "-c", script]
 
 
@@ -92,19 +92,19 @@ def _break_configuration(lab: Cluster) -> None:
     lab.holdfast("patch", "configmap/settings", "-n", NAMESPACE, "-p", '{"data":{"MODE":"fsat"}}')
 
 
-def _ingress(name: str, service: str, **spec: Any) -> Manifest:
+def ingress(name: str, service: str, **spec: Any) -> Manifest:
     backend = {"service": {"name": service, "port": {"number": 80}}}
     paths = [{"path": "/", "pathType": "Prefix", "backend": backend}]
     rules = [{"host": f"{name}.example", "http": {"paths": paths}}]
-    return _object(_NETWORKING, "Ingress", name, spec={"rules": rules, **spec})
+    return manifest(_NETWORKING, "Ingress", name, spec={"rules": rules, **spec})
 
 
 def _isolation(name: str, app: str, direction: str) -> Manifest:
     spec = {"podSelector": {"matchLabels": {"app": app}}, "policyTypes": [direction]}
-    return _object(_NETWORKING, "NetworkPolicy", name, spec=spec)
+    return manifest(_NETWORKING, "NetworkPolicy", name, spec=spec)
 
 
-def _visited(name: str, handler: str) -> list[Manifest]:
+def visited(name: str, handler: str) -> list[Manifest]:
     """Return a server with a CGI script, which keeps requesting itself through the gateway."""
     script = (
         f"mkdir /tmp/cgi-bin; printf '#!/bin/sh\\n{handler}' >/tmp/cgi-bin/page; "
@@ -112,11 +112,11 @@ def _visited(name: str, handler: str) -> list[Manifest]:
         f"timeout 8 wget -q -O /dev/null --header 'Host: {name}.example' "
         "http://holdfast-ingress.kube-system/cgi-bin/page; done"
     )
-    return [_deployment(name, command=_shell(script)), _service(name, name), _ingress(name, name)]
+    return [deployment(name, command=shell(script)), service(name, name), ingress(name, name)]
 
 
 def _delete_held_namespace(lab: Cluster) -> None:
-    held = _object("v1", "ConfigMap", "held")
+    held = manifest("v1", "ConfigMap", "held")
     held["metadata"]["finalizers"] = ["example.com/never"]
     lab.holdfast("create", "namespace", "abandoned")
     lab.holdfast("create", "-n", "abandoned", "-f", "-", stdin=json.dumps(held))
@@ -132,7 +132,7 @@ def _signal_agent(lab: Cluster, number: int) -> None:
 _DATA = [{"name": "data", "mountPath": "/data"}]
 _NETWORKING = "networking.k8s.io/v1"
 _CERTIFICATE = {key: pem.decode() for key, pem in key_pair("blog.example").items()}
-_MIGRATION = _deployment("migrate", command=_shell("echo table $((6 * 7)) is missing; exit 3"))
+_MIGRATION = deployment("migrate", command=shell("echo table $((6 * 7)) is missing; exit 3"))
 _FAILING_JOB = {
     "backoffLimit": 1,
     "template": {"spec": {**_MIGRATION["spec"]["template"]["spec"], "restartPolicy": "OnFailure"}},
@@ -149,21 +149,19 @@ FAILURES = (
         "bad image",
         "deployment/bad-image",
         ('the image "127.0.0.1:1/shop:v2"', "cannot be pulled"),
-        [_deployment("bad-image", 2, image="127.0.0.1:1/shop:v2")],
+        [deployment("bad-image", 2, image="127.0.0.1:1/shop:v2")],
     ),
     EverydayFailure(
         "bad configuration",
         "deployment/bad-config",
         ("settings changed", "exit code 2"),
         [
-            _object("v1", "ConfigMap", "settings", data={"MODE": "fast"}),
-            _deployment(
+            manifest("v1", "ConfigMap", "settings", data={"MODE": "fast"}),
+            deployment(
                 "bad-config",
                 annotations={"holdfast.dev/roll-on-change": "true"},
                 envFrom=[{"configMapRef": {"name": "settings"}}],
-                command=_shell(
-                    '[ $MODE = fast ] && exec sleep 9999; echo "bad MODE $MODE"; exit 2'
-                ),
+                command=shell('[ $MODE = fast ] && exec sleep 9999; echo "bad MODE $MODE"; exit 2'),
             ),
         ],
         _break_configuration,
@@ -172,15 +170,15 @@ FAILURES = (
         "missing Secret",
         "deployment/no-secret",
         ('"database" not found',),
-        [_deployment("no-secret", env=_from_secret("database", "password"))],
+        [deployment("no-secret", env=_from_secret("database", "password"))],
     ),
     EverydayFailure(
         "missing key",
         "deployment/no-key",
         ("key pasword", "mail"),
         [
-            _object("v1", "Secret", "mail", stringData={"password": "example"}),
-            _deployment("no-key", env=_from_secret("mail", "pasword")),
+            manifest("v1", "Secret", "mail", stringData={"password": "example"}),
+            deployment("no-key", env=_from_secret("mail", "pasword")),
         ],
     ),
     EverydayFailure(
@@ -188,9 +186,9 @@ FAILURES = (
         "deployment/out-of-memory",
         ("more memory than its limit",),
         [
-            _deployment(
+            deployment(
                 "out-of-memory",
-                command=_shell("sleep 2; exec dd if=/dev/zero of=/dev/null bs=200M"),
+                command=shell("sleep 2; exec dd if=/dev/zero of=/dev/null bs=200M"),
                 resources={"limits": {"memory": "32Mi"}},
             )
         ],
@@ -200,32 +198,32 @@ FAILURES = (
         "deployment/unready",
         ("readiness probe (GET /healthz on port 8080)", "404"),
         [
-            _deployment(
+            deployment(
                 "unready",
                 readinessProbe={"httpGet": {"path": "/healthz", "port": 8080}, "timeoutSeconds": 9},
             ),
-            _service("unready", "unready"),
+            service("unready", "unready"),
         ],
     ),
     EverydayFailure(
         "failing liveness probe",
         "deployment/not-live",
         ("liveness probe (TCP port 81)",),
-        [_deployment("not-live", livenessProbe={"tcpSocket": {"port": 81}, "periodSeconds": 1})],
+        [deployment("not-live", livenessProbe={"tcpSocket": {"port": 81}, "periodSeconds": 1})],
     ),
     EverydayFailure(
         "wrong command",
         "deployment/wrong-command",
         ("could not be started", "/bin/serve"),
-        [_deployment("wrong-command", command=["/bin/serve"])],
+        [deployment("wrong-command", command=["/bin/serve"])],
     ),
     EverydayFailure(
         "exceeded quota",
         "deployment/over-quota",
         ("exceeded quota: small",),
         [
-            _object("v1", "ResourceQuota", "small", spec={"hard": {"pods": "0"}}),
-            _deployment("over-quota"),
+            manifest("v1", "ResourceQuota", "small", spec={"hard": {"pods": "0"}}),
+            deployment("over-quota"),
         ],
         namespace="limited",
     ),
@@ -233,7 +231,7 @@ FAILURES = (
         "rejected by Pod Security",
         "deployment/insecure",
         ("violates PodSecurity", "restricted"),
-        [_deployment("insecure")],
+        [deployment("insecure")],
         namespace="restricted",
     ),
     EverydayFailure(
@@ -241,17 +239,17 @@ FAILURES = (
         "deployment/client",
         ("NetworkPolicy denied a connection", "port 8080", "lockdown"),
         [
-            _object(
+            manifest(
                 _NETWORKING,
                 "NetworkPolicy",
                 "lockdown",
                 spec={"podSelector": {"matchLabels": {"app": "backend"}}},
             ),
-            _deployment("backend"),
-            _service("backend", "backend"),
-            _deployment(
+            deployment("backend"),
+            service("backend", "backend"),
+            deployment(
                 "client",
-                command=_shell(
+                command=shell(
                     "until timeout 3 wget -q -O /tmp/up http://backend; do rm -f /tmp/up; sleep 2; "
                     "done; sleep 9999"
                 ),
@@ -263,30 +261,30 @@ FAILURES = (
         "wrong targetPort",
         "service/wrong-port",
         ("targetPort 80/TCP", "declare 8080/TCP"),
-        [_deployment("web", ports=[{"containerPort": 8080}]), _service("wrong-port", "web", 80)],
+        [deployment("web", ports=[{"containerPort": 8080}]), service("wrong-port", "web", 80)],
     ),
     EverydayFailure(
         "selector that matches nothing",
         "service/wrong-selector",
         ("selector app=wbe matches no pod",),
-        [_service("wrong-selector", "wbe")],
+        [service("wrong-selector", "wbe")],
     ),
     EverydayFailure(
         "requests that fit no node",
         "deployment/too-large",
         ("can take it", "cpu"),
-        [_deployment("too-large", resources={"requests": {"cpu": "900"}})],
+        [deployment("too-large", resources={"requests": {"cpu": "900"}})],
     ),
     EverydayFailure(
         "full volume",
         "deployment/full-volume",
         ('volume "data" is full',),
         [
-            _deployment(
+            deployment(
                 "full-volume",
                 volumes=[{"name": "data", "emptyDir": {"medium": "Memory", "sizeLimit": "2Mi"}}],
                 volumeMounts=_DATA,
-                command=_shell("cat /dev/zero >/data/journal; sleep 9999"),
+                command=shell("cat /dev/zero >/data/journal; sleep 9999"),
             )
         ],
     ),
@@ -295,7 +293,7 @@ FAILURES = (
         "persistentvolumeclaim/unbound",
         ('storage class "ssd" does not exist',),
         [
-            _object(
+            manifest(
                 "v1",
                 "PersistentVolumeClaim",
                 "unbound",
@@ -305,7 +303,7 @@ FAILURES = (
                     "resources": {"requests": {"storage": "1Gi"}},
                 },
             ),
-            _deployment(
+            deployment(
                 "needs-claim",
                 volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": "unbound"}}],
                 volumeMounts=_DATA,
@@ -316,25 +314,25 @@ FAILURES = (
         "Ingress to a missing Service",
         "ingress/no-backend",
         ("Service", "gone"),
-        [_ingress("no-backend", "gone")],
+        [ingress("no-backend", "gone")],
     ),
     EverydayFailure(
         "server errors",
         "deployment/erring",
         ("through ingress/erring failed", "server errors"),
-        _visited("erring", "echo HTTP/1.0 500 Error; echo"),
+        visited("erring", "echo HTTP/1.0 500 Error; echo"),
     ),
     EverydayFailure(
         "no answer",
         "deployment/hanging",
         ("through ingress/hanging failed", "did not answer"),
-        _visited("hanging", "sleep 30"),
+        visited("hanging", "sleep 30"),
     ),
     EverydayFailure(
         "blocked gateway",
         "deployment/walled",
         ("through ingress/walled failed", "NetworkPolicy denies the gateway"),
-        [_isolation("wall", "walled", "Ingress"), *_visited("walled", "echo")],
+        [_isolation("wall", "walled", "Ingress"), *visited("walled", "echo")],
     ),
     EverydayFailure(
         "blocked DNS",
@@ -342,7 +340,7 @@ FAILURES = (
         ("cannot resolve names", "no-egress"),
         [
             _isolation("no-egress", "no-dns", "Egress"),
-            _deployment("no-dns", command=_shell("while sleep 2; do nslookup web; done")),
+            deployment("no-dns", command=shell("while sleep 2; do nslookup web; done")),
         ],
     ),
     EverydayFailure(
@@ -350,15 +348,15 @@ FAILURES = (
         "ingress/secure",
         ("the certificate is for blog.example, not for secure.example",),
         [
-            _object("v1", "Secret", "blog", stringData=_CERTIFICATE),
-            _ingress("secure", "web", tls=[{"hosts": ["secure.example"], "secretName": "blog"}]),
+            manifest("v1", "Secret", "blog", stringData=_CERTIFICATE),
+            ingress("secure", "web", tls=[{"hosts": ["secure.example"], "secretName": "blog"}]),
         ],
     ),
     EverydayFailure(
         "failed Job",
         "job/migrate",
         ("backoff limit",),
-        [_object("batch/v1", "Job", "migrate", spec=_FAILING_JOB)],
+        [manifest("batch/v1", "Job", "migrate", spec=_FAILING_JOB)],
     ),
     EverydayFailure(
         "stuck namespace",
@@ -375,7 +373,7 @@ FAILURES = (
         namespace="",
     ),
 )
-BYSTANDERS = (_deployment("idle", 0), _service("idle", "idle"), _service("web", "web"))
+BYSTANDERS = (deployment("idle", 0), service("idle", "idle"), service("web", "web"))
 
 
 def listed_causes(lab: Cluster, *flags: str) -> dict[str, str]:
@@ -393,12 +391,12 @@ def unexplained(causes: dict[str, str]) -> list[str]:
     ]
 
 
-def _apply(lab: Cluster) -> None:
-    items = [_object("v1", "Namespace", name) for name in _NAMESPACES]
+def apply_failures(lab: Cluster) -> None:
+    items = [manifest("v1", "Namespace", name) for name in _NAMESPACES]
     for item, labels in zip(items, _NAMESPACES.values(), strict=True):
         item["metadata"]["labels"] = labels
-    placed = [(f.namespace, manifest) for f in FAILURES for manifest in f.manifests]
-    placed += [(NAMESPACE, manifest) for manifest in BYSTANDERS]
+    placed = [(f.namespace, item) for f in FAILURES for item in f.manifests]
+    placed += [(NAMESPACE, item) for item in BYSTANDERS]
     items += [{**m, "metadata": {**m["metadata"], "namespace": name}} for name, m in placed]
     # The workloads come second, so that none of them gets ahead of a quota or a policy.
     for is_workload in (False, True):
@@ -412,7 +410,7 @@ def failing(lab: Cluster) -> Iterator[dict[str, str]]:
 
     At the end the lost node comes back, so that the cluster can be stopped. The objects stay.
     """
-    _apply(lab)
+    apply_failures(lab)
     try:
         for failure in FAILURES:
             if failure.action:

@@ -72,13 +72,13 @@ def secret(name: str, data: dict[str, bytes], namespace: str = "default") -> Tre
 
 
 @functools.cache
-def key_pair(host: str = HOST) -> dict[str, bytes]:
-    """Return the data of a TLS Secret with a self-signed certificate."""
+def key_pair(host: str = HOST, since: float = 1_577_836_800, days: int = 36524) -> dict[str, bytes]:
+    """Return the data of a TLS Secret with a self-signed certificate, by default from 2020."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, host)])
-    start = datetime.datetime(2020, 1, 1, tzinfo=datetime.UTC)
+    start = datetime.datetime.fromtimestamp(since, datetime.UTC)
     builder = x509.CertificateBuilder(
-        name, name, key.public_key(), 1, start, start.replace(year=2120)
+        name, name, key.public_key(), 1, start, start + datetime.timedelta(days)
     ).add_extension(x509.SubjectAlternativeName([x509.DNSName(host)]), critical=False)
     pem = serialization.Encoding.PEM
     return {
