@@ -92,7 +92,7 @@ async def test_a_dependency_explains_a_crash_but_not_a_missing_image() -> None:
 
 async def test_a_schedule_stands_for_its_failed_and_late_backups() -> None:
     lab = SurveyLab(world := await hourly(await cluster()))
-    await take(world, phase="Failed", message="no space")
+    await take(world, phase="Failed")
     assert await lab.reasons() == {f"{backups.SCHEDULES}//main": "BackupFailed"}
     await take(world)
     assert await lab.reasons() == {}
