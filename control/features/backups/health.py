@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 
 
 WARNINGS_MAX = 5
+TRANSFER_S = 6 * 3600.0
+"""How long restoring a claim or deleting a backup's data may take without an alert."""
 FAILED_S = 86400.0
 """How long a failed backup without a schedule is listed, unless a later one succeeds."""
 _REPOSITORY_HINTS = {
@@ -55,6 +57,7 @@ def register(rules: HealthRules) -> None:
     rules.add(standbys.RESOURCE, diagnose_standby)
     rules.extend([operations.RESOURCE], _mute_hook)
     rules.cluster_rules.append(_diagnose_age)
+    rules.deletion_limits_s[backups.BACKUPS] = TRANSFER_S
     rules.populators.append((_add_restore, restores.CONDITION))
 
 
@@ -290,4 +293,6 @@ def _add_restore(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagno
         add_progress(entry.message, diagnosis)
         since = entry.message.metadata.creationTimestamp.seconds
         state = context.lasting_after(since, storage.PROVISIONING_S)
-        diagnosis.update("Restoring", state=state, since=since)
+        diagnosis.update(
+            "Restoring", state=state, since=since, is_quiet=context.now < since + TRANSFER_S
+        )

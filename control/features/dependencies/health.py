@@ -126,6 +126,11 @@ def _add_dependencies(context: DiagnosisContext, entry: CacheEntry, diagnosis: D
     diagnosis.update("Paused", *workloads.REJECTIONS, blocks=False)
     get = partial(workloads.message_of, context, entry.key.namespace)
     if failure := dependencies.failure(message, get):
+        failed = tuple(
+            Key(item.resource, entry.key.namespace, item.name)
+            for item in dependencies.of(message)
+            if dependencies.failure_of(item, get(item.resource, item.name))
+        )
         diagnosis.update(
             "WaitingForDependency",
             "DependencyCycle",
@@ -134,11 +139,8 @@ def _add_dependencies(context: DiagnosisContext, entry: CacheEntry, diagnosis: D
             state=ProblemState.FAILED,
             since=revisions.last_transition(entry),
             detail=failure,
-            origins=tuple(
-                Key(item.resource, entry.key.namespace, item.name)
-                for item in dependencies.of(message)
-                if dependencies.failure_of(item, get(item.resource, item.name))
-            ),
+            origins=failed,
+            topic="rollback" if failed[0].resource in workloads.ROLLING else "",
         )
 
 

@@ -93,7 +93,7 @@ def diagnose(
             origins=tuple(workload.key for workload in diagnosis.related),
             blocks=False,
             # It stays missed until an outage has left its window, which can take weeks.
-            is_past=any(
+            is_quiet=any(
                 item.rate <= 1 for item in objective.status.burnRates if item.window in ("5m", "1h")
             ),
         )

@@ -34,6 +34,8 @@ def is_stuck(context: DiagnosisContext, entry: CacheEntry) -> bool:
     since = meta.deletionTimestamp.seconds
     if not ((is_namespace or meta.finalizers) and context.has_lasted(since, STUCK_S)):
         return False
+    if context.now < since + context.rules.deletion_limits_s.get(entry.key.resource, 0):
+        return False
     waits_for_pods = is_namespace or not _WAIT_FOR_PODS.isdisjoint(meta.finalizers)
     return not (waits_for_pods and context.has_terminating_pods(meta.namespace or meta.name))
 

@@ -198,7 +198,16 @@ def _inherit_failure(context: DiagnosisContext, entry: CacheEntry, diagnosis: Di
     }
     pod = pod_rule.representative(context, failing)
     if pod and (problem := first_of(context.once(context.rules.examine, pod).lasting())):
-        diagnosis.inherited.append(replace(problem, since=min(failing.values()), blocks=False))
+        oldest_at = min(item.message.metadata.creationTimestamp.seconds for item in failing)
+        # New pods may only be slow to start, which does no harm while others serve.
+        is_quiet = (
+            problem.reason == "ProbeNotPassed"
+            and context.now < oldest_at + pod_states.START_S
+            and workloads.pod_counts(entry)[1] > 0
+        )
+        diagnosis.inherited.append(
+            replace(problem, since=min(failing.values()), blocks=False, is_quiet=is_quiet)
+        )
 
 
 def _inherit_obstacle(

@@ -81,8 +81,8 @@ class HealthProblem(str):
     """Whether it keeps the object from being ready. A notice never does."""
     is_muted: bool = False
     """Whether it needs no attention, because the user asked for it or it is long past."""
-    is_past: bool = False
-    """Whether it only records harm that has stopped. Lists show it, but it causes no alert."""
+    is_quiet: bool = False
+    """Whether lists show it without an alert, because the harm is over or it may only be slow."""
     topic: str = ""
     """A word for a warning about an object that still works, such as "certificate".
 

@@ -91,6 +91,8 @@ class HealthRules:
         """Their problems are listed for the callers who may list nodes."""
         self.maintenance: list[Callable[[DiagnosisContext, str], bool]] = []
         """Each returns whether the named machine is drained or down as planned, and not overdue."""
+        self.deletion_limits_s: dict[str, float] = {}
+        """By resource, how long a deletion may take, if that is longer than usual."""
         self._conditions: dict[str, str | None] = {}
         self._additions: dict[str, list[Addition]] = {}
         self._overrides: dict[str, list[tuple[Predicate, Diagnoser]]] = {}

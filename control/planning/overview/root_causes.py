@@ -3,7 +3,7 @@
 A problem whose origin has a lasting problem too, such as a pod's node, is left to that. An incident
 that several objects share belongs to the first of them, and only if none has another problem. A
 problem with a topic stands beside the other problems of its object, and explains only those
-with the same topic and origins, as when Ingresses share a certificate.
+with the same topic: if it is their origin, or has their origins, as with a shared certificate.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -11,7 +11,8 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from itertools import product
 from typing import NamedTuple
 
 from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem, first_of
@@ -73,6 +74,8 @@ class CauseGraph:
             if other and not rest:
                 self._explained_by[key] = other
             elif first := first_of(rest or problems):
+                if first.is_quiet and self._unwell[key.subject].shared:  # It does harm after all.
+                    first = replace(first, is_quiet=False)
                 self.roots[key] = RootCause(first, is_shared=key not in own)
         for key in self._explained_by:
             yield
@@ -89,8 +92,8 @@ class CauseGraph:
 
     def _cause_of(self, key: ProblemKey, problem: HealthProblem) -> ProblemKey | None:
         """Return what explains a problem. That is `key` itself if one of its own pods does."""
-        for origin in problem.origins:
-            cause = ProblemKey(self._stand_ins.get(origin, origin))
+        for origin, topic in product(problem.origins, dict.fromkeys(("", problem.topic))):
+            cause = ProblemKey(self._stand_ins.get(origin, origin), topic)
             is_unwell = cause in self._problems or cause in self._explained_by
             # Of problems that explain each other, the last one stays.
             if is_unwell and (cause == key or self._root_of(cause) != key):

@@ -1,8 +1,8 @@
 """Tells the alerts which problems exist, and which are over.
 
-A survey has the root causes that `why -A` lists, except for three kinds that need nobody's action:
-what planned maintenance causes, what is past, and what still recovers from another problem. Those
-are not resolved either, so that an alert which was sent earlier stays open.
+A survey has the root causes that `why -A` lists, except for those that are quiet, that planned
+maintenance causes, or that still recover from another problem. The last two kinds are not resolved
+either, so that an alert which was sent earlier stays open.
 """
 
 from __future__ import annotations
@@ -104,7 +104,7 @@ class ProblemSurveyor:
         with tracker.watch(namespace):
             groups = await applications.examine_pods(scope)
             roots = await problems.find_problems(scope, groups, stand_in=_absent_node)
-        roots = [root for root in roots if not root.problem.is_past]
+        roots = [root for root in roots if not root.problem.is_quiet]
         effects = {key for root in roots for key in root.effects}
         unsettled = effects | {root.key for root in roots}
         for key, pods in groups.items():
@@ -127,7 +127,8 @@ class ProblemSurveyor:
 
 
 def _permit_namespace(own: str, verb: str, resource: str, namespace: str, name: str) -> bool:
-    return verb in ("get", "list") and own == (name if resource == "namespaces" else namespace)
+    is_view = verb in ("get", "list") and resource != "secrets"
+    return is_view and own == (name if resource == "namespaces" else namespace)
 
 
 def _is_planned(context: DiagnosisContext, key: ProblemKey) -> bool:

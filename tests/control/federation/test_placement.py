@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import time
+from pathlib import Path
+from random import Random
 from typing import Any
 
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.features.federation import placements
+from holdfast.api.features.federation import federation, placements
 from holdfast.api.features.federation.placements import (
     CLAIMS,
     CRON_JOBS,
@@ -15,16 +18,20 @@ from holdfast.api.features.federation.placements import (
     JOBS,
     STATEFUL_SETS,
 )
+from holdfast.api.identity import for_controller
 from holdfast.api.objects import conditions, template_namespaces
 from holdfast.api.placements.v1.placements_pb2 import PlacedObjectSpec, PlacedState
 from holdfast.api.rollout.status import deployment_status
 from holdfast.api.rpc.v1.resources_pb2 import WaitTarget
+from holdfast.control.access.ca import open_ca
 from holdfast.control.features.federation.members import FederationView, MemberCluster, PeerState
 from holdfast.control.features.federation.placement import shares
 from holdfast.control.features.federation.placement.state import PeerKnowledge
 from holdfast.control.features.federation.placement.status import PlacementStatusController
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, Permits, permit_all
 from holdfast.control.planning.readiness.targets import wait_result
+from holdfast.control.registry import Intent, IntentVerb
+from tests.control.controllers.multicluster.clusters import member_object
 from tests.sim.federation.clusters import (
     TARGET,
     TEMPLATES,
@@ -438,9 +445,14 @@ async def test_a_takeover_by_an_outdated_cluster_deletes_nothing(
     ]
 
 
-async def test_a_wait_quotes_a_placement_only_to_its_readers(clusters: SimulatedFederation) -> None:
+async def test_a_wait_quotes_a_placement_only_to_its_readers(
+    clusters: SimulatedFederation, tmp_path: Path
+) -> None:
     overrides = [{"cluster": "us", "kind": "Deployment", "patch": "spec: {minReadySeconds: -1}"}]
     await _apply(clusters, deployment(), _only("us", overrides=overrides))
+    member = member_object("eu", 1, open_ca(tmp_path, time.time, Random(1)), is_local=True)
+    creation = Intent(IntentVerb.CREATE, federation.RESOURCE, "", "", member)
+    await clusters["eu"].registry.commit([creation], for_controller("federation"))
     target = WaitTarget(resource=DEPLOYMENTS, namespace=TEMPLATES, name="web")
 
     def reason(permits: Permits) -> str:

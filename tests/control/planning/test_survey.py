@@ -68,6 +68,15 @@ async def test_a_problem_keeps_its_key_until_its_pods_are_ready() -> None:
     assert await lab.reasons() == {} and lab.last.is_resolved(WEB)
 
 
+async def test_a_pod_may_start_slowly_while_others_serve() -> None:
+    lab = SurveyLab(world := await with_web(HEALTHY), 100)
+    starting = container(started=True, state={"running": {}})
+    await set_status(world, "pods", world.all("pods")[0].metadata.name, starting)
+    assert await lab.reasons() == {}
+    world.now += 300
+    assert await lab.reasons() == {WEB: "ProbeNotPassed"}
+
+
 async def test_a_new_leader_resolves_nothing() -> None:
     lab = SurveyLab(await with_web(HEALTHY), age_s=5)
     assert await lab.reasons() == {} and not lab.last.is_resolved(WEB)

@@ -31,6 +31,20 @@ NUMBERS = {"east": 1, "west": 2}
 """The second byte of each cluster's pod range."""
 
 
+def member_object(name: str, number: int, ca: CertificateAuthority, *, is_local: bool) -> Any:
+    spec: dict[str, Any] = {
+        "endpoints": [f"{name}.example:7443"],
+        "caCertificate": ca.pem.decode(),
+        "publicKey": keys.public_to_pem(keys.new().public_key()).decode(),
+        "podCIDRs": [f"10.{number}.0.0/16"],
+        "serviceCIDRs": [f"10.{100 + number}.0.0/16"],
+        "mayCoordinate": True,
+    }
+    if is_local:
+        spec["membership"] = {"federationID": "f", "coordinator": "east", "epoch": 1}
+    return codec.from_json(FederationMember, {"metadata": {"name": name}, "spec": spec})[0]
+
+
 class Member(World):
     """One cluster, with the controllers of multi-cluster Services."""
 
@@ -46,19 +60,7 @@ class Member(World):
         self.start(*create_controllers())
         await self.settle()  # The CRDs are established.
         for name, number in NUMBERS.items():
-            spec: dict[str, Any] = {
-                "endpoints": [f"{name}.example:7443"],
-                "caCertificate": ca.pem.decode(),
-                "publicKey": keys.public_to_pem(keys.new().public_key()).decode(),
-                "podCIDRs": [f"10.{number}.0.0/16"],
-                "serviceCIDRs": [f"10.{100 + number}.0.0/16"],
-                "mayCoordinate": True,
-            }
-            if name == self.name:
-                spec["membership"] = {"federationID": "f", "coordinator": "east", "epoch": 1}
-            member = codec.from_json(FederationMember, {"metadata": {"name": name}, "spec": spec})[
-                0
-            ]
+            member = member_object(name, number, ca, is_local=name == self.name)
             await self._write_member(Intent(IntentVerb.CREATE, federation.RESOURCE, "", "", member))
         self.elect()
         return self
