@@ -61,6 +61,7 @@ nav:
       - guides/backup.md
       - guides/restore.md
       - guides/upgrade.md
+      - guides/machines.md
       - guides/networking.md
       - guides/federation.md
       - guides/security.md

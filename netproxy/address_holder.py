@@ -15,12 +15,12 @@ from collections.abc import Collection, Iterable, Mapping
 from hashlib import sha256
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import readiness, unreachable
+from holdfast.api.objects import labels, readiness, unreachable
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
 
-EXCLUDED = "node.kubernetes.io/exclude-from-external-load-balancers"
+EXCLUDED = labels.EXCLUDED_FROM_LOAD_BALANCERS
 """The label that excludes a node from load balancer traffic."""
 
 

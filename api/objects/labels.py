@@ -26,7 +26,16 @@ GATEWAY_NODE_LABEL = "holdfast.dev/gateway"
 GATEWAY_SWITCH_ANNOTATION = "holdfast.dev/gateway"
 """With "off" on kube-system, the built-in gateway's classes are deleted and not created again."""
 
+EXCLUDED_FROM_LOAD_BALANCERS = "node.kubernetes.io/exclude-from-external-load-balancers"
+EXCLUDED_FOR_REBOOT = "holdfast-reboot"
+"""The value of that label on a node that is about to reboot, whose gateway then gets no traffic."""
+
 _OPERATORS = ("In", "NotIn", "Exists", "DoesNotExist")
+
+
+def is_leaving_for_reboot(labels: Mapping[str, str]) -> bool:
+    """Return whether a reboot has taken the node with these labels out of load balancers."""
+    return labels.get(EXCLUDED_FROM_LOAD_BALANCERS) == EXCLUDED_FOR_REBOOT
 
 
 def pairs(labels: Mapping[str, str]) -> tuple[tuple[str, str], ...]:

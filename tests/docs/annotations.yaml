@@ -11,6 +11,7 @@ sections:
       canary-steps: Workload | A [canary's](../guides/rollouts.md) shares of the requests and their durations, such as `5%:30s, 25%:manual`.
       certificate-issuer: Ingress, Gateway | The issuer of its [certificates](../guides/certificates.md).
       colocate-with: Claim | The claims whose volumes must be [on the same node](../guides/compose.md).
+      cordoned-for: Node | `reboot` while a [reboot](../guides/machines.md#reboots) has cordoned it. Remove it to keep the cordon afterwards.
       cost: Node | Its [price](../guides/usage.md#prices-and-cost), such as `0.12$/h`.
       delete-data: Backup | `true` allows deleting a completed [backup](../guides/backup.md) with its data.
       depends-on: Workload | The [objects that its pods wait for](../guides/dependencies.md), such as `service/db, job/migrate`.

@@ -8,9 +8,10 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import TYPE_CHECKING, Final
 
-from holdfast.api.objects import conditions
+from holdfast.api.objects import conditions, labels
 
 if TYPE_CHECKING:
+    from holdfast.api.core.v1.core_pb2 import Node
     from holdfast.api.machines.v1.machines_pb2 import Machine
 
 RESOURCE: Final = "machines.holdfast.dev"
@@ -22,6 +23,9 @@ REBOOT = "Reboot"
 """The action that reboots a machine."""
 CORDONED_FOR = "holdfast.dev/cordoned-for"
 """The annotation of a Node that a reboot has cordoned, and will uncordon."""
+CONTROL_SILENT = "ControlNotReporting"
+"""The reason of the condition Ready while the control node does not report."""
+NOT_MANAGED = "it was not installed with `holdfast init`, `holdfast join` or Ansible"
 OVERDUE_S = 900.0
 """How long a request, or one phase of a reboot, may last before it is a problem."""
 
@@ -89,6 +93,24 @@ def has_open_reboot(machine: Machine) -> bool:
 def is_rebooting(machine: Machine) -> bool:
     """Return whether a reboot is between the start of its drain and the end of its recovery."""
     return machine.status.reboot.phase in (*CORDONED_PHASES, RebootPhase.RECOVERING)
+
+
+def involves_reboot(machine: Machine) -> bool:
+    """Return whether a reboot is asked for or unfinished, or is needed and possible."""
+    is_unfinished = machine.status.reboot.phase not in ("", *FINAL_PHASES)
+    is_needed = machine.status.managed and needs_reboot(machine)
+    return is_unfinished or is_needed or has_open_reboot(machine)
+
+
+def reboot_order(machine: Machine, leader: str) -> tuple[bool, bool]:
+    """Sort nodes first, so that a bad update costs no control node, and the leader last."""
+    return CONTROL in machine.status.roles, machine.metadata.name == leader
+
+
+def is_marked(node: Node) -> bool:
+    """Return whether a reboot has cordoned a node, or taken it out of load balancers."""
+    metadata = node.metadata
+    return CORDONED_FOR in metadata.annotations or labels.is_leaving_for_reboot(metadata.labels)
 
 
 def is_disrupted(machine: Machine) -> bool:

@@ -12,6 +12,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.machines import machines, reporter
 from holdfast.api.features.machines.host import HostObserver
 from holdfast.api.identity import MEMBERS, Identity, for_member
+from holdfast.api.imports import preload
 from holdfast.api.rpc.v1.machine_reports_pb2 import MachineReport, MachineReportReply
 from holdfast.control.cluster.manager import ControlManager, LeaderTerm, RpcGuards
 from holdfast.control.features.machines.tracker import MachineTracker
@@ -51,13 +52,29 @@ class MachinesService:
         """Keep the Machines, and reboot them, until cancelled."""
         manager = self._manager
         self._tracker = tracker = MachineTracker(
-            manager.cache, manager.registry, manager.group.members, manager.clock, term.number
+            manager.cache,
+            manager.registry,
+            manager.group.members,
+            manager.clock,
+            term.number,
+            manager.engine.status().cluster_id,
         )
         self._has_led.set()
         try:
-            await tracker.run()
+            async with asyncio.TaskGroup() as group:
+                group.create_task(tracker.run())
+                group.create_task(self._reboot_when_needed(term, tracker))
         finally:
             self._tracker = None
+
+    async def _reboot_when_needed(self, term: LeaderTerm, tracker: MachineTracker) -> None:
+        while True:
+            await tracker.has_reboots.wait()
+            await preload(f"{__package__}.rebooter")
+            from holdfast.control.features.machines.rebooter import MachineRebooter
+
+            holds = self._manager.shared(reboot_holds)
+            await MachineRebooter(self._manager, term, tracker, holds).run()
 
     async def report_own_machine(self, _term: int) -> None:
         """Report this control node's machine until cancelled."""

@@ -11,11 +11,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from holdfast.api.features.machines.machines import CONTROL, NODE, MachineCondition
+from holdfast.api.features.machines.machines import CONTROL, CONTROL_SILENT, NODE, MachineCondition
 from holdfast.api.kinds import cells
 from holdfast.api.machines.v1.machines_pb2 import MachineStatus
 from holdfast.api.messages import copy_of
-from holdfast.api.objects.conditions import condition, set_condition, set_count
+from holdfast.api.objects.conditions import condition, is_true, set_condition, set_count
 from holdfast.api.rpc.v1.machine_reports_pb2 import MachineReport
 from holdfast.control.features.machines import clocks
 
@@ -93,8 +93,9 @@ def _set_readiness(status: MachineStatus, evidence: MachineEvidence, now: float)
     unready = [role for role in status.roles if not evidence.serving[role]]
     if silent and (evidence.is_complete or not condition(status.conditions, ready)):
         message = f"its {_PROGRAMS[silent[0]]} does not report"
-        set_condition(status.conditions, ready, "Unknown", now, "NotReporting", message)
-    elif unready:
+        reason = CONTROL_SILENT if CONTROL in silent else "NodeNotReporting"
+        set_condition(status.conditions, ready, "Unknown", now, reason, message)
+    elif unready and (not silent or is_true(status.conditions, ready)):
         message = f"its {_PROGRAMS[unready[0]]} is not ready"
         set_condition(status.conditions, ready, "False", now, f"{unready[0]}NotReady", message)
     elif not silent:

@@ -59,19 +59,24 @@ class MachineTracker:
         members: Callable[[], Sequence[MemberStatus]],
         clock: Callable[[], float],
         term: int,
+        cluster_id: str,
     ) -> None:
         self._cache = cache
         self._registry = registry
         self._members = members
         self._clock = clock
         self._term = term
-        self._cluster_id = cache.engine.status().cluster_id
+        self._cluster_id = cluster_id
         self._monotonic = asyncio.get_running_loop().time
         self._started_at = self._monotonic()
         self._received: dict[tuple[str, str], _Received] = {}  # by name and role
         self._cluster_offset_s: float | None = None
         self._dirty: set[str] = set()
         self._wake = asyncio.Event()
+        self._with_reboots: set[str] = set()
+        self._restored: set[str] = set()
+        self.has_reboots = asyncio.Event()
+        """Set while any machine has to do with a reboot, and no Machine is from a backup."""
 
     def interval_s(self, role: str = NODE) -> float:
         """Return the time between two reports of an idle program."""
@@ -84,7 +89,7 @@ class MachineTracker:
         last = {name: self._received.get((name, CONTROL)) for name in self._voting()}
         return sorted(name for name, each in last.items() if each is None or each.at < since)
 
-    def is_restored(self, machine: Machine) -> bool:
+    def _is_restored(self, machine: Machine) -> bool:
         """Return whether a Machine comes from a backup, so that nothing may act on it (I14)."""
         return machine.status.clusterID not in ("", self._cluster_id)
 
@@ -117,7 +122,7 @@ class MachineTracker:
         return reply
 
     def _may_deliver(self, machine: Machine, role: str) -> bool:
-        if self.is_restored(machine):
+        if self._is_restored(machine):
             return False
         if role == NODE:
             return machine.metadata.name not in self._voting()
@@ -132,10 +137,14 @@ class MachineTracker:
             names, self._dirty = self._dirty, set()
             if self._monotonic() >= sweep_at:
                 sweep_at = self._monotonic() + self.interval_s()
-                names.update(self._sweep())
+                names.update(self._sweep(), self._with_reboots, self._restored)
             ordered = sorted(names)
             for start in range(0, len(ordered), _WRITES_MAX):
                 await self._sync(ordered[start : start + _WRITES_MAX])
+            if self._with_reboots and not self._restored:
+                self.has_reboots.set()
+            else:
+                self.has_reboots.clear()
             await wait_for_event(self._wake, sweep_at - self._monotonic())
 
     def _sweep(self) -> Iterable[str]:
@@ -159,13 +168,25 @@ class MachineTracker:
         for name in names:
             if intent := self._write_for(name, self._evidence(name, voting)):
                 intents.append(intent)
+            self._classify(name)
             await slices.pause()
         if intents:
             await self._registry.commit(intents, IDENTITY, term=self._term)
 
+    def _classify(self, name: str) -> None:
+        self._with_reboots.discard(name)
+        self._restored.discard(name)
+        entry, node = self._cache.get(RESOURCE, "", name), self._cache.get("nodes", "", name)
+        if entry is None:
+            return
+        if self._is_restored(entry.message):
+            self._restored.add(name)
+        elif machines.involves_reboot(entry.message) or (node and machines.is_marked(node.message)):
+            self._with_reboots.add(name)
+
     def _write_for(self, name: str, evidence: MachineEvidence) -> Intent | None:
         entry = self._cache.get(RESOURCE, "", name)
-        if not evidence.serving or (entry and self.is_restored(entry.message)):
+        if not evidence.serving or (entry and self._is_restored(entry.message)):
             return Intent.deletion_of(entry) if entry and not entry.is_deleting else None
         old = entry.message if entry else Machine()
         new = Machine(status=derive_status(old.status, evidence, self._clock()))

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api import ip_families
 from holdfast.api.features.gateway import gateway
 from holdfast.api.objects import events, readiness
-from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
+from holdfast.api.objects.labels import GATEWAY_NODE_LABEL, is_leaving_for_reboot
 from holdfast.api.objects.rules.endpoints import endpoint_ip
 from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey
 
@@ -29,6 +29,7 @@ class GatewayNode(NamedTuple):
     """What matters about a node that has the gateway's label."""
 
     ready: bool
+    """Whether it is Ready, and not about to reboot."""
     internal_ips: tuple[str, ...]
     external_ips: tuple[str, ...]
     has_loopback_ip: bool
@@ -49,7 +50,8 @@ class GatewayInventory:
         old = self.nodes.pop(name, None)
         if is_gateway_node(update.new):
             self.nodes[name] = GatewayNode(
-                ready=readiness.node_ready(node),
+                ready=readiness.node_ready(node)
+                and not is_leaving_for_reboot(node.metadata.labels),
                 internal_ips=_ips(node, "InternalIP"),
                 external_ips=_ips(node, "ExternalIP"),
                 has_loopback_ip=any(item.address == "127.0.0.1" for item in node.status.addresses),
