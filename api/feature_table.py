@@ -36,6 +36,7 @@ FEATURES = (
     "log_search",
     "enrollment",
     "compose",
+    "alerts",
     "support",
 )
 """The features, in the order in which they register."""

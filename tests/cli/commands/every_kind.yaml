@@ -43,6 +43,13 @@
   metadata: {name: upgrade-1}
   spec:
     {clusterID: other, release: 0.4.0, dataFormat: 7, packages: [{architecture: amd64, sha256: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa}]}
+- {kind: NamespaceAlert, spec: {key: "a"}}
+- {kind: ClusterAlert, spec: {key: "a"}}
+- {kind: AlertReceiver, spec: {secretName: "missing"}}
+- {kind: ClusterAlertReceiver, spec: {secretName: "missing"}}
+- {kind: AlertSilence, spec: {endTime: "2100-01-01T00:00:00Z"}}
+- {kind: ClusterAlertSilence, spec: {endTime: "2100-01-01T00:00:00Z"}}
+- {kind: AlertConfiguration, metadata: {name: default}, spec: {burst: 5}}
 - {kind: Standby, spec: {repository: missing}}
 - {kind: PriorityClass, value: 5}
 - {kind: PodGroup, spec: {schedulingPolicy: {gang: {minCount: 2}}}}

@@ -95,6 +95,13 @@ BASES: dict[str, Tree] = {
         "spec": {"url": "/backups", "secretRef": {"namespace": "default", "name": "restic"}}
     },
     "backups.holdfast.dev": {"spec": {"repository": "main"}},
+    "namespacealerts.holdfast.dev": {"spec": {"key": "a"}},
+    "clusteralerts.holdfast.dev": {"spec": {"key": "a"}},
+    "alertreceivers.holdfast.dev": {"spec": {"secretName": "missing"}},
+    "clusteralertreceivers.holdfast.dev": {"spec": {"secretName": "missing"}},
+    "alertsilences.holdfast.dev": {"spec": {"endTime": "2100-01-01T00:00:00Z"}},
+    "clusteralertsilences.holdfast.dev": {"spec": {"endTime": "2100-01-01T00:00:00Z"}},
+    "alertconfigurations.holdfast.dev": {"spec": {"burst": 5}},
     "standbys.holdfast.dev": {"spec": {"repository": "main"}},
     "backupschedules.holdfast.dev": {
         "spec": {"schedule": "@daily", "template": {"repository": "main"}}
@@ -292,6 +299,8 @@ def _object(kind: kinds.Kind, name: str, rng: random.Random) -> ObjectManifest:
         tree["spec"]["names"]["plural"], name = name, f"{name}.example.com"
     if kind.kind == "APIService":
         tree["spec"]["version"], name = name, f"{name}.a.example"
+    if kind.kind == "AlertConfiguration":
+        name = "default"
     if kind.kind == "IPAddress":
         name = f"10.96.1.{name[1:]}"
     tree["metadata"] = {"name": name, **({"namespace": "default"} if kind.namespaced else {})}
@@ -351,4 +360,6 @@ async def test_an_object_that_is_applied_again_is_not_written(
         assert _without_last_applied(replaced) == _without_last_applied(created), manifest.tree
         applied = await _apply(rpc_site, exported, replaced)
         assert applied.metadata.resourceVersion == replaced.metadata.resourceVersion, manifest.tree
+        if kind.kind == "AlertConfiguration":  # there can be only one
+            await rpc_site.client.delete(resource, "default")
     assert accepted == OBJECTS_PER_KIND

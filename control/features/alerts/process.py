@@ -1,0 +1,93 @@
+"""Runs one sender process. The URL reaches it only through its standard input."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import sys
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import orjson
+
+from holdfast.control.features.alerts.sender import protocol
+from holdfast.control.features.alerts.sender.protocol import SendOrder, SendResult
+
+_INHERITED = ("PYTHONPATH", "LD_LIBRARY_PATH", "SSL_CERT_DIR")
+_PROXIES = ("HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")
+_SYSTEM_CAS = "/etc/ssl/certs/ca-certificates.crt"
+_TIMED_OUT = SendResult("the delivery did not finish in time")
+
+
+class SenderProcess:
+    """A sender that has checked its order, and waits for the word to carry it out."""
+
+    def __init__(self, child: asyncio.subprocess.Process | None, checked: SendResult) -> None:
+        self.checked = checked
+        self._child = child
+
+    async def send(self) -> SendResult:
+        """Deliver, unless the check has failed. Call it at most once."""
+        if self._child is None or self.checked.error:
+            return self.checked
+        return await _exchange(self._child, b"", protocol.SEND_TIMEOUT_S)
+
+
+@contextlib.asynccontextmanager
+async def start_sender(order: SendOrder) -> AsyncIterator[SenderProcess]:
+    """Yield a sender, and end it after the block."""
+    python = Path(sys.executable)
+    try:
+        child = await asyncio.create_subprocess_exec(
+            python.parent.resolve() / python.name,
+            "-m",
+            f"{__package__}.sender",
+            cwd="/",
+            env=_environment(order),
+            stdin=asyncio.subprocess.PIPE,
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.DEVNULL,  # A library's warning may quote the URL.
+            start_new_session=True,
+        )
+    except OSError as error:
+        yield SenderProcess(
+            None, SendResult(f"the leader cannot start a process: {error.strerror}")
+        )
+        return
+    try:
+        yield SenderProcess(
+            child, await _exchange(child, orjson.dumps(order), protocol.START_TIMEOUT_S)
+        )
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            child.kill()
+        await child.wait()
+
+
+async def _exchange(child: asyncio.subprocess.Process, line: bytes, timeout_s: float) -> SendResult:
+    assert child.stdin is not None and child.stdout is not None
+    if not child.stdin.is_closing():
+        child.stdin.write(line + b"\n")
+    try:
+        async with asyncio.timeout(timeout_s):
+            if answer := await child.stdout.readline():
+                return SendResult(**orjson.loads(answer))
+            code = await child.wait()
+    except TimeoutError:
+        return _TIMED_OUT
+    return (
+        _TIMED_OUT
+        if code == -signal.SIGALRM
+        else SendResult(f"the sending process ended with the code {code}")
+    )
+
+
+def _environment(order: SendOrder) -> dict[str, str]:
+    # A proxy would connect to addresses that the sender cannot check.
+    names = _INHERITED if order.policy else (*_INHERITED, *_PROXIES)
+    environment = {name: value for name, value in os.environ.items() if name.upper() in names}
+    if Path(bundle := os.environ.get("SSL_CERT_FILE", _SYSTEM_CAS)).is_file():
+        environment.update(SSL_CERT_FILE=bundle, REQUESTS_CA_BUNDLE=bundle)
+    return {**environment, "NETRC": os.devnull}
