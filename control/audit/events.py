@@ -31,6 +31,8 @@ LINE_BYTES_MAX = 1 << 20
 AGENT_CHARACTERS_MAX = 1024
 """The length to which the user agent is truncated."""
 TRUNCATED = {"audit.k8s.io/truncated": "true"}
+_UNLOGGED_TYPE = "holdfast.dev/alert-receiver"
+"""The type of the Secrets whose values are left out at every level."""
 _UNREADABLE = (ApiError, DecodeError, ValueError)
 
 
@@ -179,6 +181,8 @@ def _tree(
         kind = kinds.by_resource(resource)
         type_: Any = kinds.subresource_message(kind, attributes.subresource)
         tree = codec.to_json(type_.FromString(data), kind if type_ is kind.message else None)
+    if resource == "secrets" and tree.get("type") == _UNLOGGED_TYPE:
+        tree = {key: value for key, value in tree.items() if key not in ("data", "stringData")}
     if audit_config.omit_managed_fields and "metadata" in tree:
         tree["metadata"].pop("managedFields", None)
     return tree

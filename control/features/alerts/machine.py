@@ -20,7 +20,7 @@ from __future__ import annotations
 import copy
 import hashlib
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -39,7 +39,7 @@ HISTORY_MAX = 200
 UNDELIVERED_MAX = 2 * OPEN_MAX + 1
 HISTORY_S = 7 * 86400
 FLAP_WINDOW = 30
-"""For this many resolve delays, each earlier occurrence doubles the delay of the next."""
+"""Each occurrence within this many resolve delays before an alert doubles its resolve delay."""
 FLAP_DOUBLINGS_MAX = 4
 STORM = AlertSpec(
     key="alerts/storm",
@@ -131,15 +131,15 @@ class _Evaluation:
         self._silences = [item for item in inputs.silences if now < item.spec.endTime.seconds]
         # The first two count by whether the object is in a namespace.
         self._open, self._fired = Counter[bool](), Counter[bool]()
-        self._flaps = Counter[tuple[str, str]]()
+        self._earlier_ends = defaultdict[tuple[str, str], list[int]](list)
         for alert in stored:
             spec, status = alert.spec, alert.status
             if status.HasField("fireTime") and 0 <= now - status.fireTime.seconds < BURST_WINDOW_S:
                 self._fired[bool(spec.namespace)] += spec.key != STORM.key
             if status.phase != AlertPhase.RESOLVED:
                 self._open[bool(spec.namespace)] += 1
-            elif now - status.endTime.seconds < FLAP_WINDOW * inputs.settings.resolveAfterSeconds:
-                self._flaps[spec.key, spec.reason] += 1
+            else:
+                self._earlier_ends[spec.key, spec.reason].append(status.endTime.seconds)
 
     def step(self, old: AnyAlert | None, problem: AlertSpec | None) -> AlertChange:
         """Return what becomes of a problem's alert. At most one of the two is None."""
@@ -184,7 +184,9 @@ class _Evaluation:
 
     def _step_firing(self, alert: AnyAlert, *, is_present: bool) -> None:
         spec, status = alert.spec, alert.status
-        doublings = min(self._flaps[spec.key, spec.reason], FLAP_DOUBLINGS_MAX)
+        recently = status.startTime.seconds - FLAP_WINDOW * self._settings.resolveAfterSeconds
+        flaps = sum(end > recently for end in self._earlier_ends[spec.key, spec.reason])
+        doublings = min(flaps, FLAP_DOUBLINGS_MAX)
         if is_present:
             status.ClearField("endTime")
         elif not status.HasField("endTime"):

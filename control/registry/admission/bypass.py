@@ -27,10 +27,12 @@ _BOOTSTRAP = for_controller("bootstrap").name
 _SUBRESOURCES = frozenset({"binding", "status"})
 _RESOURCES = frozenset(
     {
+        "clusteralerts.holdfast.dev",
         "csinodes.storage.k8s.io",
         "endpointslices.discovery.k8s.io",
         "events",
         "leases.coordination.k8s.io",
+        "namespacealerts.holdfast.dev",
         "nodes",
         "volumeattachments.storage.k8s.io",
     }

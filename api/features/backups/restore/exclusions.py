@@ -12,6 +12,7 @@ import json
 from collections.abc import Iterable, Mapping
 
 from holdfast.api.bulk.batching import BulkKey
+from holdfast.api.features.alerts import alerts
 from holdfast.api.features.backups import backups, restores, standbys
 from holdfast.api.features.backups.restore.objects import (
     JOBS,
@@ -52,6 +53,7 @@ _BY_RESOURCE = {
     backups.BACKUPS: GENERATED,
     "events": HAPPENED,
     "events.events.k8s.io": HAPPENED,
+    **dict.fromkeys((*alerts.ALERTS, *alerts.SILENCES), HAPPENED),
     "operations.holdfast.dev": HAPPENED,
     "clusterupgrades.holdfast.dev": HAPPENED,
     "volumemoves.holdfast.dev": HAPPENED,
@@ -64,6 +66,8 @@ _OWN_RESOURCES = (
     backups.REPOSITORIES,
     backups.SCHEDULES,
     placements.RESOURCE,
+    *alerts.RECEIVERS,  # The leader pauses those of another cluster.
+    alerts.CONFIGURATIONS,
 )
 """The resources of the group holdfast.dev that are restored."""
 _BUILT_IN = (

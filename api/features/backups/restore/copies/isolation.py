@@ -47,6 +47,7 @@ _HELD_BACK = {
     "applicationsets.argoproj.io": _DEPLOYS,
     "velero.io": _BACKUPS,
     "k8up.io": _BACKUPS,
+    "alertreceivers.holdfast.dev": "it would send alerts to the original's receivers",
 }
 """Why a copy gets no objects of a resource, or of a whole API group."""
 _BACKUP_PLURALS = ("backups", "backupschedules", "restores")
