@@ -101,7 +101,7 @@ class _MailHandler(socketserver.StreamRequestHandler):
         identity = str(mail["X-Holdfast-Notification"]).strip()
         status, title = identity.rpartition("-")[2], str(mail["Subject"]).strip()
         self.server.received.append(
-            ReceivedAlert(identity, status, title, mail.get_content(), dict(mail.items()))
+            ReceivedAlert(identity, status, title, mail.get_content().strip(), dict(mail.items()))
         )
 
 

@@ -98,6 +98,7 @@ sections:
     text: Holdfast keeps state in these, which have the prefix `holdfast.dev/`. Do not change them.
     prefix: holdfast.dev/
     rows:
+      alerts-origin: AlertReceiver, ClusterAlertReceiver | Identifies its cluster and namespace. Anywhere else, it is [paused](../guides/alerts.md#restores-and-standbys).
       added-resources: Node | The extended resources that clients added.
       canary-traffic rollout-state last-good-configuration: Revision | Its share of the requests, the state of its rollout, and the configuration with which it worked.
       certificate-order: Secret | The order that its certificate came from.
@@ -163,6 +164,7 @@ others: >
   csi.storage.k8s.io/* endpoints.kubernetes.io/managed-by endpointslice.kubernetes.io/managed-by
   endpointslice.kubernetes.io/skip-mirror external-provisioner.volume.kubernetes.io/finalizer
   failure-domain.* helm.sh/chart holdfast.dev/ holdfast.dev/[A-Z]* holdfast.dev/backup-data
+  holdfast.dev/alert-receiver
   holdfast.dev/backup-repository holdfast.dev/being-copied holdfast.dev/clone-source
   holdfast.dev/cluster holdfast.dev/container-hash holdfast.dev/data holdfast.dev/data-on-node
   holdfast.dev/dependencies holdfast.dev/federation holdfast.dev/gateway-for holdfast.dev/grpc

@@ -8,7 +8,7 @@ from __future__ import annotations
 import itertools
 import secrets
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import orjson
 
@@ -114,7 +114,7 @@ async def add_silence(client: Client, audience: str, spec: alerts_pb2.AlertSilen
 
 
 async def configure(
-    client: Client, changes: Mapping[str, object]
+    client: Client, changes: Mapping[str, Any]
 ) -> alerts_pb2.AlertConfigurationSpec:
     """Set fields of the AlertConfiguration's spec, if any, and return the settings in force."""
     resource, name = alerts.CONFIGURATIONS, alerts.CONFIGURATION_NAME
@@ -125,9 +125,9 @@ async def configure(
             await client.patch(resource, name, "", "merge", patch) if changes else stored[0]
         )
     elif changes:
-        tree = {"apiVersion": "holdfast.dev/v1", "kind": "AlertConfiguration"}
-        body = orjson.dumps({**tree, "metadata": {"name": name}, "spec": changes})
-        configuration = await client.apply(resource, name, "", body)
+        configuration.metadata.name = name
+        configuration.spec.CopyFrom(alerts_pb2.AlertConfigurationSpec(**changes))
+        configuration = await client.create(resource, configuration)
     rules.default_configuration(configuration)
     return configuration.spec
 

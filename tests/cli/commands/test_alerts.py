@@ -34,7 +34,14 @@ def admin(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 def team_in(admin: Cluster, namespace: str) -> Cluster:
     team = admin.inside(namespace)
-    team.run("create", "rolebinding", "dev", "--clusterrole=edit", "--user=dev")
+    binding = {
+        "apiVersion": "rbac.authorization.k8s.io/v1",
+        "kind": "RoleBinding",
+        "metadata": {"name": "dev"},
+        "roleRef": {"kind": "ClusterRole", "name": "edit"},
+        "subjects": [{"kind": "User", "name": "dev"}],
+    }
+    team.run("create", "-f", "-", stdin=json.dumps(binding))
     return team
 
 

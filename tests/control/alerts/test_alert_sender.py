@@ -22,6 +22,8 @@ from holdfast.control.features.alerts.sender.protocol import (
 from holdfast.control.features.alerts.sender.restrictions import may_connect
 from tests.alert_sinks import TOKEN, MailSink, WebhookSink
 
+pytestmark = pytest.mark.filterwarnings("ignore:.imghdr. is deprecated")  # Apprise imports it.
+
 MARKUP = "<!channel> @everyone <b>größer</b> [a](b) *c*"
 FIRING = AlertNotification("uid", "firing", "[prod] web", MARKUP, {"cluster": "prod", "link": ""})
 PUBLIC_ONLY = AddressPolicy([], [])
@@ -89,8 +91,7 @@ def test_ntfy_gets_the_text_as_it_is(hook: WebhookSink) -> None:
 )
 def test_chats_get_no_mentions_or_markup(hook: WebhookSink, url: str, attribute: str) -> None:
     text = json.dumps(payload_for(url, attribute, hook), ensure_ascii=False)
-    print(text)
-    assert "größer" in text
+    assert "größer" in text and "&amp;" not in text
     assert not [part for part in ("<!channel", "@everyone", "<b>größer", "](") if part in text]
 
 

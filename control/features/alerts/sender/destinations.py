@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import html
 import logging
 import re
 from collections.abc import Callable
@@ -112,8 +111,6 @@ def notify(plugin: NotifyBase, notification: AlertNotification) -> SendResult:
     title, text = notification.title, notification.text
     if not plugin.schema.startswith(_VERBATIM):
         title, text = (_ACTIVE.sub("\\g<0>\u200b", part) for part in (title, text))
-    if plugin.schema == "slack":  # Apprise escapes only the title of a plain message.
-        text = html.escape(text, quote=False)
     # Apprise reports a failure if one of several recipients fails. The others must get no repeats.
     reached: list[object] = []
     vars(plugin)["mark_delivered"] = lambda key, **_: reached.append(key)
