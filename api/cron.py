@@ -138,3 +138,13 @@ def zone(name: str) -> ZoneInfo:
         return ZoneInfo(name)
     except (ZoneInfoNotFoundError, OSError, ValueError):
         raise ValueError(f"unknown time zone {name}") from None
+
+
+def counted_from(last_run_at: float, now: float) -> float:
+    """Return the time after which a schedule's runs are due, in Unix seconds.
+
+    A last run that is more than a day ahead was recorded by a wrong clock, and must not hold the
+    schedule back until then. The current day counts instead.
+    """
+    day_s = 86400
+    return now // day_s * day_s - 1 if last_run_at > now + day_s else last_run_at

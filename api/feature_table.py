@@ -35,6 +35,7 @@ FEATURES = (
     "usage",
     "log_search",
     "enrollment",
+    "rotation",
     "compose",
     "alerts",
     "support",

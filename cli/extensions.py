@@ -62,3 +62,7 @@ class ExtensibleCommand(click.Command):
             if ctx.invoke(variant, session.target_of(ctx), ctx.params):
                 return None
         return super().invoke(ctx)
+
+
+class ExtensibleGroup(ExtensibleCommand, click.Group):
+    """A group to which features add subcommands."""

@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import os
+import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -182,6 +183,7 @@ def run(
 
     async def with_client() -> _Result:
         endpoint = kubeconfig.load(target.files, target.context)
+        _warn_of_expiry(endpoint.certificate_pem or b"")
         parent = traceparent.parse(os.environ.get("TRACEPARENT", ""))
         metadata = (*target.impersonation, parent.header) if parent else target.impersonation
         async with Client.connect(endpoint, manager, metadata) as client:
@@ -192,6 +194,22 @@ def run(
                 return await work(client)
 
     return asyncio.run(with_client())
+
+
+@functools.cache  # A command may connect several times.
+def _warn_of_expiry(certificate_pem: bytes) -> None:
+    from holdfast.api.tls import expiry
+
+    if (dates := expiry.validity(certificate_pem)) is None:
+        return
+    now, date = time.time(), time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(dates[1]))
+    if now >= dates[1]:
+        warn(
+            f"your certificate expired on {date}: ask an administrator for a new one, "
+            "or use the kubeconfig on a control node"
+        )
+    elif expiry.is_near(*dates, now):
+        warn(f"your certificate expires on {date}: run `holdfast certificate renew`")
 
 
 class WarningPrinter:

@@ -45,7 +45,7 @@ from holdfast.control.audit.auditor import Auditor
 from holdfast.control.audit.interceptor import with_auditing
 from holdfast.control.cache import Cache
 from holdfast.control.cache.hub import WatchHub
-from holdfast.control.cluster import admin_kubeconfig, backends, joiner
+from holdfast.control.cluster import admin_kubeconfig, backends, clock_steps, joiner
 from holdfast.control.cluster.api_endpoints import CHECK_TIMEOUT_S, ApiEndpointsReconciler
 from holdfast.control.cluster.isolation import IsolationMonitor
 from holdfast.control.cluster.joiner import JoinResult
@@ -184,6 +184,7 @@ class ControlNode:
             self._oidc,
             self._dashboard.sessions,
         )
+        self._follow_ca()
         # The auditor and its log, or None if auditing is disabled.
         self._audit = (
             auditor.open_auditor(config.audit, time.time, self._ids.uid) if config.audit else None
@@ -197,6 +198,19 @@ class ControlNode:
         )
         self._grpc: ControlGrpcServer | None = None
         self._workers: ApiWorkerPool | None = None
+
+    def _follow_ca(self) -> None:
+        """Keep the CA, and what is derived from it, in step with a rotation."""
+        ca = self._ca
+
+        def update() -> None:
+            self.engine.cipher.set_roots(derive_root_key(ca.key), map(derive_root_key, ca.keyring))
+            self._join_tokens.ca_pem = ca.certificate.pem
+
+        update()
+        ca.listeners.append(update)
+        self._authenticator.follow(ca)
+        ca.follow(self.cache)
 
     async def start(self) -> None:
         """Start all components.
@@ -251,6 +265,9 @@ class ControlNode:
             Component("webhook-client", stop=manager.webhooks.close),
             Component("aggregated-discovery", run=lambda _: manager.catalog.run()),
             Component("leader-election", start=watch_leadership, run=lambda _: elector.run()),
+            Component(
+                "clock-steps", run=lambda _: clock_steps.watch(_clock_offset_s, elector.restart)
+            ),
             Component("first-term", start=wait_for_leadership_if_sole_voter),
         ]
 
@@ -292,7 +309,7 @@ class ControlNode:
             Component("grpc-shutdown", stop=self._stop_grpc),
             Component("leadership-transfer", stop=self._store.transfer_leadership),
             *(Component("before-handover", stop=hook) for hook in manager.hooks.before_handover),
-            Component("kubeconfig", start=partial(self._maintain_kubeconfig, manager.member_list)),
+            self._kubeconfig_component(manager.member_list),
         ]
 
     def _watch_leadership(self, observer: LeaderElector | IsolationMonitor) -> None:
@@ -345,6 +362,7 @@ class ControlNode:
             member_list=member_list,
             leadership=leadership,
             ca=ca,
+            user_certificates=self._authenticator.user_certificates,
             join_tokens=self._join_tokens,
             account_tokens=self._accounts,
             admin_endpoint=lambda: ca.admin(members.addresses(group.members()), self._cluster_id()),
@@ -361,6 +379,7 @@ class ControlNode:
     async def _build_leader(self, manager: ControlManager) -> TermComponents:
         config = self.config
         check = ReadinessCheck(self._ca.pem, CHECK_TIMEOUT_S)
+        self._ca.listeners.append(lambda: check.trust(self._ca.pem))
         api_endpoints = ApiEndpointsReconciler(
             self.cache, manager.registry, config.rest_port, check.is_ready
         )
@@ -510,10 +529,14 @@ class ControlNode:
         )
         return build_collector(sources)
 
-    def _maintain_kubeconfig(self, member_list: MemberList) -> None:
-        member_list.subscribe(
-            partial(admin_kubeconfig.write, self.config, self._ca, self._cluster_id())
-        )
+    def _kubeconfig_component(self, member_list: MemberList) -> Component:
+        file = admin_kubeconfig.AdminKubeconfig(self.config, self._ca, self._cluster_id())
+        subscribe = partial(member_list.subscribe, file.set_endpoints)
+        return Component("kubeconfig", start=subscribe, run=lambda _: file.run())
+
+
+def _clock_offset_s() -> float:
+    return time.time() - time.monotonic()
 
 
 def _new_waiter(manager: ControlManager, verbs: ApiVerbs) -> ReadinessWaiter:

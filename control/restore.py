@@ -19,8 +19,9 @@ import click
 from holdfast.api import atomic_files
 from holdfast.api.backup.reader import BackupReader, CorruptBackupError
 from holdfast.api.errors import ApiError
-from holdfast.api.tls import certificates, keys
-from holdfast.control.access.ca import save_ca
+from holdfast.api.tls import keys
+from holdfast.control.access import trust
+from holdfast.control.access.ca import has_keys, save_ca
 from holdfast.control.cluster import marker
 from holdfast.control.store import directory
 from holdfast.control.store.backup.restore import create_store
@@ -132,11 +133,11 @@ def _ca_key(file: Path, path: Path | None, ca: backup_pb2.Authority) -> bytes:
         )
     pem = path.read_bytes()
     try:
-        public_key = keys.from_pem(pem, str(path)).public_key()
-        certificate = certificates.from_pem(ca.certificate_pem)
+        keyring = keys.all_from_pem(pem, str(path))
+        bundle = trust.decode(ca.certificate_pem)
     except ApiError as error:
         raise RestoreError(str(error)) from None
-    if public_key != certificate.x509.public_key():
+    if not has_keys(bundle, keyring):
         raise RestoreError(f"{path} is not the CA key of the cluster in {file}")
     return pem
 

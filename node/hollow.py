@@ -35,6 +35,7 @@ from holdfast.node.machine.pod import PodMachine
 from holdfast.node.metrics import hollow as hollow_metrics
 from holdfast.node.nodestatus import NodeDescription
 from holdfast.node.pod_manager import PodManager
+from holdfast.node.renewal import CertificateRenewal
 from holdfast.node.stats import hollow_usage, subscriptions
 from holdfast.node.streams import dial, portforward
 from holdfast.node.streams import exec as commands
@@ -59,6 +60,7 @@ IPV6_BASE = IPv6Address("fd00:64::")
 ADDRESSES_PER_NODE = 1024
 CONNECTING_MAX = 16
 """The most nodes that join and connect at once."""
+RENEWAL_CHECK_S = 60.0
 PROBE_S = 0.001
 """The mean duration of a simulated probe."""
 
@@ -111,7 +113,9 @@ class HollowNode:
         self.pods = PodManager(
             timers, self._execute, self.writer.changed, _new_pod_machine, node_info.allocatable
         )
-        handlers = UplinkHandlers(self._on_ticket, SessionHooks(subscribe=self._subscribe))
+        self.renewal = CertificateRenewal(RENEWAL_CHECK_S)
+        hooks = SessionHooks(subscribe=self._subscribe, refresh=self.renewal.on_request)
+        handlers = UplinkHandlers(self._on_ticket, hooks)
         self.uplink = Uplink(
             client, node_info, timers, self.writer, self.pods, handlers, milestones
         )
@@ -374,6 +378,8 @@ class HollowFleet:
     ) -> None:
         """`connect` returns the client for a node's number and name, and may wait."""
         self.nodes: list[HollowNode] = []
+        self.on_created: Callable[[str, HollowNode], None] = lambda _name, _node: None
+        """Called with each node before it runs."""
         self._connect = connect
         self._families = families
         self._capacity = capacity
@@ -416,4 +422,5 @@ class HollowFleet:
         milestones.inventory_taken.set()  # There are no earlier containers to adopt.
         node = HollowNode(client, node_info, machine, timers, self._timings, self._rng, milestones)
         self.nodes.append(node)
+        self.on_created(name, node)
         await node.uplink.run()

@@ -1,8 +1,8 @@
 """Build a node agent, or a fleet of hollow (simulated) nodes, from a `NodeConfig` and run it.
 
-The join token is ignored while the credentials on disk are valid, and used again if they were
-revoked or have expired. The certificate is renewed after two thirds of its lifetime. The agent then
-reconnects without affecting any pod.
+The join token is ignored while the credentials on disk are valid or can be renewed, and is used
+again at a start if they cannot. After each renewal (see `renewal`), the agent reconnects without
+affecting any pod.
 
 The agent calls `ready.announce` twice to notify its supervisor: when it has credentials, and when
 its Node is registered.
@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Coroutine, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -28,7 +28,7 @@ from holdfast.api.client.endpoint import token_listener
 from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.gc_scheduler import GcScheduler
-from holdfast.api.tls import bootstrap, certificates, credentials, tokens
+from holdfast.api.tls import bootstrap, credentials, tokens
 from holdfast.api.tls.assertion import Asserter
 from holdfast.node import host, teardown
 from holdfast.node.agent import cni
@@ -39,10 +39,11 @@ from holdfast.node.config import NodeConfig
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.eviction.thresholds import EvictionSignal
 from holdfast.node.extensions import node_hooks
-from holdfast.node.hollow import HollowFleet
+from holdfast.node.hollow import HollowFleet, HollowNode
 from holdfast.node.metrics import relay
 from holdfast.node.metrics.runtime_operations import instrument
 from holdfast.node.object_cache import NodeObjectCache
+from holdfast.node.renewal import CertificateRenewal
 from holdfast.node.specs import node_allocatable
 from holdfast.node.specs.builder import NodeContext
 from holdfast.node.timers import SteadyClock, TimerHeap
@@ -55,6 +56,7 @@ HOLLOW_CAPACITY = {"cpu": "32", "memory": "128Gi", "ephemeral-storage": "100Gi",
 RUNTIME_WAIT_S = 5.0
 RESERVED = {"memory": "256Mi"}
 """The default reservation for the system and Holdfast's own processes."""
+_TRANSIENT = (Reason.UNAVAILABLE, Reason.NOT_LEADER, Reason.TIMEOUT, Reason.UNKNOWN_OUTCOME)
 
 log = structlog.get_logger()
 
@@ -168,7 +170,9 @@ async def _credentials(config: NodeConfig) -> Endpoint:
         endpoint = credentials.load(config.credentials)
         if not config.join or await bootstrap.is_accepted(endpoint, SteadyClock()()):
             return endpoint
-        log.warning("the credentials are no longer valid, joining again", node=config.name)
+        endpoint = await _reinstate_or_join(endpoint, config)
+        credentials.save(config.credentials, endpoint)
+        return endpoint
     if not config.join:
         raise ApiError(
             Reason.BAD_REQUEST,
@@ -180,13 +184,31 @@ async def _credentials(config: NodeConfig) -> Endpoint:
     return endpoint
 
 
+async def _reinstate_or_join(expired: Endpoint, config: NodeConfig) -> Endpoint:
+    """Return new credentials by either way. Raises the join's ApiError once both are refused."""
+    backoff = JitteredBackoff()
+    while True:
+        try:
+            return await bootstrap.reinstate(expired)
+        except ApiError as error:
+            log.warning("certificate not renewed, joining again", why=error.message)
+            is_refused = error.reason not in _TRANSIENT
+        try:
+            return await bootstrap.join(tokens.parse_target(config.join), config.name)
+        except ApiError as error:
+            if is_refused and error.reason not in _TRANSIENT:
+                raise
+            log.warning("cannot join yet", node=config.name, why=error.message)
+        await asyncio.sleep(backoff.next_s(random.random()))  # noqa: S311
+
+
 async def _join(target: tokens.JoinTarget, name: str, client: Client | None = None) -> Endpoint:
     backoff = JitteredBackoff()
     while True:
         try:
             return await bootstrap.join(target, name, client)
         except ApiError as error:
-            if error.reason not in (Reason.UNAVAILABLE, Reason.NOT_LEADER, Reason.TIMEOUT):
+            if error.reason not in _TRANSIENT:
                 raise
             log.warning("cannot join yet", node=name, why=error.message)
             await asyncio.sleep(backoff.next_s(random.random()))  # noqa: S311
@@ -329,6 +351,9 @@ async def _serve_until_renewal(
         for task in tasks:
             task.on_node(batch)
 
+    def has_session() -> bool:
+        return agent.uplink is not None and agent.uplink.session.connected
+
     async def serve() -> None:
         async with asyncio.TaskGroup() as group:
             for task in tasks:
@@ -339,45 +364,19 @@ async def _serve_until_renewal(
     client = Client.connect(endpoint, manager="holdfast-node")
     tasks = [new(client, endpoint.ca_pem, config.directory) for new in node_hooks().connected_tasks]
     client.on_learned(save_addresses)
-    serving = asyncio.create_task(serve())
-    try:
-        renewed = await _renew_when_due(lambda: endpoint, serving)
-        credentials.save(config.credentials, renewed)
-        return renewed
-    finally:
-        await cancel_and_wait(serving)
-        await client.close()
-
-
-async def _renew_when_due(
-    current: Callable[[], Endpoint], serving: asyncio.Task[None] | None = None
-) -> Endpoint:
-    """Wait until the certificate is due for renewal, then retry until it is renewed.
-
-    `current` returns the latest credentials. If the task `serving` fails during the wait, its
-    exception is raised.
-    """
-    clock = SteadyClock()
-    certificate_pem = current().certificate_pem
-    assert certificate_pem is not None
-    renew_at = certificates.from_pem(certificate_pem).renew_at
-    while clock() < renew_at:
-        await asyncio.sleep(min(60.0, max(0.05, renew_at - clock())))
-        if serving is not None and serving.done():
-            serving.result()
-    backoff = JitteredBackoff(max_s=60.0)
-    while True:
-        try:
-            return await bootstrap.renew(current())
-        except ApiError as error:
-            log.warning("certificate not renewed", why=error.message)
-            await asyncio.sleep(backoff.next_s(random.random()))  # noqa: S311
+    async with client, asyncio.TaskGroup() as group:
+        serving = group.create_task(serve())
+        endpoint = await agent.renewal.renew_when_due(lambda: endpoint, has_session)
+        credentials.save(config.credentials, endpoint)
+        serving.cancel()
+    return endpoint
 
 
 class _HollowIdentity:
     """A hollow node's certificate and key, which sign an authentication header for each call."""
 
-    def __init__(self, endpoint: Endpoint) -> None:
+    def __init__(self, endpoint: Endpoint, shared_client: Client) -> None:
+        self._shared_client = shared_client
         self._clock = SteadyClock()
         self.set_credentials(endpoint)
 
@@ -386,16 +385,17 @@ class _HollowIdentity:
         assert endpoint.certificate_pem is not None
         assert endpoint.key_pem is not None
         self.endpoint = endpoint
+        self._shared_client.trust(endpoint.ca_pem)
         self._asserter = Asserter(endpoint.ca_pem, endpoint.certificate_pem, endpoint.key_pem)
 
     def header(self) -> str:
         """Return the authentication header for one call."""
         return self._asserter.header(self._clock())
 
-    async def renew_forever(self, directory: Path) -> None:
+    async def renew_forever(self, directory: Path, renewal: CertificateRenewal) -> None:
         """Renew the certificate whenever it is due."""
         while True:
-            self.set_credentials(await _renew_when_due(lambda: self.endpoint))
+            self.set_credentials(await renewal.renew_when_due(lambda: self.endpoint))
             await asyncio.to_thread(credentials.save, directory, self.endpoint)
 
     async def save_endpoints(
@@ -450,12 +450,16 @@ async def _run_hollow(config: NodeConfig) -> None:
                     endpoint = await _join(target, name, client)
                     # Use a thread, because syncing the files of a thousand nodes takes seconds.
                     await asyncio.to_thread(credentials.save, directory, endpoint)
-                identity = identities[directory] = _HollowIdentity(endpoint)
-                group.create_task(identity.renew_forever(directory))
+                identity = identities[directory] = _HollowIdentity(endpoint, client)
                 return client.acting_as(identity.header)
+
+            def keep_renewed(name: str, node: HollowNode) -> None:
+                directory = config.credentials / name
+                group.create_task(identities[directory].renew_forever(directory, node.renewal))
 
             families = tuple(map(ip_families.family_of, config.address.split(",")))
             fleet = HollowFleet(connect, capacity, version(), config.hollow_timings, rng, families)
+            fleet.on_created = keep_renewed
             group.create_task(_announce(fleet.registered(len(names))))
             group.create_task(fleet.run(names, TimerHeap(SteadyClock())))
             ready.announce()

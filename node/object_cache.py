@@ -33,6 +33,7 @@ class NodeObjectCache:
     def __init__(self, clock: Callable[[], float]) -> None:
         self.client: Client | None = None  # Replaced whenever the agent reconnects.
         self.ca_pem = b""  # The cluster's CA certificate.
+        self.old_token_key: str | None = None  # The ID of a signing key that is being retired.
         self._clock = clock
         self._cache: OrderedDict[tuple[str, str, str], tuple[float, Any]] = OrderedDict()
 

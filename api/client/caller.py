@@ -242,6 +242,10 @@ class Caller:
         """Update the known control nodes. `addresses` are their mutual-TLS listeners."""
         self._channels.learn(addresses)
 
+    def trust(self, ca_pem: bytes) -> None:
+        """Verify control nodes with these CA certificates from now on."""
+        self._channels.trust(ca_pem)
+
     def on_learned(self, learned: Callable[[tuple[str, ...]], None]) -> None:
         """Call `learned` with the mutual-TLS listeners whenever they or `cluster_id` change.
 

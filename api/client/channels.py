@@ -12,7 +12,9 @@ listener for bearer tokens.
 from __future__ import annotations
 
 import asyncio
+import ssl
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -83,6 +85,13 @@ class Channels:
             verify = partial(self._verify_cluster, address)
             channel = self._opened[address] = _open(address, self._endpoint, verify)
         return channel
+
+    def trust(self, ca_pem: bytes) -> None:
+        """Verify new connections with these CA certificates. Open connections stay."""
+        if ca_pem != self._endpoint.ca_pem:
+            self._endpoint = replace(self._endpoint, ca_pem=ca_pem)
+            for channel in self._opened.values():
+                channel.tls = _tls_context(self._endpoint)
 
     def _verify_cluster(self, address: str, certificate: dict[str, Any]) -> None:
         """Check the cluster ID in a control node's certificate.
@@ -211,13 +220,17 @@ def _open(
 ) -> GrpcChannel:
     if not endpoint.ca_pem:
         return GrpcChannel(address, ping_after_s=PING_AFTER_S)
+    tls = _tls_context(endpoint)
+    return GrpcChannel(address, tls, ping_after_s=PING_AFTER_S, verify_peer=verify_peer)
+
+
+def _tls_context(endpoint: Endpoint) -> ssl.SSLContext:
     try:
-        tls = tls_contexts.client_context(
+        return tls_contexts.client_context(
             endpoint.ca_pem, endpoint.certificate_pem, endpoint.key_pem
         )
     except ValueError as error:
         raise ApiError(Reason.BAD_REQUEST, f"the credentials cannot be used: {error}") from None
-    return GrpcChannel(address, tls, ping_after_s=PING_AFTER_S, verify_peer=verify_peer)
 
 
 def explain(address: str, error: ApiError) -> ApiError:

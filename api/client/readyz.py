@@ -21,9 +21,13 @@ class ReadinessCheck:
     """
 
     def __init__(self, ca_pem: bytes, timeout_s: float) -> None:
+        self._timeout_s = timeout_s
+        self.trust(ca_pem)
+
+    def trust(self, ca_pem: bytes) -> None:
+        """Verify the servers with these CA certificates from now on."""
         self._tls: ssl.SSLContext = tls_contexts.client_context(ca_pem)
         self._tls.set_alpn_protocols([tls_contexts.HTTP_1])
-        self._timeout_s = timeout_s
 
     async def is_ready(self, host: str, port: int) -> bool:
         """Return whether `/readyz` answers 200 in time.

@@ -301,10 +301,13 @@ def _name_taken(path: Path) -> ApiError:
 
 
 def _is_same_cluster(existing: Mapping[str, Any], incoming: Mapping[str, Any]) -> bool:
-    """Return whether two cluster entries have the same CA or the same endpoints.
+    """Return whether two cluster entries have the same ID, CA or endpoints.
 
     The same endpoints with a different CA mean that the cluster was recreated.
     """
+    cluster_id = _grpc_extension(existing).get("cluster-id")
+    if cluster_id and cluster_id == _grpc_extension(incoming).get("cluster-id"):
+        return True
     key = "certificate-authority-data"
     return existing.get(key) == incoming.get(key) or (
         _grpc_extension(existing).get("endpoints") == _grpc_extension(incoming).get("endpoints")

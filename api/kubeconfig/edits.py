@@ -6,10 +6,12 @@ no context "x" in FILE`.
 
 from __future__ import annotations
 
+import base64
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from holdfast.api.client.endpoint import Endpoint
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kubeconfig.files import SECTIONS, Config, entry_of, parse, save
 
@@ -50,6 +52,30 @@ def set_context(config: Config, name: str, fields: Mapping[str, str]) -> bool:
     context_entry["context"] = {**(context_entry.get("context") or {}), **fields}
     save(path, {**tree, "contexts": items})
     return name in config.contexts
+
+
+def set_credentials(config: Config, context: str, endpoint: Endpoint) -> list[Path]:
+    """Embed the endpoint's CAs and any certificate in a context's entries, and return their files.
+
+    Files to which the entries referred instead are left unchanged. Raises ApiError or OSError.
+    """
+    names = entry_of(config, "contexts", context, "there is no")
+    trees: dict[Path, dict[str, Any]] = {}
+    for section, field, pem in (
+        ("clusters", "certificate-authority", endpoint.ca_pem),
+        ("users", "client-certificate", endpoint.certificate_pem),
+        ("users", "client-key", endpoint.key_pem),
+    ):
+        if pem:
+            name = str(names.get(SECTIONS[section]))
+            path = config.sources[section, name]
+            items = trees.setdefault(path, parse(path))[section]
+            entry = next(item for item in items if item["name"] == name)[SECTIONS[section]]
+            entry.pop(field, None)
+            entry[f"{field}-data"] = base64.b64encode(pem).decode()
+    for path, tree in trees.items():
+        save(path, tree)
+    return list(trees)
 
 
 def rename_context(config: Config, old: str, new: str) -> None:

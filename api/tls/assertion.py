@@ -8,7 +8,7 @@ each call carries this header:
 
 The certificate is base64url-encoded DER, and the expiry is in Unix seconds. The signature is
 ECDSA-SHA256 with the certificate's key, over a fixed string that names its purpose, the audience
-(the fingerprint of the cluster's CA) and the expiry. The server verifies the chain and the
+(the fingerprint of the issuing CA) and the expiry. The server verifies the chain and the
 signature once, and caches the header until it expires.
 
 Pure module: no I/O, clock or randomness.
@@ -35,6 +35,7 @@ LIFETIME_S = 3600
 HEADER_CHARACTERS_MAX = 4096
 
 _PURPOSE = "holdfast certificate assertion v1"
+_REINSTATEMENT = b"holdfast reinstatement v1\n"
 _ALGORITHM = ec.ECDSA(hashes.SHA256())
 
 
@@ -81,8 +82,9 @@ class Asserter:
     def header(self, now: float) -> str:
         """Return an `authorization` value that is valid for at least half of `LIFETIME_S`."""
         if now >= self._renew_at:
-            audience = certificates.from_pem(self.ca_pem).fingerprint()
+            first, *others = certificates.all_from_pem(self.ca_pem)
             certificate = certificates.from_pem(self.certificate_pem)
+            audience = (certificate.issuer_among(others) or first).fingerprint()
             key = keys.from_pem(self.key_pem)
             self._header = create(certificate, key, audience, int(now) + LIFETIME_S)
             self._renew_at = now + LIFETIME_S / 2
@@ -105,6 +107,26 @@ def parse(header: str) -> Assertion:
         return Assertion(certificate, int(parts[1]), _unpack(parts[2]))
     except (binascii.Error, ValueError, ApiError):
         raise _unauthorized_error("it is damaged") from None
+
+
+def sign_reinstatement(key: keys.PrivateKey, csr_pem: bytes) -> bytes:
+    """Return the proof that the holder of an expired certificate's key made a signing request.
+
+    It needs no time limit, because a replay only certifies the same new key again.
+    """
+    return key.sign(_REINSTATEMENT + csr_pem, _ALGORITHM)
+
+
+def is_reinstatement_signed(certificate: Certificate, csr_pem: bytes, signature: bytes) -> bool:
+    """Return whether `sign_reinstatement` made the signature with the certificate's key."""
+    key = certificate.x509.public_key()
+    if not isinstance(key, ec.EllipticCurvePublicKey):
+        return False
+    try:
+        key.verify(signature, _REINSTATEMENT + csr_pem, _ALGORITHM)
+    except InvalidSignature:
+        return False
+    return True
 
 
 def _signing_input(audience: str, expires_at: int) -> bytes:

@@ -2,17 +2,20 @@
 
 `join` presents a join token at a control node's token listener, the port that needs no client
 certificate. It verifies the control node with the CA certificate inside the token. `renew`
-authenticates with the current certificate. Both generate a new key, which never leaves this
-machine, and return complete credentials for `credentials.save`.
+authenticates with the current certificate, and `reinstate` with the key of an expired one. All
+generate a new key, which never leaves this machine, and return complete credentials for
+`credentials.save`, including the CAs that the cluster now trusts.
 """
 
 from __future__ import annotations
 
+from google.protobuf.message import Message
+
 from holdfast.api.client.client import Client
-from holdfast.api.client.endpoint import Endpoint
+from holdfast.api.client.endpoint import Endpoint, token_listener
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import cluster_pb2
-from holdfast.api.tls import certificates, keys
+from holdfast.api.tls import assertion, certificates, keys
 from holdfast.api.tls.tokens import JoinTarget
 
 TIMEOUT_S = 15.0
@@ -36,6 +39,7 @@ async def join(target: JoinTarget, node_name: str, client: Client | None = None)
         token_secret=target.token.secret,
         node_name=node_name,
         csr_pem=keys.create_csr(key),
+        accepts_bundle=True,
     )
     if client is not None:
         return _verify_reply(await _call(client, "Join", request), key, target.token.ca_pem, client)
@@ -52,9 +56,29 @@ async def renew(endpoint: Endpoint) -> Endpoint:
     """
     assert endpoint.certificate_pem is not None, "renewal without a certificate"
     key = keys.new()
-    request = cluster_pb2.RenewRequest(csr_pem=keys.create_csr(key))
+    request = cluster_pb2.RenewRequest(csr_pem=keys.create_csr(key), accepts_bundle=True)
     async with Client.connect(endpoint) as client:
         return _verify_reply(await _call(client, "Renew", request), key, endpoint.ca_pem, client)
+
+
+async def reinstate(endpoint: Endpoint) -> Endpoint:
+    """Like `renew`, for a node whose certificate has expired or is not valid yet.
+
+    Raises ApiError: Unauthorized if the node was deleted, revoked or replaced.
+    """
+    assert endpoint.key_pem is not None, "credentials without a key"
+    key = keys.new()
+    csr_pem = keys.create_csr(key)
+    request = cluster_pb2.ReinstateRequest(
+        certificate_pem=endpoint.certificate_pem or b"",
+        csr_pem=csr_pem,
+        signature=assertion.sign_reinstatement(keys.from_pem(endpoint.key_pem), csr_pem),
+    )
+    listeners = tuple(map(token_listener, endpoint.addresses))
+    anonymous = Endpoint(listeners, endpoint.ca_pem, cluster_id=endpoint.cluster_id)
+    async with Client.connect(anonymous) as client:
+        reply = await _call(client, "Reinstate", request)
+        return _verify_reply(reply, key, endpoint.ca_pem, client)
 
 
 async def certify_gateway(client: Client, ca_pem: bytes) -> Endpoint:
@@ -64,7 +88,7 @@ async def certify_gateway(client: Client, ca_pem: bytes) -> Endpoint:
     without the gateway also rejects the call.
     """
     key = keys.new()
-    request = cluster_pb2.RenewRequest(csr_pem=keys.create_csr(key))
+    request = cluster_pb2.RenewRequest(csr_pem=keys.create_csr(key), accepts_bundle=True)
     return _verify_reply(await _call(client, "CertifyGateway", request), key, ca_pem, client)
 
 
@@ -85,9 +109,7 @@ async def is_accepted(endpoint: Endpoint, now: float) -> bool:
     return True
 
 
-async def _call(
-    client: Client, name: str, request: cluster_pb2.JoinRequest | cluster_pb2.RenewRequest
-) -> cluster_pb2.JoinReply:
+async def _call(client: Client, name: str, request: Message) -> cluster_pb2.JoinReply:
     """Call a method of the Access service on the leader."""
     parse_reply = cluster_pb2.JoinReply.FromString
     reply = await client.unary(_SERVICE + name, request, parse_reply, timeout_s=TIMEOUT_S)
@@ -100,7 +122,8 @@ def _verify_reply(
 ) -> Endpoint:
     """Return the new credentials, after checking the certificate's issuer and key."""
     certificate = certificates.from_pem(reply.certificate_pem)
-    if not certificate.issued_by(certificates.from_pem(ca_pem)):
+    ca_pem = reply.ca_pem or ca_pem  # TLS has verified the sender with the CAs known so far.
+    if certificate.issuer_among(certificates.all_from_pem(ca_pem)) is None:
         raise ApiError(Reason.INTERNAL, "the control node sent a certificate for another cluster")
     if certificate.x509.public_key() != key.public_key():
         raise ApiError(Reason.INTERNAL, "the control node sent a certificate for another key")

@@ -9,6 +9,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from cryptography import x509
@@ -60,6 +61,10 @@ class Certificate:
             return False
         return True
 
+    def issuer_among(self, trusted: Iterable[Certificate]) -> Certificate | None:
+        """Return the CA that issued this certificate, or None if it is none of these."""
+        return next(filter(self.issued_by, trusted), None)
+
     def fingerprint(self) -> str:
         """Return the certificate's SHA-256 in hexadecimal.
 
@@ -75,6 +80,14 @@ def from_pem(pem: bytes, source: str = "the certificate") -> Certificate:
     """
     try:
         return _read(x509.load_pem_x509_certificate(pem))
+    except ValueError:
+        raise ApiError(Reason.BAD_REQUEST, f"{source} is not a certificate in PEM form") from None
+
+
+def all_from_pem(pem: bytes, source: str = "the certificate") -> tuple[Certificate, ...]:
+    """Parse one or more certificates. Raises ApiError like `from_pem`."""
+    try:
+        return tuple(map(_read, x509.load_pem_x509_certificates(pem)))
     except ValueError:
         raise ApiError(Reason.BAD_REQUEST, f"{source} is not a certificate in PEM form") from None
 

@@ -35,9 +35,9 @@ class TokenSigner:
     def __init__(self, key: PrivateKey) -> None:
         self._key = key
         self.public_key = key.public_key()
-        # Build the headers once, because the key ID is expensive to compute. Kubernetes' tokens
-        # have no "typ" header, and the value None makes PyJWT omit it.
-        self._headers = {"kid": key_id(self.public_key), "typ": None}
+        self.key_id = key_id(self.public_key)
+        # Kubernetes' tokens have no "typ" header, and the value None makes PyJWT omit it.
+        self._headers = {"kid": self.key_id, "typ": None}
 
     def sign(self, claims: dict[str, Any]) -> str:
         """Return a signed token that carries `claims`."""

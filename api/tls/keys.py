@@ -6,6 +6,8 @@ in a kubeconfig written for its owner.
 
 from __future__ import annotations
 
+import re
+
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
@@ -14,6 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from holdfast.api.errors import ApiError, Reason
 
 PrivateKey = ec.EllipticCurvePrivateKey
+_PRIVATE_BLOCK = re.compile(rb"-----BEGIN [A-Z ]*KEY-----[^-]*-----END [A-Z ]*KEY-----")
 
 
 def new() -> PrivateKey:
@@ -42,6 +45,11 @@ def from_pem(pem: bytes, source: str = "the private key") -> PrivateKey:
     if not isinstance(key, PrivateKey) or not isinstance(key.curve, ec.SECP256R1):
         raise ApiError(Reason.BAD_REQUEST, f"{source} is not an elliptic curve P-256 key")
     return key
+
+
+def all_from_pem(pem: bytes, source: str = "the private key") -> tuple[PrivateKey, ...]:
+    """Parse one or more private keys. Raises ApiError like `from_pem`."""
+    return tuple(from_pem(block, source) for block in _PRIVATE_BLOCK.findall(pem) or (pem,))
 
 
 def public_to_pem(key: ec.EllipticCurvePublicKey) -> bytes:

@@ -39,6 +39,18 @@ def nominal_expiry(token: str) -> int:
         return unverified_validity(token)[1]
 
 
+def unverified_key_id(token: str) -> str:
+    """Return the ID of the key that a token names as its signer, or "" if it is malformed."""
+    try:
+        return str(_decode(token.partition(".")[0])["kid"])
+    except _MALFORMED:
+        return ""
+
+
 def _unverified_claims(token: str) -> Any:
     _header, claims, _signature = token.split(".")
-    return orjson.loads(base64.urlsafe_b64decode(claims + "=" * (-len(claims) % 4)))
+    return _decode(claims)
+
+
+def _decode(part: str) -> Any:
+    return orjson.loads(base64.urlsafe_b64decode(part + "=" * (-len(part) % 4)))

@@ -68,7 +68,8 @@ class GrpcChannel:
         """
         self._verify_peer = verify_peer
         self.address = address
-        self._tls = tls
+        self.tls = tls
+        """The context of the next connection."""
         self._ping_after_s = ping_after_s
         self._link: Http2Link | None = None
         self._links: dict[Http2Link, None] = {}  # includes links that are draining
@@ -235,7 +236,7 @@ class GrpcChannel:
         return CallSpec(method, block, deadline)
 
     def _block(self, path: str) -> bytes:
-        scheme = "https" if self._tls is not None else "http"
+        scheme = "https" if self.tls is not None else "http"
         host_header = "localhost" if self.address.startswith("unix:") else self.address
         block = fields.encode(metadata.request_fields(path, host_header, scheme))
         self._blocks[path] = block
@@ -339,7 +340,7 @@ class GrpcChannel:
         """Make one connection attempt, and resolve `attempt` with the link or None."""
         link = None
         try:
-            link = self._verify_link(await dial(self.address, self._tls, self._create_link))
+            link = self._verify_link(await dial(self.address, self.tls, self._create_link))
             if link.draining:
                 self._fail(link.why or failures.CLOSED)
             else:

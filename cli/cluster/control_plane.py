@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from functools import partial
+from functools import lru_cache, partial
 from typing import TypeVar
 
 import orjson
@@ -83,11 +83,23 @@ async def failover_port(settings: LocalClusterSettings) -> AsyncIterator[None]:
 
     Raises ApiError if the port is in use.
     """
-    ca_pem = kubeconfig.load_admin(settings.kubeconfig).ca_pem
+
+    @lru_cache(maxsize=1)
+    def load_check(_modified_at_ns: int) -> ReadinessCheck:
+        return ReadinessCheck(
+            kubeconfig.load_admin(settings.kubeconfig).ca_pem, READINESS_TIMEOUT_S
+        )
+
+    async def is_ready(host: str, port: int) -> bool:
+        nonlocal check
+        with contextlib.suppress(ApiError, OSError):  # A rotation of the CA rewrites the file.
+            check = load_check(settings.kubeconfig.stat().st_mtime_ns)
+        return await check.is_ready(host, port)
+
     # `control_port` is a control node's gRPC port. Its REST API is on the port below that.
     ports = [settings.control_port(number + 1) - 1 for number in range(settings.control)]
-    check = ReadinessCheck(ca_pem, READINESS_TIMEOUT_S)
-    proxy = FailoverProxy([("127.0.0.1", port) for port in ports], check.is_ready)
+    check = load_check(0)
+    proxy = FailoverProxy([("127.0.0.1", port) for port in ports], is_ready)
     host, port = plan.control_address(settings), settings.failover_port
     async with contextlib.AsyncExitStack() as stack:
         try:

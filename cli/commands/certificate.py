@@ -9,6 +9,7 @@ import click
 from holdfast.api import kinds
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import completers, session
+from holdfast.cli.extensions import ExtensibleGroup
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import targets
 from holdfast.cli.output import write_results
@@ -22,9 +23,9 @@ REQUESTS = "certificatesigningrequests.certificates.k8s.io"
 APPROVED, DENIED = "Approved", "Denied"
 
 
-@click.group("certificate")
+@click.group("certificate", cls=ExtensibleGroup)
 def command() -> None:
-    """Approve or deny certificate signing requests, and revoke certificates."""
+    """Approve or deny certificate signing requests, and renew or revoke certificates."""
 
 
 def _register_decision_command(verb: str, state: str, other: str, text: str) -> None:

@@ -9,6 +9,7 @@ import click
 
 from holdfast.api.describe.table import format_table
 from holdfast.cli import session
+from holdfast.cli.extensions import ExtensibleGroup
 from holdfast.cli.members import role
 from holdfast.cli.session import ClusterTarget
 
@@ -18,9 +19,9 @@ if TYPE_CHECKING:
 _ROTATE_KEY_METHOD = "/holdfast.api.rpc.v1.Access/RotateKey"
 
 
-@click.group("cluster")
+@click.group("cluster", cls=ExtensibleGroup)
 def command() -> None:
-    """Show the cluster's status, or rotate its encryption key."""
+    """Show the cluster's status, or rotate its CA and keys."""
 
 
 @command.command("status")

@@ -18,11 +18,12 @@ from dataclasses import replace
 from functools import partial
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.identity import Identity, for_node, with_authenticated_group
+from holdfast.api.identity import MEMBERS, Identity, for_node, with_authenticated_group
 from holdfast.api.tls import assertion, certificates
 from holdfast.api.tls.certificates import Certificate
-from holdfast.control.access import long_running, plugins
+from holdfast.control.access import long_running, plugins, trust
 from holdfast.control.access.attributes import AuthorizerCache
+from holdfast.control.access.ca import CertificateAuthority
 from holdfast.control.access.dashboard_sessions import (
     TOKEN_PREFIX,
     CertifiedUser,
@@ -47,6 +48,8 @@ The storage format is a cluster-wide version number that rises only after an upg
 control node would run the request as the caller, who may have more permissions.
 """
 
+USERS_MAX = 1000
+"""How many users' certificates are remembered for warnings. The oldest is dropped first."""
 SHORT_LIVED_S = 30 * 86400
 """A certificate with at most this lifetime is assumed to be renewed automatically."""
 BEARER = "Bearer "
@@ -80,10 +83,21 @@ class Authenticator:
             BEARER + prefix: create(view, clock)
             for prefix, create in plugins.registered().tokens.items()
         }
-        self._ca_certificate = ca_certificate
+        self._trust = trust.initial(ca_certificate)
+        self._users: dict[str, Certificate] = {}
         self._revocations = revocations
         self._clock = clock
         self._cache: OrderedDict[bytes | str, CertifiedUser] = OrderedDict()
+
+    def follow(self, ca: CertificateAuthority) -> None:
+        """Accept the certificates of exactly the CAs that `ca` trusts, now and after a rotation."""
+
+        def update() -> None:
+            self._trust = ca.trust
+            self._cache.clear()
+
+        ca.listeners.append(update)
+        update()
 
     async def authenticate(self, credentials: RequestCredentials) -> Identity:
         """Return the effective identity: the caller's, or that of the user it impersonates.
@@ -123,6 +137,7 @@ class Authenticator:
             request.require(
                 "certificate", partial(self._check_certificate, self._cache[credential])
             )
+            request.require("issuer", partial(self._check_issuer, credential, self._trust))
         elif credential.startswith(_SESSION):
             request.require("session", partial(self._check_session, token))
         elif issuer := self._feature_authenticator(credential):
@@ -142,6 +157,18 @@ class Authenticator:
         rows = [view.get(REVOCATIONS, "", name) for name in names]
         if any(rows) and (error := self._revocation_error(caller)) is not None:
             raise error
+
+    def _check_issuer(
+        self, credential: bytes | str, verified_with: trust.TrustBundle, view: AuthorizerCache
+    ) -> None:
+        view.get(*trust.KEY)  # Retiring a CA writes this row.
+        if any(ca not in self._trust.certificates for ca in verified_with.certificates):
+            self._require_issuer(_certificate_in(credential))
+
+    def _require_issuer(self, certificate: Certificate) -> None:
+        if certificate.issuer_among(self._trust.certificates) is None:
+            name = certificate.identity.name
+            raise _unauthorized_error(f'the certificate of "{name}" is from a CA that was retired')
 
     def _check_session(self, token: str, view: AuthorizerCache) -> None:
         assert self._sessions is not None, "the session was verified"
@@ -233,14 +260,17 @@ class Authenticator:
         if isinstance(credential, bytes):
             certificate = certificates.from_pem(credential)
             valid_until = certificate.not_after
+            if self._trust.generation:  # TLS may have verified it before its CA was retired.
+                self._require_issuer(certificate)
+            self._note_user(certificate)
         elif credential.startswith(_SESSION):
             if self._sessions is None:
                 raise _unauthorized_error("the dashboard is disabled, and its sessions with it")
             return self._sessions.find(credential.removeprefix(BEARER))
         else:
             parsed_assertion = assertion.parse(credential)
-            parsed_assertion.verify(self._ca_certificate, now)
-            certificate = parsed_assertion.certificate
+            certificate, (first, *others) = parsed_assertion.certificate, self._trust.certificates
+            parsed_assertion.verify(certificate.issuer_among(others) or first, now)
             valid_until = min(parsed_assertion.expires_at, certificate.not_after)
         if not certificate.identity.name:
             raise _unauthorized_error("the certificate has no common name")
@@ -251,6 +281,41 @@ class Authenticator:
             self._cache.popitem(last=False)
         self._cache[credential] = caller
         return caller
+
+    def _note_user(self, certificate: Certificate) -> None:
+        """Remember a user's best certificate: that of the newest CA, and then the longest-lived."""
+        identity = certificate.identity
+        if identity.node or identity.gateway or MEMBERS in identity.groups:
+            return
+        known = self._users.pop(identity.name, certificate)
+        if len(self._users) >= USERS_MAX:
+            del self._users[next(iter(self._users))]
+        issuer = self._trust.issuer.x509.subject
+        self._users[identity.name] = max(
+            certificate, known, key=lambda item: (item.x509.issuer == issuer, item.not_after)
+        )
+
+    def user_certificates(self) -> list[Certificate]:
+        """Return the best certificate of each user who was seen here, if it is still accepted."""
+        issuers = [ca.x509.subject for ca in self._trust.certificates]
+        return [
+            certificate
+            for name, certificate in self._users.items()
+            if self._clock() < certificate.not_after
+            and certificate.x509.issuer in issuers
+            and not self._revocations.is_revoked(name, certificate.issued_at_ms)
+        ]
+
+
+def presented_certificate(credentials: RequestCredentials) -> Certificate | None:
+    """Return the certificate of an authenticated caller, or None if it has sent a token."""
+    return None if bearer_token(credentials) else _certificate_in(_select_credential(credentials))
+
+
+def _certificate_in(credential: bytes | str) -> Certificate:
+    if isinstance(credential, bytes):
+        return certificates.from_pem(credential)
+    return assertion.parse(credential).certificate
 
 
 def bearer_token(credentials: RequestCredentials) -> str:

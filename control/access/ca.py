@@ -8,16 +8,20 @@ objects are validated in the module `client_signer`.
 Client certificates are valid from the moment of issue, which their serial number also records in
 milliseconds for revocation. Server certificates are backdated by an hour, because clients check
 them against their own clocks.
+
+A rotation changes a process's CertificateAuthority in place, so read it again for each use.
+`ca.key` then holds every key that the cluster has had, the newest first. The retired ones only
+decrypt what old log entries and backups contain.
 """
 
 from __future__ import annotations
 
 import ipaddress
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
@@ -33,6 +37,11 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import ADMINS, AUTHENTICATED, Identity
 from holdfast.api.tls import certificates, credentials, keys
 from holdfast.api.tls.certificates import Certificate
+from holdfast.control.access.trust import KEY as TRUST_KEY
+from holdfast.control.access.trust import TrustBundle, decode, initial
+
+if TYPE_CHECKING:
+    from holdfast.control.cache import Cache
 
 DEFAULT_SERVER_NAMES = (
     "localhost",
@@ -71,20 +80,98 @@ class CertificateLifetimes:
     node_s: float = 86400.0
 
 
-@dataclass(frozen=True)
+class RenewalWindow(NamedTuple):
+    """When a control node may use a certificate that it has issued to itself."""
+
+    generation: int = -1
+    start: float = 0.0
+    end: float = 0.0
+
+    def is_open(self, ca: CertificateAuthority) -> bool:
+        """Return False once it is due, the clock was set back, or the trust bundle has changed."""
+        return self.generation == ca.generation and self.start <= ca.clock() < self.end
+
+
+@dataclass
 class CertificateAuthority:
     """The CA's certificate and private key. `clock` returns Unix seconds."""
 
     certificate: Certificate
+    """The CA that signs serving certificates. `key` belongs to it."""
     key: keys.PrivateKey
     clock: Callable[[], float]
     rng: SecureRandom
     lifetimes: CertificateLifetimes = CertificateLifetimes()
+    bundle: TrustBundle | None = None
+    """None stands for `certificate` alone. Read it through `trust`."""
+    keyring: tuple[keys.PrivateKey, ...] = ()
+    """All keys, the newest first. It includes `key`."""
+    listeners: list[Callable[[], None]] = field(default_factory=list, init=False, compare=False)
+    """Called after the bundle or the keyring has changed. They must not raise."""
+
+    def __post_init__(self) -> None:
+        self.keyring = self.keyring or (self.key,)
+
+    @property
+    def trust(self) -> TrustBundle:
+        """The trusted CAs and their roles."""
+        return self.bundle or initial(self.certificate)
+
+    @property
+    def generation(self) -> int:
+        """The generation of `trust`."""
+        return self.bundle.generation if self.bundle else 0
 
     @property
     def pem(self) -> bytes:
-        """The CA certificate in PEM format."""
-        return self.certificate.pem
+        """The certificates that clients must trust in PEM format, beginning with `certificate`."""
+        return self.trust.pem
+
+    @property
+    def keyring_pem(self) -> bytes:
+        """The contents of `ca.key`."""
+        return b"".join(map(keys.to_pem, self.keyring))
+
+    def renewal_window(self) -> RenewalWindow:
+        """Return the window of a certificate that is issued now for `lifetimes.server_s`."""
+        now = self.clock()
+        renew_at = now + self.lifetimes.server_s * certificates.RENEW_SHARE
+        return RenewalWindow(self.generation, now, renew_at)
+
+    def only(self, certificate: Certificate) -> CertificateAuthority:
+        """Return a copy that signs everything as one of the trusted CAs."""
+        key = _key_of(certificate, self.keyring)
+        assert key is not None, "a bundle is adopted only with all of its keys"
+        return CertificateAuthority(certificate, key, self.clock, self.rng, self.lifetimes)
+
+    def add_keys(self, pem: bytes) -> None:
+        """Add the keys that the keyring lacks. Raises ApiError for invalid data."""
+        known = [key.public_key() for key in self.keyring]
+        if new := [key for key in keys.all_from_pem(pem) if key.public_key() not in known]:
+            self.keyring = (*new, *self.keyring)
+            self._notify()
+
+    def adopt(self, bundle: TrustBundle) -> None:
+        """Switch to a bundle, unless it is not newer or one of its keys is missing."""
+        if bundle.generation > self.generation and has_keys(bundle, self.keyring):
+            serving = self.only(bundle.certificates[0])
+            self.certificate, self.key, self.bundle = serving.certificate, serving.key, bundle
+            self._notify()
+
+    def follow(self, cache: Cache) -> None:
+        """Adopt the stored bundle, now and whenever it changes."""
+
+        def adopt_stored(_updates: object = None) -> None:
+            if entry := cache.get(*TRUST_KEY):
+                self.adopt(decode(entry.data))
+
+        cache.subscribe(TRUST_KEY.resource, adopt_stored)
+        self.listeners.append(adopt_stored)  # A missing key may arrive after its certificate.
+        adopt_stored()
+
+    def _notify(self) -> None:
+        for listener in self.listeners:
+            listener()
 
     def issue_client(
         self, identity: Identity, public_key: ec.EllipticCurvePublicKey, lifetime_s: float
@@ -112,6 +199,9 @@ class CertificateAuthority:
         extensions: Iterable[x509.ExtensionType],
     ) -> bytes:
         """Issue a PEM client certificate with extra extensions, which the caller has validated."""
+        if self.bundle and self.bundle.issuer != self.certificate:
+            issuer = self.only(self.bundle.issuer)
+            return issuer.issue_extended(subject, public_key, lifetime_s, extensions)
         builder = self._builder(subject, public_key, self.clock(), lifetime_s)
         client_usage = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH])
         for extension in (client_usage, *extensions):
@@ -192,20 +282,30 @@ class CertificateAuthority:
 
         Every control node, and a cluster restored from a backup, therefore derives the same CA
         without storing another file. The certificates that it issues are backdated, because other
-        machines check them against their own clocks.
+        machines check them against their own clocks. During a rotation, its bundle has a root for
+        each trusted CA, of which the first signs everything. It does not follow later changes.
         """
-        secret = self.key.private_numbers().private_value.to_bytes(32, "big")
+        roots = [self._derive_root(self.only(ca), name) for ca in self.trust.certificates]
+        first, trusted = roots[0], tuple(root.certificate for root in roots)
+        bundle = replace(self.trust, certificates=trusted, issuer=first.certificate)
+        return replace(first, bundle=bundle, keyring=tuple(root.key for root in roots))
+
+    def _derive_root(self, parent: CertificateAuthority, name: str) -> CertificateAuthority:
+        secret = parent.key.private_numbers().private_value.to_bytes(32, "big")
         seed = HKDF(hashes.SHA256(), 32, b"", f"authority {name}".encode()).derive(secret)
         # A 255-bit number is always below the order of the curve.
         key = ec.derive_private_key((int.from_bytes(seed, "big") >> 1) + 1, ec.SECP256R1())
-        ca_cert = self.certificate.x509
+        ca_cert = parent.certificate.x509
         start = ca_cert.not_valid_before_utc.timestamp()
-        pem = _root_certificate(name, key, ca_cert.serial_number, start, self.certificate.not_after)
-        return replace(
-            self,
-            certificate=certificates.from_pem(pem),
-            key=key,
-            clock=lambda: self.clock() - _CLOCK_SKEW_S,
+        pem = _root_certificate(
+            name, key, ca_cert.serial_number, start, parent.certificate.not_after
+        )
+        return CertificateAuthority(
+            certificates.from_pem(pem),
+            key,
+            lambda: self.clock() - _CLOCK_SKEW_S,
+            self.rng,
+            self.lifetimes,
         )
 
     def _builder(
@@ -218,6 +318,10 @@ class CertificateAuthority:
         serial_number = certificates.serial_number(
             int(self.clock() * 1000), self.rng.getrandbits(certificates.SERIAL_RANDOM_BITS)
         )
+        if start > self.certificate.not_after:
+            expiry = f"{_time(self.certificate.not_after):%Y-%m-%d}"
+            message = f"the cluster's CA expired on {expiry}: check this machine's clock"
+            raise ApiError(Reason.UNAVAILABLE, message)
         end = min(start + lifetime_s, self.certificate.not_after)
         builder = _certificate_builder(subject, self.certificate.x509.subject, public_key)
         builder = builder.serial_number(serial_number)
@@ -244,28 +348,52 @@ def open_ca(
     certificate_path, key_path = directory / CERTIFICATE, folder / "ca.key"
     if not certificate_path.exists():
         # The certificate is written last, so without it nothing has been issued.
-        return _create_ca(folder, clock, rng, lifetimes)
-    certificate = certificates.from_pem(certificate_path.read_bytes(), str(certificate_path))
+        ca = generate_ca("holdfast", clock, rng, lifetimes)
+        save_ca(directory, ca.pem, ca.keyring_pem)
+        return ca
+    bundle = decode(certificate_path.read_bytes(), str(certificate_path))
     if not key_path.exists():
         raise ApiError(Reason.NOT_FOUND, f"{key_path} is missing: restore it from a backup")
-    key = keys.from_pem(key_path.read_bytes(), str(key_path))
-    if key.public_key() != certificate.x509.public_key():
+    keyring = keys.all_from_pem(key_path.read_bytes(), str(key_path))
+    if not has_keys(bundle, keyring):
         raise ApiError(Reason.BAD_REQUEST, f"{key_path} is not the key of {certificate_path}")
-    return CertificateAuthority(certificate, key, clock, rng, lifetimes)
+    return assemble_ca(bundle, keyring, clock, rng, lifetimes)
 
 
-def _create_ca(
-    folder: Path, clock: Callable[[], float], rng: SecureRandom, lifetimes: CertificateLifetimes
+def assemble_ca(
+    bundle: TrustBundle,
+    keyring: tuple[keys.PrivateKey, ...],
+    clock: Callable[[], float],
+    rng: SecureRandom,
+    lifetimes: CertificateLifetimes = CertificateLifetimes(),
 ) -> CertificateAuthority:
+    """Return the CA for a bundle and a keyring that `has_keys` accepts."""
+    serving = bundle.certificates[0]
+    key = _key_of(serving, keyring)
+    assert key is not None, "the keyring belongs to another bundle"
+    return CertificateAuthority(serving, key, clock, rng, lifetimes, bundle, keyring)
+
+
+def has_keys(bundle: TrustBundle, keyring: tuple[keys.PrivateKey, ...]) -> bool:
+    """Return whether a keyring has the key of every CA in a bundle."""
+    return all(_key_of(certificate, keyring) for certificate in bundle.certificates)
+
+
+def _key_of(ca: Certificate, keyring: Iterable[keys.PrivateKey]) -> keys.PrivateKey | None:
+    return next((key for key in keyring if key.public_key() == ca.x509.public_key()), None)
+
+
+def generate_ca(
+    name: str, clock: Callable[[], float], rng: SecureRandom, lifetimes: CertificateLifetimes
+) -> CertificateAuthority:
+    """Return a new root CA. It is backdated by its lifetime, in case the clock is far ahead."""
     key, now = keys.new(), clock()
     serial_number = certificates.serial_number(
         int(now * 1000), rng.getrandbits(certificates.SERIAL_RANDOM_BITS)
     )
-    pem = _root_certificate(
-        "holdfast", key, serial_number, now - _CLOCK_SKEW_S, now + lifetimes.ca_s
-    )
-    save_ca(folder.parent, pem, keys.to_pem(key))
-    return CertificateAuthority(certificates.from_pem(pem), key, clock, rng, lifetimes)
+    start = now - max(lifetimes.ca_s, _CLOCK_SKEW_S)
+    pem = _root_certificate(name, key, serial_number, start, now + lifetimes.ca_s)
+    return assemble_ca(decode(pem), (key,), clock, rng, lifetimes)
 
 
 def _root_certificate(

@@ -88,7 +88,8 @@ class JoinTokens:
         self._engine = engine
         self._clock = clock
         self._rng = rng
-        self._ca_pem = ca_pem
+        self.ca_pem = ca_pem
+        """New tokens carry the first of these certificates."""
 
     async def create(
         self, lifetime_s: int, description: str, uses: int, *, control: bool = False
@@ -124,7 +125,7 @@ class JoinTokens:
             raise ApiError(
                 Reason.TOO_MANY_REQUESTS, f"there are {TOKENS_MAX} join tokens: revoke some first"
             )
-        token = JoinToken(self._random_base32(6), self._random_base32(32), self._ca_pem)
+        token = JoinToken(self._random_base32(6), self._random_base32(32), self.ca_pem)
         salt = f"{self._rng.getrandbits(128):032x}"
         row = TokenRow(
             token.id,

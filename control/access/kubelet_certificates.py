@@ -16,9 +16,9 @@ from typing import NamedTuple
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kubeconfig import REST_PORT
-from holdfast.api.tls import certificates, keys
+from holdfast.api.tls import keys
 from holdfast.api.transport import tls_contexts
-from holdfast.control.access.ca import CertificateAuthority
+from holdfast.control.access.ca import CertificateAuthority, RenewalWindow
 from holdfast.control.cache import Cache
 from holdfast.control.timeslice import Slices
 
@@ -68,7 +68,7 @@ class KubeletCertificates:
         self._session_of = session_of
         self._api_ports = (443, REST_PORT, rest_port)
         # By the certificate's addresses: the context, and when to renew it.
-        self._contexts: dict[tuple[str, ...], tuple[ssl.SSLContext, float]] = {}
+        self._contexts: dict[tuple[str, ...], tuple[ssl.SSLContext, RenewalWindow]] = {}
         self._claimants: dict[tuple[str, int], list[str]] = {}  # Node names, by address and port.
         self._indexed_at = 0.0
 
@@ -101,8 +101,8 @@ class KubeletCertificates:
     def context(self, endpoint: KubeletEndpoint) -> ssl.SSLContext:
         """Return the TLS context for an endpoint. It accepts clients without a certificate too."""
         ca, addresses = self._ca, endpoint.addresses
-        context, renew_at = self._contexts.get(addresses, (None, 0.0))
-        if context is not None and ca.clock() < renew_at:
+        context, window = self._contexts.get(addresses, (None, RenewalWindow()))
+        if context is not None and window.is_open(ca):
             return context
         key = keys.new()
         pem = ca.issue_kubelet(key.public_key(), addresses, ca.lifetimes.server_s)
@@ -112,8 +112,7 @@ class KubeletCertificates:
         context.verify_mode, context.num_tickets = ssl.CERT_OPTIONAL, 0
         if len(self._contexts) >= CERTIFICATES_MAX:
             del self._contexts[next(iter(self._contexts))]
-        renew_at = ca.clock() + ca.lifetimes.server_s * certificates.RENEW_SHARE
-        self._contexts[addresses] = context, renew_at
+        self._contexts[addresses] = context, ca.renewal_window()
         return context
 
     async def _index_claims(self) -> None:

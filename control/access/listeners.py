@@ -13,9 +13,9 @@ from __future__ import annotations
 import ssl
 from collections.abc import Iterable
 
-from holdfast.api.tls import certificates, keys
+from holdfast.api.tls import keys
 from holdfast.api.transport import tls_contexts
-from holdfast.control.access.ca import CertificateAuthority
+from holdfast.control.access.ca import CertificateAuthority, RenewalWindow
 
 
 class ServerCertificate:
@@ -32,7 +32,7 @@ class ServerCertificate:
         self._ca = ca
         self._names = tuple(names)
         self._contexts: dict[str, ssl.SSLContext] = {}
-        self._renew_at = 0.0
+        self._window = RenewalWindow()
         self._issue()
 
     def mutual_tls(self) -> ssl.SSLContext:
@@ -57,7 +57,7 @@ class ServerCertificate:
         )
 
     def _current_context(self, protocol: str = tls_contexts.HTTP_2) -> ssl.SSLContext:
-        if self._ca.clock() >= self._renew_at:
+        if not self._window.is_open(self._ca):
             self._issue()
         return self._contexts[protocol]
 
@@ -69,4 +69,4 @@ class ServerCertificate:
             protocol: tls_contexts.certificate_context(ca.pem, pem, keys.to_pem(key), protocol)
             for protocol in (tls_contexts.HTTP_2, tls_contexts.HTTP_1)
         }
-        self._renew_at = ca.clock() + lifetime_s * certificates.RENEW_SHARE
+        self._window = ca.renewal_window()

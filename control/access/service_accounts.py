@@ -1,7 +1,8 @@
 """Issue and verify service account tokens, which are JWTs with the same claims as in Kubernetes.
 
 The signing key is a row of the internal resource `~signingkeys`, so every control node and every
-backup has it. If it is missing, it is created when a leader starts or a token is requested.
+backup has it. If it is missing, it is created when a leader starts or a token is requested. During
+a rotation the row holds two keys, of which the first signs.
 
 A token is valid until it expires, and only while its service account and bound object exist. An
 object counts as gone one minute after its deletionTimestamp, even if a finalizer keeps it.
@@ -26,7 +27,7 @@ from holdfast.api.identity import (
     with_authenticated_group,
 )
 from holdfast.api.objects.storage.tokens import TOKEN_S
-from holdfast.api.tls import jwt, keys
+from holdfast.api.tls import jwt, keys, token_lifetimes
 from holdfast.control.access.attributes import AuthorizerCache
 from holdfast.control.access.ca import SecureRandom
 from holdfast.control.store.commands import ABSENT, Commit, Key, StoreWrite
@@ -105,9 +106,7 @@ class ServiceAccountTokens:
         self._view = view
         self._clock = clock
         self._rng = rng
-        self._cached_signer: tuple[bytes, jwt.TokenSigner] | None = (
-            None  # Cached key PEM and its signer.
-        )
+        self._cached_signers: tuple[bytes, tuple[jwt.TokenSigner, ...]] = (b"", ())
         self._parse_token = lru_cache(maxsize=VERIFIED_MAX)(_parse_token)
 
     async def issue(
@@ -175,10 +174,9 @@ class ServiceAccountTokens:
         The token must be valid for one of `audiences`, which defaults to this API. Raises ApiError
         (Unauthorized) otherwise.
         """
-        signer = self._stored_signer()
-        if signer is None:
+        if not (signers := self._signers(self._view)):
             raise _unauthorized_error("was not issued by this cluster")
-        claims, for_api, references = self._parse_token(token, signer)
+        claims, for_api, references = self._parse_token(token, signers)
         if for_api is None:
             if audiences and ISSUER not in audiences:
                 raise _unauthorized_error(f"is for a different audience: {ISSUER}")
@@ -196,10 +194,8 @@ class ServiceAccountTokens:
         return verified
 
     def check_bound_objects(self, token: str, view: AuthorizerCache) -> None:
-        """Raise ApiError if a verified token has lost its account, pod, node or Secret."""
-        signer = self._stored_signer()
-        assert signer is not None, "the signing key is never deleted"
-        claims, for_api, references = self._parse_token(token, signer)
+        """Raise ApiError if a verified token has lost its key, account, pod, node or Secret."""
+        claims, for_api, references = self._parse_token(token, self._signers(view))
         if for_api is None:
             self._identify_by_secret(token, claims, view)
         self._check_references(references, view)
@@ -237,8 +233,7 @@ class ServiceAccountTokens:
 
     def keys(self) -> list[dict[str, str]]:
         """Return the public keys as JWKs. There are none until the signing key is created."""
-        signer = self._stored_signer()
-        return [] if signer is None else [jwt.to_jwk(signer.public_key)]
+        return [jwt.to_jwk(signer.public_key) for signer in self._signers(self._view)]
 
     def _exists(self, view: AuthorizerCache, key: Key, uid: str) -> bool:
         """Return whether the object that a token's claim refers to still exists with that UID."""
@@ -262,13 +257,15 @@ class ServiceAccountTokens:
 
     def _stored_signer(self) -> jwt.TokenSigner | None:
         """Return a signer for the stored signing key, or None if there is no key yet."""
-        entry = self._view.get(*KEY)
-        if entry is None:
-            return None
-        if self._cached_signer is None or self._cached_signer[0] != entry.data:
-            key = keys.from_pem(entry.data, "the stored signing key")
-            self._cached_signer = (entry.data, jwt.TokenSigner(key))
-        return self._cached_signer[1]
+        return next(iter(self._signers(self._view)), None)
+
+    def _signers(self, view: AuthorizerCache) -> tuple[jwt.TokenSigner, ...]:
+        if (entry := view.get(*KEY)) is None:
+            return ()
+        if self._cached_signers[0] != entry.data:
+            stored = keys.all_from_pem(entry.data, "the stored signing key")
+            self._cached_signers = (entry.data, tuple(map(jwt.TokenSigner, stored)))
+        return self._cached_signers[1]
 
 
 _BOUND_CLAIM_RESOURCES = tuple(
@@ -277,8 +274,10 @@ _BOUND_CLAIM_RESOURCES = tuple(
 """For each kind that a token can be bound to, its key in the claims and its resource."""
 
 
-def _parse_token(token: str, signer: jwt.TokenSigner) -> _ParsedToken:
+def _parse_token(token: str, signers: tuple[jwt.TokenSigner, ...]) -> _ParsedToken:
     """Verify a token's signature, and read its claims. Raises ApiError (Unauthorized)."""
+    key_id = token_lifetimes.unverified_key_id(token[: jwt.TOKEN_BYTES_MAX])
+    signer = next((signer for signer in signers if signer.key_id == key_id), signers[0])
     claims = jwt.verify(token, signer.public_key)
     if claims["iss"] == LEGACY_ISSUER:
         return _ParsedToken(claims)

@@ -8,18 +8,15 @@ server, even if it has the front proxy's name.
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Mapping
 from urllib.parse import quote
 
-from cryptography.hazmat.primitives.serialization import Encoding
-
-from holdfast.api.errors import ApiError
 from holdfast.api.identity import Identity
-from holdfast.api.tls import certificates, keys
-from holdfast.control.access.ca import CertificateAuthority
+from holdfast.api.tls import keys
+from holdfast.control.access.ca import CertificateAuthority, RenewalWindow
 
 NAME = "front-proxy-client"
+_CA_NAME = "holdfast-front-proxy"
 _USER, _UID, _GROUP, _EXTRA = "X-Remote-User", "X-Remote-Uid", "X-Remote-Group", "X-Remote-Extra-"
 _CA_KEY = "requestheader-client-ca-file"
 
@@ -45,18 +42,24 @@ class FrontProxy:
     def __init__(self, cluster: CertificateAuthority) -> None:
         """Derive the front proxy's CA from `cluster`, the cluster's own CA."""
         self._cluster_ca = cluster
-        self._ca = cluster.derive("holdfast-front-proxy")
+        self._derived = cluster.derive(_CA_NAME)
         self._certificate_and_key = (b"", b"")
-        self._renew_at = 0.0
+        self._window = RenewalWindow()
+
+    @property
+    def _ca(self) -> CertificateAuthority:
+        if self._derived.generation != self._cluster_ca.generation:
+            self._derived = self._cluster_ca.derive(_CA_NAME)
+        return self._derived
 
     def client_certificate(self) -> tuple[bytes, bytes]:
         """Return the certificate and key as PEM, renewing them if they are due."""
         ca = self._ca
-        if (now := ca.clock()) >= self._renew_at:
+        if not self._window.is_open(ca):
             key, lifetime_s = keys.new(), ca.lifetimes.server_s
             pem = ca.issue_client(Identity(NAME), key.public_key(), lifetime_s)
             self._certificate_and_key = (pem, keys.to_pem(key))
-            self._renew_at = now + lifetime_s * certificates.RENEW_SHARE
+            self._window = ca.renewal_window()
         return self._certificate_and_key
 
     def authentication_config(self, before: Mapping[str, str]) -> dict[str, str]:
@@ -81,9 +84,5 @@ class FrontProxy:
         Each control node derives the same CA certificate, but with a different signature. A change
         of leader should not update the ConfigMap for that alone.
         """
-        own_cert = self._ca.certificate
-        with contextlib.suppress(ApiError):
-            stored_cert = certificates.from_pem(before.encode()).x509
-            if stored_cert.tbs_certificate_bytes == own_cert.x509.tbs_certificate_bytes:
-                return stored_cert.public_bytes(Encoding.PEM)
-        return own_cert.pem
+        published = before.encode()
+        return published if self._ca.trust.is_equivalent(published) else self._ca.pem

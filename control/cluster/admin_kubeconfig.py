@@ -1,33 +1,65 @@
-"""Keep the administrator's kubeconfig on a control node up to date with the cluster's members."""
+"""Keep the administrator's kubeconfig on a control node valid, and its addresses up to date."""
 
 from __future__ import annotations
+
+import asyncio
+from functools import partial
 
 import structlog
 
 from holdfast.api import ip_families, kubeconfig
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError
-from holdfast.control.access.ca import CertificateAuthority
+from holdfast.control.access.ca import CertificateAuthority, RenewalWindow
 from holdfast.control.config import ControlConfig
+
+CHECK_S = 10.0
 
 log = structlog.get_logger()
 
 
+class AdminKubeconfig:
+    """Rewrites the file when the members or the CAs change, and long before it expires."""
+
+    def __init__(self, config: ControlConfig, ca: CertificateAuthority, cluster_id: str) -> None:
+        self._write = partial(write, config, ca, cluster_id)
+        self._ca = ca
+        self._endpoints: tuple[str, ...] = ()
+        self._window = RenewalWindow()
+
+    def set_endpoints(self, endpoints: tuple[str, ...]) -> None:
+        """Write the file with these addresses of the control nodes."""
+        self._endpoints, window = endpoints, self._ca.renewal_window()
+        self._window = window if self._write(endpoints) else RenewalWindow()
+
+    async def run(self) -> None:
+        """Renew the file until cancelled. Call `set_endpoints` first."""
+        changed = asyncio.Event()
+        self._ca.listeners.append(changed.set)
+        while True:
+            await wait_for_event(changed, CHECK_S)
+            changed.clear()
+            if not self._window.is_open(self._ca):
+                self.set_endpoints(self._endpoints)
+
+
 def write(
     config: ControlConfig, ca: CertificateAuthority, cluster_id: str, endpoints: tuple[str, ...]
-) -> None:
+) -> bool:
     """Write the kubeconfig, if there is to be one, with this node's addresses first.
 
     If that fails (a full disk, invalid YAML), the old file stays. One valid address is enough for a
-    client to discover the others.
+    client to discover the others. Returns False after such a failure.
     """
     if (path := config.kubeconfig) is None:
-        return
+        return True
     own_endpoints = [address for address in config.endpoints if address in endpoints]
     ordered = tuple(dict.fromkeys((*own_endpoints, *endpoints)))
     host, port = config.public_address
     server = f"https://{ip_families.host_port(host, port or kubeconfig.REST_PORT)}"
-    admin = ca.admin(ordered, cluster_id)
     try:
-        kubeconfig.update(path, kubeconfig.ours(admin, server))
+        kubeconfig.update(path, kubeconfig.ours(ca.admin(ordered, cluster_id), server))
     except (ApiError, OSError) as error:
         log.warning("kubeconfig not written", path=str(path), error=str(error))
+        return False
+    return True

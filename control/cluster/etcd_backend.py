@@ -8,7 +8,6 @@ operations that the member list and the gRPC services otherwise get from the Raf
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
@@ -107,7 +106,7 @@ class EtcdBackend:
         self._leadership_callbacks: list[Callable[[EtcdLeadershipView], None]] = []
         self._member_callbacks: list[Callable[[list[Any]], None]] = []
         self._lock = -1
-        self.engine.register(identity.member, hashlib.sha256(ca.pem).hexdigest())
+        self.engine.register(identity.member, ca.trust.origin)
         self.engine.watch(lambda _: self._notify())
         self.engine.on_membership_change(self._notify)
 

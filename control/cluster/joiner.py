@@ -72,7 +72,7 @@ async def join(config: ControlConfig, randomness: Callable[[int], int]) -> JoinR
     )
     async with Client.connect(Endpoint((target.address,), target.token.ca_pem)) as client:
         reply = await _request_join(client, request, randomness)
-    if certificates.from_pem(reply.ca_pem) != certificates.from_pem(target.token.ca_pem):
+    if certificates.from_pem(target.token.ca_pem) not in certificates.all_from_pem(reply.ca_pem):
         raise ApiError(Reason.INTERNAL, "the control node sent the CA of another cluster")
     keys.from_pem(reply.ca_key_pem, "the CA key")  # only checks that the key can be parsed
     save_ca(config.data_dir, reply.ca_pem, reply.ca_key_pem)

@@ -35,6 +35,7 @@ class LeaderElector:
 
     def __init__(self, lead: Lead) -> None:
         self._lead = lead
+        self._must_restart = False
         self._leading_term = 0  # the term that this member leads, or 0
         self._change = asyncio.Event()  # wakes `run` when leadership changes or the work ends
         self._work_task: asyncio.Task[None] | None = None
@@ -44,14 +45,19 @@ class LeaderElector:
         self._leading_term = view.term if view.leads else 0
         self._change.set()
 
+    def restart(self) -> None:
+        """Have the work of the current term, if there is any, stopped and started again."""
+        self._must_restart = True
+        self._change.set()
+
     async def run(self) -> None:
         """Follow leadership changes until cancelled. Raises what the leader's work raises."""
         term = 0
         try:
             while True:
-                if term != self._leading_term:
+                if term != self._leading_term or self._must_restart:
                     await self._end(term)
-                    term = self._leading_term
+                    term, self._must_restart = self._leading_term, False
                     self._begin(term)
                 self._change.clear()
                 if term == self._leading_term:

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from prometheus_client.metrics_core import Metric
 
     from holdfast.api.client import Endpoint
+    from holdfast.api.tls.certificates import Certificate
     from holdfast.control.access.ca import CertificateAuthority, SecureRandom
     from holdfast.control.access.join_tokens import JoinTokens
     from holdfast.control.access.service_accounts import ServiceAccountTokens
@@ -124,6 +125,8 @@ class ControlHooks:
         """They answer the node agents that ask whether a pod may start. Each can make it wait."""
         self.routing: RouteProgrammer | None = None
         """Tells those who wait for a route when it is served."""
+        self.outdated_peers: list[Callable[[], list[str]]] = []
+        """Each names other clusters that have yet to learn of the latest change of the CAs."""
         self.crds: list[CrdBundle] = []
         self.format_holds: list[Callable[[], bool]] = []
         """While one of them returns true, the data format does not rise by itself."""
@@ -158,6 +161,9 @@ class ControlManager:
     """The control nodes and their addresses."""
     leadership: LeaderGate
     ca: CertificateAuthority
+    """It changes in place during a rotation, so keep nothing that you have read from it."""
+    user_certificates: Callable[[], list[Certificate]] = list
+    """Returns the certificates with which users have called this control node since its start."""
     join_tokens: JoinTokens
     account_tokens: ServiceAccountTokens
     admin_endpoint: Callable[[], Endpoint]

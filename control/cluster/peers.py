@@ -17,10 +17,10 @@ import grpc
 
 from holdfast.api.errors import ApiError
 from holdfast.api.identity import MEMBER_PREFIX, MEMBERS, Identity, for_member
-from holdfast.api.tls import certificates, keys
+from holdfast.api.tls import keys
 from holdfast.api.transport import server as transport
 from holdfast.api.transport import tls_contexts
-from holdfast.control.access.ca import CertificateAuthority
+from holdfast.control.access.ca import CertificateAuthority, RenewalWindow
 from holdfast.control.raft.wire.transport import PeerRejectedError
 
 CLOCK_SKEW_S = 3600.0
@@ -38,22 +38,21 @@ class PeerCredentials:
     """
 
     def __init__(self, ca: CertificateAuthority, member: Callable[[], int]) -> None:
-        self._ca = dataclasses.replace(ca, clock=lambda: ca.clock() - CLOCK_SKEW_S)
-        self._clock = ca.clock
+        self._ca = ca
         self._member = member
         self._certificate_and_key: tuple[bytes, bytes] | None = None
-        self._renew_at = 0.0
+        self._window = RenewalWindow()
 
     def current(self) -> ssl.SSLContext:
         """Return the TLS context for a new connection, renewing the certificate if it is due."""
-        now = self._clock()
-        if self._certificate_and_key is None or now >= self._renew_at:
+        if self._certificate_and_key is None or not self._window.is_open(self._ca):
             key = keys.new()
             lifetime_s = self._ca.lifetimes.server_s + CLOCK_SKEW_S
             identity = for_member(self._member())
-            pem = self._ca.issue_client(identity, key.public_key(), lifetime_s)
+            backdated = dataclasses.replace(self._ca, clock=lambda: self._ca.clock() - CLOCK_SKEW_S)
+            pem = backdated.issue_client(identity, key.public_key(), lifetime_s)
             self._certificate_and_key = pem, keys.to_pem(key)
-            self._renew_at = now + self._ca.lifetimes.server_s * certificates.RENEW_SHARE
+            self._window = self._ca.renewal_window()
         return tls_contexts.client_context(self._ca.pem, *self._certificate_and_key)
 
 

@@ -80,6 +80,7 @@ class RaftBackend:
             peers.PeerCredentials(ca, lambda: self.engine.member).current,
             peers.make_peer_identifier(authenticate),
         )
+        ca.listeners.append(self._transport.recheck_callers)
         # An existing store has its own cluster ID, so the new one is passed only if there is none.
         cluster_id = "" if directory.has_store(config.data_dir) else new_cluster_id
         self.engine = self.group = RaftEngine(

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.control.access import trust
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     ClusterView,
@@ -42,16 +43,18 @@ class RootCaPublisher:
     interval_s = 0.0
 
     def __init__(self, pem: bytes) -> None:
-        """`pem` is the certificate of the cluster's CA."""
-        self._data = {FILE: pem.decode()}
+        """`pem` is the certificate of the cluster's CA, until a rotation stores others."""
+        self._pem = pem
         self.event_handlers: Mapping[str, EventHandler] = {
             "namespaces": _namespace_changed,
             RESOURCE: _on_config_map,
+            trust.KEY.resource: _all_namespaces,
         }
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:  # noqa: ARG002
         """Create the ConfigMap, or restore its data if it was changed."""
-        return _publish(view, ReconcileKey(key.name, NAME), self._data)
+        pem = trust.pem_in_view(view) or self._pem
+        return _publish(view, ReconcileKey(key.name, NAME), {FILE: pem.decode()})
 
 
 class AuthenticationTrustController:
@@ -64,7 +67,7 @@ class AuthenticationTrustController:
         """`data` computes the ConfigMap's desired data from its current data."""
         self._data = data
         self.event_handlers: Mapping[str, EventHandler] = dict.fromkeys(
-            ("namespaces", RESOURCE), _trust_changed
+            ("namespaces", RESOURCE, trust.KEY.resource), _trust_changed
         )
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:  # noqa: ARG002
@@ -89,12 +92,17 @@ def _publish(view: ClusterView, key: ReconcileKey, data: dict[str, str]) -> Deci
 
 
 def _trust_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    is_relevant = update.entry.key.name in (EXTENSIONS.namespace, EXTENSIONS.name)
+    key = update.entry.key
+    is_relevant = key == trust.KEY or key.name in (EXTENSIONS.namespace, EXTENSIONS.name)
     return (EXTENSIONS,) if is_relevant else ()
 
 
 def _namespace_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
     return (ReconcileKey("", update.new.key.name),) if update.new else ()
+
+
+def _all_namespaces(view: ClusterView, _update: CacheUpdate) -> Iterable[ReconcileKey]:
+    return [ReconcileKey("", entry.key.name) for entry in view.list("namespaces")]
 
 
 def _on_config_map(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:

@@ -85,6 +85,7 @@ class CronJobController:
                 cron_job.status.lastScheduleTime.seconds
                 or cron_job.metadata.creationTimestamp.seconds
             )
+            last_scheduled = cron.counted_from(last_scheduled, now)
             due = schedule.latest(last_scheduled, now, zone)
             requeue_at = schedule.after((due or last_scheduled) if schedule.every_s else now, zone)
             if due and _is_in_time(cron_job, due, now) and accepts_new_objects(view, key.namespace):

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import multimaps
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.rules.configs import ACCOUNT_NAME_ANNOTATION, SERVICE_ACCOUNT_TOKEN
+from holdfast.control.access import trust
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     ClusterView,
@@ -54,6 +55,7 @@ class TokenSecretController:
         self.event_handlers: Mapping[str, EventHandler] = {
             SECRETS: self._secret_changed,
             ACCOUNTS: self._account_changed,
+            trust.KEY.resource: self._all_secrets,
         }
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
@@ -67,18 +69,18 @@ class TokenSecretController:
         account = view.get(ACCOUNTS, *_account_of(entry))
         uid = meta.annotations.get(ACCOUNT_UID_ANNOTATION, "")
         if account is not None and uid in ("", account.message.metadata.uid):
-            return self._fill(entry, account.message)
+            return self._fill(entry, account.message, trust.pem_in_view(view) or self._ca_pem)
         wait_until = meta.creationTimestamp.seconds + ACCOUNT_WAIT_S
         if not uid and now < wait_until:
             return Decision(requeue_at=wait_until)
         return Decision([WriteAction(Intent(IntentVerb.DELETE, *entry.key, uid=meta.uid))])
 
-    def _fill(self, entry: CacheEntry, account: core.ServiceAccount) -> Decision:
+    def _fill(self, entry: CacheEntry, account: core.ServiceAccount, ca_pem: bytes) -> Decision:
         if entry.message.immutable:
             return NOTHING  # the write would be rejected
         secret: core.Secret = entry.copy_message()
         secret.metadata.annotations[ACCOUNT_UID_ANNOTATION] = account.metadata.uid
-        secret.data["ca.crt"] = self._ca_pem
+        secret.data["ca.crt"] = ca_pem
         if not secret.data.get("namespace"):
             secret.data["namespace"] = entry.key.namespace.encode()
         if not secret.data.get("token"):
@@ -96,6 +98,9 @@ class TokenSecretController:
         key = key_of(new)
         self._by_account.setdefault(_account_of(new), {})[key] = None
         return (key,)
+
+    def _all_secrets(self, _view: ClusterView, _update: CacheUpdate) -> Iterable[ReconcileKey]:
+        return [key for secrets in self._by_account.values() for key in secrets]
 
     def _account_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         return tuple(self._by_account.get(update.entry.key[1:], ()))

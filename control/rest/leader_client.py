@@ -56,6 +56,12 @@ class LeaderClient:
         self._key = keys.new()
         self._delegations: dict[tuple[Identity, int], _Delegation] = {}
         self._client: Client | None = None
+        ca.listeners.append(self._on_ca_changed)
+
+    def _on_ca_changed(self) -> None:
+        self._delegations.clear()
+        if self._client is not None:
+            self._client.trust(self._ca.pem)
 
     async def call(
         self, path: str, request: Message, reply: type[Message], credentials: RequestCredentials
@@ -103,7 +109,7 @@ class LeaderClient:
         certificate = certificates.from_pem(certificate_pem)
         now = self._ca.clock()
         delegation = self._delegations.get((certificate.identity, certificate.issued_at_ms))
-        if delegation is None or now >= delegation.renew_at:
+        if delegation is None or not 0 < delegation.renew_at - now <= DELEGATION_S:
             if len(self._delegations) >= DELEGATIONS_MAX:
                 del self._delegations[next(iter(self._delegations))]
             delegation = _Delegation(
@@ -125,5 +131,5 @@ class LeaderClient:
 
         The header is valid until `expires_at`, in Unix seconds.
         """
-        audience = self._ca.certificate.fingerprint()
+        audience = self._ca.trust.issuer.fingerprint()
         return assertion.create(certificates.from_pem(pem), self._key, audience, int(expires_at))

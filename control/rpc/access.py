@@ -3,29 +3,33 @@
 Join and JoinControl are authenticated by a join token alone. Join grants the node name that the
 machine asks for, even that of an existing Node (a reinstalled machine), unless another machine
 holds that node's session: two machines with one name would fight over its pods. Renew certifies
-only the caller's own identity, and CertifyGateway only the gateway on the calling node. The other
-methods are for administrators.
+only the caller's own identity, and CertifyGateway only the gateway on the calling node. Reinstate
+is authenticated by the key of a node's expired certificate. The other methods are for
+administrators.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import grpc
 import structlog
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.identity import ADMINS, Identity, for_gateway, for_node
+from holdfast.api.identity import ADMINS, NODE_PREFIX, Identity, for_gateway, for_node
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.rpc.v1 import cluster_pb2 as wire
+from holdfast.api.tls import assertion, certificates
+from holdfast.api.tls.certificates import Certificate
 from holdfast.control.access import authorize
-from holdfast.control.access.authentication import is_session
-from holdfast.control.access.ca import CertificateAuthority, SecureRandom
+from holdfast.control.access.authentication import is_session, presented_certificate
+from holdfast.control.access.ca import REQUEST_BYTES_MAX, CertificateAuthority, SecureRandom
 from holdfast.control.access.join_limiter import JoinRateLimiter
 from holdfast.control.access.join_tokens import JoinTokens
+from holdfast.control.access.node_certificates import NodeCertificateLedger
 from holdfast.control.access.revocations import Revocations
 from holdfast.control.rpc.control_join import ControlJoinHandler
 from holdfast.control.rpc.interceptors import (
@@ -75,6 +79,8 @@ class AccessDependencies:
     """
     node_labels: Callable[[str], Mapping[str, str]] = lambda _node: {}
     """Returns the labels of a Node, or none if it does not exist."""
+    ledger: NodeCertificateLedger | None = None
+    """Without it, no expired certificate is renewed."""
 
 
 class AccessService:
@@ -106,7 +112,11 @@ class AccessService:
             name: unary(f"Access/{name}", authenticate, request, leader_only(require, method))
             for name, request, method in methods
         }
-        for name, certify in (("Renew", self.renew), ("CertifyGateway", self.certify_gateway)):
+        renewals: dict[str, Callable[..., Any]] = {
+            "Renew": lambda request, caller: self.renew(request, *caller),
+            "CertifyGateway": lambda request, caller: self.certify_gateway(request, caller[0]),
+        }
+        for name, certify in renewals.items():
             handlers[name] = unary(
                 f"Access/{name}",
                 _with_own_credentials(authenticate),
@@ -116,6 +126,7 @@ class AccessService:
         for name, request, method in (
             ("Join", wire.JoinRequest, self.join),
             ("JoinControl", wire.JoinControlRequest, self.join_control),
+            ("Reinstate", wire.ReinstateRequest, self.reinstate),
         ):
             handlers[name] = unary(
                 f"Access/{name}", peer_identity, request, leader_only(require, method)
@@ -136,9 +147,11 @@ class AccessService:
         if self._deps.connected(name):
             message = f'node "{name}" is already connected: give this machine another name'
             raise ApiError(Reason.CONFLICT, message, "nodes", name)
-        certificate_pem = self._deps.ca.certify(for_node(name), request.csr_pem)
+        certificate_pem = self._issuer_for(request).certify(for_node(name), request.csr_pem)
         # Redeem the token last, so that a failed request does not use it up.
         await self._deps.tokens.redeem(request.token_id, request.token_secret)
+        if ledger := self._deps.ledger:
+            await ledger.record_join(certificates.from_pem(certificate_pem))
         _log.info("node_joined", node=name, host=host, token_id=request.token_id)
         return self._reply(certificate_pem)
 
@@ -177,18 +190,70 @@ class AccessService:
             _log.warning("join_refused", host=host, token_id=request.token_id[:6])
             raise
 
-    async def renew(self, request: wire.RenewRequest, identity: Identity) -> wire.JoinReply:
-        """Issue the caller's own certificate again, for a new key.
+    async def renew(
+        self, request: wire.RenewRequest, identity: Identity, used: Certificate | None = None
+    ) -> wire.JoinReply:
+        """Issue the caller's own certificate, `used`, again for a new key.
 
-        Only nodes and administrators may renew. Other users' credentials are meant to expire.
+        Only nodes and administrators get more time. Other users' credentials are meant to expire,
+        so they can only exchange one of the old CA for an equal one during a rotation.
         """
-        if not identity.node and ADMINS not in identity.groups:
+        gets_more_time = identity.node or ADMINS in identity.groups
+        is_outdated = (
+            used and not identity.gateway and not used.issued_by(self._deps.ca.trust.issuer)
+        )
+        if not gets_more_time and not is_outdated:
             message = (
                 f'"{identity.name}" cannot renew its credentials: '
                 "request a new certificate with a CertificateSigningRequest"
             )
             raise ApiError(Reason.FORBIDDEN, message)
-        return self._reply(self._deps.ca.certify(identity, request.csr_pem))
+        ca = self._issuer_for(request)
+        if used and not gets_more_time:
+            issued_at = used.issued_at_ms // 1000
+            lifetimes = replace(ca.lifetimes, admin_s=used.not_after - issued_at)
+            ca = replace(ca, clock=lambda: used.issued_at_ms / 1000, lifetimes=lifetimes)
+        certificate_pem = ca.certify(identity, request.csr_pem)
+        if identity.node and used and (ledger := self._deps.ledger):
+            await ledger.record_renewal(used, certificates.from_pem(certificate_pem))
+        return self._reply(certificate_pem)
+
+    async def reinstate(self, request: wire.ReinstateRequest, caller: Identity) -> wire.JoinReply:
+        """Renew a node's certificate whatever its dates, if the node is still the same member.
+
+        `caller` is not authenticated: its name is only the peer's network address. Failures are not
+        rate-limited, because nothing can be guessed, and they cost less than the TLS handshake.
+        """
+        deps = self._deps
+        if deps.ledger is None:
+            raise ApiError(Reason.METHOD_NOT_ALLOWED, "expired certificates are not renewed here")
+        if request.ByteSize() > REQUEST_BYTES_MAX:
+            message = f"the request is larger than {REQUEST_BYTES_MAX} bytes"
+            raise ApiError(Reason.BAD_REQUEST, message)
+        used = certificates.from_pem(request.certificate_pem, "certificate_pem")
+        node = used.identity.node
+        if not (
+            node
+            and used.issuer_among(deps.ca.trust.certificates)
+            and assertion.is_reinstatement_signed(used, request.csr_pem, request.signature)
+        ):
+            message = "the request is not signed by a node of this cluster: join with a token"
+            raise ApiError(Reason.UNAUTHORIZED, message)
+        why = deps.ledger.rejection(used, self._clock(), is_connected=deps.connected(node))
+        if deps.revocations.is_revoked(used.identity.name, used.issued_at_ms):
+            why = "its certificate was revoked"
+        if why:
+            message = f'node "{node}" cannot return, because {why}: join again with a token'
+            raise ApiError(Reason.UNAUTHORIZED, message)
+        renewal = wire.RenewRequest(csr_pem=request.csr_pem, accepts_bundle=True)
+        reply = await self.renew(renewal, for_node(node), used)
+        _log.warning("node_reinstated", node=node, host=caller.name)
+        return reply
+
+    def _issuer_for(self, request: wire.JoinRequest | wire.RenewRequest) -> CertificateAuthority:
+        """Return the CA that signs. An older client accepts only the one that it connected with."""
+        ca = self._deps.ca
+        return ca if request.accepts_bundle else ca.only(ca.certificate)
 
     async def certify_gateway(
         self, request: wire.RenewRequest, identity: Identity
@@ -198,7 +263,7 @@ class AccessService:
         if not node or self._deps.node_labels(node).get(GATEWAY_NODE_LABEL) != "true":
             message = f'"{identity.name}" is not a node with the label {GATEWAY_NODE_LABEL}=true'
             raise ApiError(Reason.FORBIDDEN, message)
-        return self._reply(self._deps.ca.certify(for_gateway(node), request.csr_pem))
+        return self._reply(self._issuer_for(request).certify(for_gateway(node), request.csr_pem))
 
     async def create_token(
         self, request: wire.CreateTokenRequest, identity: Identity
@@ -246,6 +311,9 @@ class AccessService:
         issued_before = self._clock() - max(0, request.older_than_s)
         request_id = self._rng.getrandbits(128).to_bytes(16, "big")
         await self._deps.revocations.revoke(request.identity, issued_before, request_id)
+        node, ledger = request.identity.removeprefix(NODE_PREFIX), self._deps.ledger
+        if ledger and node != request.identity and request.older_than_s <= 0:
+            await ledger.record_revocation(node)
         _log.warning("certificates_revoked", identity=request.identity, by=identity.name)
         return wire.RevokeCertificateReply()
 
@@ -271,14 +339,16 @@ async def peer_identity(context: Context) -> Identity:
     return Identity(context.peer().rpartition(":")[0])
 
 
-def _with_own_credentials(inner: Authenticate) -> Authenticate:
+def _with_own_credentials(
+    inner: Authenticate,
+) -> Callable[[Context], Awaitable[tuple[Identity, Certificate | None]]]:
     """Wrap an authenticator so that it rejects impersonated requests and dashboard sessions.
 
     The certificate would stay valid after the permission to impersonate was withdrawn, or after the
-    session has ended.
+    session has ended. The wrapper also returns the caller's certificate.
     """
 
-    async def authenticate(context: Context) -> Identity:
+    async def authenticate(context: Context) -> tuple[Identity, Certificate | None]:
         credentials = credentials_from_context(context)
         if is_session(credentials):
             message = "a certificate cannot be renewed with a dashboard session"
@@ -286,6 +356,6 @@ def _with_own_credentials(inner: Authenticate) -> Authenticate:
         if credentials.impersonation:
             message = "a certificate cannot be renewed through impersonation"
             raise ApiError(Reason.FORBIDDEN, message)
-        return await inner(context)
+        return await inner(context), presented_certificate(credentials)
 
     return authenticate

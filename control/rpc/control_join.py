@@ -17,7 +17,6 @@ from holdfast.api import ip_families, release
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.release import Release
 from holdfast.api.rpc.v1 import cluster_pb2 as wire
-from holdfast.api.tls import keys
 from holdfast.control.access.ca import CertificateAuthority
 from holdfast.control.access.join_tokens import JoinTokens
 from holdfast.control.registry.addresses.ranges import AddressRanges
@@ -76,8 +75,8 @@ class ControlJoinHandler:
         ca = self._ca
         return wire.JoinControlReply(
             cluster_id=self._cluster_id(),
-            ca_pem=ca.pem,
-            ca_key_pem=keys.to_pem(ca.key),
+            ca_pem=ca.trust.encode(),
+            ca_key_pem=ca.keyring_pem,
             endpoints=addresses(self._group.members()),
         )
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 
+from holdfast.control.access.node_certificates import NodeCertificateLedger
 from holdfast.control.access.revocations import Revocations
 from holdfast.control.planning.readiness.waiter import ReadinessWaiter
 from holdfast.control.rpc import access, cluster, members, resources
@@ -104,6 +105,7 @@ def _access_service(
             peers=manager.peers,
         ),
         require=guards.require,
+        ledger=NodeCertificateLedger(engine, cache),
         rotate=manager.encryption.rotate,
         node_labels=lambda node: (
             entry.message.metadata.labels if (entry := cache.get("nodes", "", node)) else {}

@@ -102,6 +102,7 @@ class NodeSession:
         "opened_at",
         "progress",
         "proxy_running_since",
+        "refreshed",
         "shutting_down",
         "subscription",
     )
@@ -140,6 +141,8 @@ class NodeSession:
         self.opened_at = asyncio.get_running_loop().time()
         self.proxy_running_since = math.inf
         """Since when the agent reports that a proxy runs, on the loop's clock, or infinity."""
+        self.refreshed: dict[bool, int] = {}
+        """The revision of the last RefreshCredentials that was confirmed, by its `certificate`."""
         self.shutting_down = False
         """Whether the agent has announced that its machine is shutting down."""
         self.metrics = NodeMetricsCache()
@@ -179,6 +182,10 @@ class NodeSession:
         """Send the agent whether NetworkPolicies exist, if it has asked to know."""
         if self.greeting.waits_for_policies:
             self._send_later(self.welcome(self.interval_s))
+
+    def request_refresh(self, request: wire.RefreshCredentials) -> None:
+        """Ask the agent to replace credentials. Its confirmation appears in `refreshed`."""
+        self._send_later(self.send(wire.ControlMessage(refresh=request)))
 
     async def send(self, message: wire.ControlMessage) -> None:
         """Write one message, after those that are already waiting."""
@@ -247,6 +254,8 @@ class NodeSession:
                 self._on_pod_metrics(self.node, message.followed)
             case "pod_steps" if self.progress is not None:
                 self.progress.steps_reported(self.node, message.pod_steps.steps)
+            case "refreshed":
+                self.refreshed[message.refreshed.certificate] = message.refreshed.revision
             case "farewell":
                 self.shutting_down = True
             case "probe_result":

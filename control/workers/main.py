@@ -17,10 +17,10 @@ from typing import Any, NoReturn
 from holdfast.api.errors import not_leader
 from holdfast.api.feature_table import import_part
 from holdfast.api.gc_scheduler import GcScheduler
-from holdfast.api.tls import certificates, keys
-from holdfast.control.access import Authenticator, RequestCredentials
+from holdfast.api.tls import keys
+from holdfast.control.access import Authenticator, RequestCredentials, trust
 from holdfast.control.access.authentication import CACHE_SIZE
-from holdfast.control.access.ca import CertificateAuthority
+from holdfast.control.access.ca import CertificateAuthority, assemble_ca
 from holdfast.control.access.dashboard_sessions import DashboardSessions
 from holdfast.control.access.listeners import ServerCertificate
 from holdfast.control.access.long_running import AccessMonitor
@@ -102,10 +102,7 @@ class ApiWorker:
         self._certificates: set[bytes | None] = {None}  # those that the control process was sent
         cache, rng = replica.cache, random.SystemRandom()
         ids = IdGenerator(random.Random(), DerivedRandomness)  # noqa: S311
-        key = keys.from_pem(settings.ca_key_pem, "the CA's key")
-        ca = CertificateAuthority(
-            certificates.from_pem(settings.ca_certificate_pem), key, time.time, rng
-        )
+        ca = _replicated_ca(settings, replica, rng)
         cluster_id = replica.state.cluster_id
         self._certificate = ServerCertificate(ca, settings.certificate_names, cluster_id)
         revocations = Revocations(replica, cache)
@@ -121,6 +118,7 @@ class ApiWorker:
             oidc,
             sessions if settings.has_dashboard else None,
         )
+        authenticator.follow(ca)
         leader = LeaderClient(ca, lambda: replica.state.addresses, lambda: cluster_id)
         # A webhook or an APIService may appear after a request was routed to this worker. It is
         # then called through the leader, as on a follower.
@@ -209,6 +207,23 @@ class ApiWorker:
     def _report(self, position_bytes: int) -> None:
         report = request_stats.take_report(self._verbs.request_stats)
         self._link.notify("report", position_bytes, report)
+
+
+def _replicated_ca(
+    settings: WorkerSettings, replica: ReplicaEngine, rng: random.SystemRandom
+) -> CertificateAuthority:
+    """Return a CA that follows the control process's through a rotation."""
+    keyring = keys.all_from_pem(settings.ca_key_pem, "the CA's key")
+    ca = assemble_ca(trust.decode(settings.ca_certificate_pem), keyring, time.time, rng)
+
+    def add_keys(state: ControlNodeState) -> None:
+        if state.ca_keys_pem not in (b"", ca.keyring_pem):
+            ca.add_keys(state.ca_keys_pem)
+
+    replica.state_listeners.append(add_keys)
+    add_keys(replica.state)
+    ca.follow(replica.cache)
+    return ca
 
 
 def _not_leader() -> NoReturn:

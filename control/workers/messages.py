@@ -63,3 +63,5 @@ class ControlNodeState(NamedTuple):
     """False until the control node has caught up, and once it has been removed."""
     addresses: tuple[str, ...] = ()
     """The mutual TLS addresses of all control nodes."""
+    ca_keys_pem: bytes = b""
+    """The CA's keyring, to which a rotation adds a key before it stores the certificate."""

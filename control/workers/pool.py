@@ -25,7 +25,6 @@ import structlog
 
 from holdfast.api.backoff import backoff_s
 from holdfast.api.concurrency import cancel_and_wait, wait_for_event
-from holdfast.api.tls import keys
 from holdfast.control.monitoring.families import counter, gauge
 from holdfast.control.store.replicated import members
 from holdfast.control.workers.feed import ReplicaFeed
@@ -314,9 +313,10 @@ class WorkerSetup:
         # A worker that has seen a new member's row must know that the control node is not alone.
         verbs.cache.subscribe(members.RESOURCE, lambda _: feed.send_state())
         readiness.listeners.append(feed.send_state)
+        ca.listeners.append(feed.send_state)
         settings = WorkerSettings(
-            ca.pem,
-            keys.to_pem(ca.key),
+            ca.trust.encode(),
+            ca.keyring_pem,
             config.certificate_names,
             config.ranges,
             config.issuers,
@@ -343,4 +343,5 @@ class WorkerSetup:
             alone=store.alone() and len(group.members()) == 1,
             is_serving=readiness.is_ready,
             addresses=core.member_list.addresses(),
+            ca_keys_pem=self.ca.keyring_pem,
         )

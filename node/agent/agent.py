@@ -23,7 +23,7 @@ from holdfast.api import podstop, quantity
 from holdfast.api.client import Client, Event, EventType, Reflector
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
-from holdfast.api.rpc.v1.sessions_pb2 import PolicyCheck, PolicyCheckResult
+from holdfast.api.rpc.v1.sessions_pb2 import PolicyCheck, PolicyCheckResult, RefreshCredentials
 from holdfast.api.rpc.v1.usage_pb2 import Followed, NodeUsage
 from holdfast.node import admission, checkpoints, directories, host
 from holdfast.node.agent import reclaim, shutdown
@@ -51,6 +51,7 @@ from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle
 from holdfast.node.nodestatus import NETWORK_UNAVAILABLE, PRESSURE_REASONS, NodeDescription
 from holdfast.node.pod_manager import PodManager
+from holdfast.node.renewal import CertificateRenewal
 from holdfast.node.stats.collector import StatsCollector
 from holdfast.node.stats.subscriptions import SubscriptionReporter
 from holdfast.node.streams import termination_log
@@ -151,6 +152,7 @@ class NodeAgent:
         self._proxies = self._proxy_listener(proxies)
         self._network_problems: str | None = None  # None until a proxy has connected.
         self._proxy_revision = 0
+        self.renewal = CertificateRenewal()
         self.uplink: Uplink | None = None
         history = self._records.history
         self.stats = StatsCollector(
@@ -294,6 +296,7 @@ class NodeAgent:
             peers.is_reachable,
             self._policy_gate.set_status,
             searches_logs=True,
+            refresh=self._refresh_credentials,
         )
         limit_size = partial(pvc.limit_size, data=self._deps.node_context.data)
         handlers = UplinkHandlers(dialer.serve_ticket, hooks, self._remove_volume, limit_size)
@@ -322,6 +325,11 @@ class NodeAgent:
         finally:
             self.uplink = None
             await dialer.stop()
+
+    def _refresh_credentials(self, request: RefreshCredentials) -> bool:
+        if request.old_token_key:  # The next refresh of the pods' volumes replaces its tokens.
+            self._deps.objects.old_token_key = request.old_token_key
+        return self.renewal.on_request(request)
 
     async def _sync_csinode(self, client: Client) -> None:
         await self.milestones.registered.wait()

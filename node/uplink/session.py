@@ -97,6 +97,8 @@ class SessionHooks:
     """Called when the leader reports whether NetworkPolicies exist. None on a simulated node."""
     searches_logs: bool = False
     """Whether the node serves log searches. Only a simulated node does not."""
+    refresh: Callable[[sessions_pb2.RefreshCredentials], bool] | None = None
+    """Starts to replace credentials during a rotation, and returns whether that is done."""
 
 
 class UplinkSession:
@@ -263,6 +265,10 @@ class UplinkSession:
         finally:
             del self._pending_checks[number]
 
+    def _refresh(self, request: sessions_pb2.RefreshCredentials) -> None:
+        if self._hooks.refresh is not None and self._hooks.refresh(request):
+            self._probes.spawn(self.report(sessions_pb2.NodeMessage(refreshed=request)))
+
     def _report_policies(self, status: sessions_pb2.PolicyStatus) -> None:
         if self._hooks.policies is not None:
             self._hooks.policies(status)
@@ -368,6 +374,7 @@ class UplinkSession:
                 probes_peers=self._hooks.probe is not None,
                 waits_for_policies=self._hooks.policies is not None,
                 searches_logs=self._hooks.searches_logs,
+                refreshes_credentials=self._hooks.refresh is not None,
                 is_hollow=not self._hooks.searches_logs,
             )
             self._sent_at = loop.time()
@@ -422,6 +429,8 @@ class UplinkSession:
             self._resolve_check(message.policy_result.number, message.policy_result)
         elif message.HasField("ticket"):
             self._ticket(message.ticket)
+        elif message.HasField("refresh"):
+            self._refresh(message.refresh)
         elif message.HasField("follow"):
             self._hooks.subscribe(message.follow)
         elif message.HasField("probe") and len(self._probes) < PROBES_MAX:

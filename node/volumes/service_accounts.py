@@ -69,11 +69,9 @@ async def get_token(
     issued_at, expires_at = token_lifetimes.unverified_validity(text)
     nominal_expiry = token_lifetimes.nominal_expiry(text)
     now = clock()
-    if (
-        issued_at
-        <= now
-        < issued_at + min((nominal_expiry - issued_at) * REPLACED_AFTER, REPLACED_AFTER_S)
-    ):
+    replace_at = issued_at + min((nominal_expiry - issued_at) * REPLACED_AFTER, REPLACED_AFTER_S)
+    has_old_key = token_lifetimes.unverified_key_id(text) == objects.old_token_key
+    if issued_at <= now < replace_at and not has_old_key:
         return existing
     try:
         return await _request_token(pod, audience, lifetime_s, objects)

@@ -5,7 +5,8 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from itertools import pairwise
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.features.backups import backup_damage, backups, restores
@@ -27,12 +28,19 @@ class BackupExpiry(NamedTuple):
     """When the next backup reaches its age limit, in Unix seconds."""
 
 
-def apply(retention: BackupRetention, history: Sequence[Backup], now: float) -> BackupExpiry:
+def apply(
+    retention: BackupRetention,
+    history: Sequence[Backup],
+    now: float,
+    is_outage: Callable[[float, float], bool] = lambda _start, _end: False,
+) -> BackupExpiry:
     """Apply a retention to a schedule's backups, given with the oldest first.
 
     Failed and damaged backups do not count, so they never displace a good one. Whatever the limits,
     the newest good backup stays, as does the newest with the data of a claim that it had to skip.
-    A backup that may share the data of a damaged one displaces no other.
+    A backup that may share the data of a damaged one displaces no other. The time from one good
+    backup to the next, or to now, adds to no age if it `is_outage`, so that neither a cluster that
+    was off nor a wrong clock expires them all at once.
     """
     good = [backup for backup in history if backups.is_good(backup)]
     trusted = {backup.metadata.name for backup in backup_damage.trusted(history)}
@@ -40,11 +48,14 @@ def apply(retention: BackupRetention, history: Sequence[Backup], now: float) -> 
     # Any of the backups after the newest trusted one may be the newest that is readable.
     needed = _last_copies(good) | {item.metadata.name for item in good[max(counted, default=0) :]}
     surplus = counted[-retention.count] if 0 < retention.count <= len(counted) else 0
+    outages = [gap for gap in pairwise((*map(backups.taken_at, good), now)) if is_outage(*gap)]
     expired, kept, times = [], [], []
     for position, backup in enumerate(good):
         is_needed = backup.metadata.name in needed
         has_age_limit = retention.HasField("maxAgeSeconds") and not is_needed
-        expires_at = backups.taken_at(backup) + retention.maxAgeSeconds
+        taken_at = backups.taken_at(backup)
+        paused_s = sum(end - start for start, end in outages if start >= taken_at)
+        expires_at = taken_at + paused_s + retention.maxAgeSeconds
         if (position < surplus and not is_needed) or (has_age_limit and expires_at <= now):
             expired.append(backup)
         else:

@@ -6,6 +6,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from dataclasses import replace
 from ipaddress import ip_network
 from typing import TYPE_CHECKING, Any
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
 
 GRACE_PERIOD_S_MIN, GRACE_PERIOD_S_MAX = 2, 3600
 RANGES_MAX = 32
+SIGNING_KEYS_MAX = 2
 PEM_BYTES_MAX = 4096
 CLUSTER_ID_BYTES_MAX = 64
 _ENDPOINT = re.compile(r"(?!unix:)(?:\[[0-9a-fA-F:.]{2,45}\]|[-a-zA-Z0-9.]{1,253}):([0-9]{1,5})")
@@ -83,11 +85,17 @@ def validate(member: FederationMember, errors: FieldErrors) -> None:
 def _validate_keys(member: FederationMember, errors: FieldErrors) -> None:
     from holdfast.api.tls import certificates, keys
 
-    for field, parse, description in (
-        ("caCertificate", certificates.from_pem, "a certificate"),
-        ("publicKey", keys.public_from_pem, "a P-256 public key"),
-    ):
-        pem = getattr(member.spec, field).encode()
+    spec, key = member.spec, "a P-256 public key"
+    if len(spec.signingKeys) > SIGNING_KEYS_MAX:
+        errors.too_many("spec.signingKeys", len(spec.signingKeys), SIGNING_KEYS_MAX)
+        return
+    fields: list[tuple[str, str, Callable[[bytes], object], str]] = [
+        ("caCertificate", spec.caCertificate, certificates.from_pem, "a certificate"),
+        ("publicKey", spec.publicKey, keys.public_from_pem, key),
+        *(("signingKeys", text, keys.public_from_pem, key) for text in spec.signingKeys),
+    ]
+    for field, text, parse, description in fields:
+        pem = text.encode()
         if len(pem) > PEM_BYTES_MAX:
             errors.too_long(f"spec.{field}", PEM_BYTES_MAX)
             continue

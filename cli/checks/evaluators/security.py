@@ -104,12 +104,14 @@ def _warning_threshold_s(subject: CertificateSubject, lifetime_s: float) -> floa
 _RENEWAL = {
     CertificateSubject.NODE: "its agent should have renewed it: check that `holdfast node` "
     "can reach a control node",
-    CertificateSubject.ADMIN: "restart the control node that has --kubeconfig: it rewrites {where}",
-    CertificateSubject.CA: "create a new cluster before then, and apply your manifests there",
+    CertificateSubject.ADMIN: "run `holdfast certificate renew`, which rewrites {where}",
+    CertificateSubject.CA: "replace it with `holdfast cluster rotate-ca`",
 }
 _FIX_AFTER_EXPIRY = {
-    CertificateSubject.NODE: "start `holdfast node` with a new token (`holdfast token create`) "
-    "in --join-file"
+    CertificateSubject.NODE: "its agent renews it once it reaches a control node, but a node that "
+    "was removed needs a new token (`holdfast token create`)",
+    CertificateSubject.ADMIN: "copy the kubeconfig of a running control node",
+    CertificateSubject.CA: "check the clock, or else create a new cluster",
 }
 
 

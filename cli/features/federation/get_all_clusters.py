@@ -106,7 +106,7 @@ def _contexts(target: ClusterTarget) -> list[tuple[str, Endpoint]]:
 
 def _endpoint_for(member: FederationMember, contexts: Sequence[tuple[str, Endpoint]]) -> Endpoint:
     """Return the first context with the member's CA, preferring one that has the member's name."""
-    ca_pem = member.spec.caCertificate.encode().strip()
+    ca_pem = member.spec.caCertificate.encode().partition(b"-----END")[0].strip()  # the one in use
     matching = [context for context in contexts if ca_pem in context[1].ca_pem]
     if not matching:
         message = "your kubeconfig has no context for it: add its file to $KUBECONFIG"

@@ -13,7 +13,6 @@ from holdfast.api import build_info
 from holdfast.api.backup.format import BackupEncoder
 from holdfast.api.backup.v1 import backup_pb2
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.tls import keys
 from holdfast.control.access.ca import CertificateAuthority
 from holdfast.control.cache import Cache
 from holdfast.control.store import formats
@@ -42,7 +41,7 @@ class ClusterFile:
         # Nothing yields to the event loop between these reads, so they are of one revision.
         revision, objects = engine.revision, engine.status().objects
         resources, encoder = self._cache.resources(), BackupEncoder(formats.current(engine.row))
-        yield encoder.begin(self._header(revision, keys.to_pem(self._ca.key) if with_key else b""))
+        yield encoder.begin(self._header(revision, self._ca.keyring_pem if with_key else b""))
         async with aclosing(read_chunks(engine, revision, resources)) as chunks:
             async for resource, rows in chunks:
                 for piece in encoder.objects(resource, list(map(_object, rows))):
@@ -60,7 +59,7 @@ class ClusterFile:
             revision=revision,
             created_at_ms=int(self._clock() * 1000),
             version=build_info.version(),
-            authority=backup_pb2.Authority(certificate_pem=ca.pem, key_pem=key_pem),
+            authority=backup_pb2.Authority(certificate_pem=ca.trust.encode(), key_pem=key_pem),
         )
 
 

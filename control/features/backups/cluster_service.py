@@ -17,7 +17,6 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups.backups import BACKUPS
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import cluster_pb2
-from holdfast.api.tls import keys
 from holdfast.control.access import authorize
 from holdfast.control.access.ca import CertificateAuthority
 from holdfast.control.cache import Cache
@@ -70,7 +69,7 @@ class BackupService:
         with self._limit_concurrency():
             await self._engine.barrier()
             if request.key_apart:
-                yield cluster_pb2.BackupReply(key_pem=keys.to_pem(self._ca.key)).SerializeToString()
+                yield cluster_pb2.BackupReply(key_pem=self._ca.keyring_pem).SerializeToString()
             async with aclosing(self._file.chunks(with_key=not request.key_apart)) as pieces:
                 async for data in pieces:
                     yield cluster_pb2.BackupReply(data=data).SerializeToString()

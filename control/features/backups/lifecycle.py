@@ -38,6 +38,8 @@ if TYPE_CHECKING:
 SOURCE = events.EventSource("backup-controller")
 OVERDUE_S_MIN = 3600
 """The least time by which a backup must be late to count as overdue."""
+OUTAGE_S_MIN = 2 * 86400
+"""A longer time in which two scheduled backups were missed does not make the others older."""
 IN_USE_RECHECK_S = 10.0
 
 
@@ -86,9 +88,10 @@ class BackupScheduleController:
             return NOTHING
         schedule: BackupSchedule = entry.message
         history = backups.schedule_history(view, schedule, backups.cluster_uid(view))
+        history = [backup for backup in history if not _is_from_the_future(backup, now)]
         plan, zone = cron.parse(schedule.spec.schedule), cron.zone(schedule.spec.timeZone)
         last_at = schedule.status.lastScheduleTime.seconds
-        since = last_at or schedule.metadata.creationTimestamp.seconds
+        since = cron.counted_from(last_at or schedule.metadata.creationTimestamp.seconds, now)
         due_at = None if schedule.spec.suspend else plan.latest(since, now, zone)
         actions: list[WriteAction] = []
         if due_at is not None:
@@ -147,6 +150,11 @@ def _name_for(view: ClusterView, schedule: BackupSchedule, due_at: float) -> tup
     return name, view.get(backups.BACKUPS, "", name) is not None
 
 
+def _is_from_the_future(backup: Backup, now: float) -> bool:
+    """Return whether a wrong clock has dated a backup, which would then displace all later ones."""
+    return backups.is_finished(backup) and backups.taken_at(backup) > now + 86400
+
+
 def _expire(
     view: ClusterView, schedule: BackupSchedule, history: Sequence[Backup], now: float
 ) -> tuple[list[WriteAction], float | None]:
@@ -154,7 +162,14 @@ def _expire(
     repository = view.get(backups.REPOSITORIES, "", schedule.spec.template.repository)
     if schedule.spec.suspend or repository is None or repository.message.spec.readOnly:
         return [], None
-    expired, next_at = backup_retention.apply(schedule.spec.retention, history, now)
+    plan, zone = cron.parse(schedule.spec.schedule), cron.zone(schedule.spec.timeZone)
+
+    def is_outage(start: float, end: float) -> bool:
+        return end - start > OUTAGE_S_MIN and end > (
+            plan.after(plan.after(start, zone) or end, zone) or end
+        )
+
+    expired, next_at = backup_retention.apply(schedule.spec.retention, history, now, is_outage)
     in_use = backup_retention.in_use(view) if expired else {}
     actions = [
         WriteAction(

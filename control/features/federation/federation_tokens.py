@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api.client import cluster_ids
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.federation import federation
+from holdfast.api.federation.v1.federation_pb2 import FederationMember
 from holdfast.api.identity import Identity
 from holdfast.api.tls import jwt, keys
 
@@ -37,6 +38,18 @@ _NOT_LISTED = "the caller is not in this cluster's list of federation members"
 def signing_key(ca: CertificateAuthority) -> keys.PrivateKey:
     """Return the cluster's key, which all its control nodes and its restored copies derive."""
     return ca.derive("federation").key
+
+
+def verification_keys(ca: CertificateAuthority) -> list[str]:
+    """Return the public keys that other members must accept: two while the CA is rotated."""
+    return [
+        keys.public_to_pem(key.public_key()).decode() for key in ca.derive("federation").keyring
+    ]
+
+
+def accepted_keys(member: FederationMember) -> tuple[str, ...]:
+    """Return the public keys with which a member may sign."""
+    return tuple(member.spec.signingKeys) or (member.spec.publicKey,)
 
 
 def sign_join(key: keys.PrivateKey, name: str, token_id: str) -> str:
@@ -128,7 +141,7 @@ class MemberTokenVerifier:
             return ""
         caller = entry.message
         try:
-            claims = self._verified_claims(signed, caller.spec.publicKey)
+            claims = self._verified_claims(signed, *accepted_keys(caller))
         except ApiError:
             return ""  # Another cluster may have taken the name of a removed one.
         audience = f"{federation_id}/{local.metadata.name}"
@@ -144,7 +157,10 @@ class MemberTokenVerifier:
         return "" if is_replaced else name
 
 
-def _verify(token: str, public_key: str) -> Mapping[str, Any]:
+def _verify(token: str, public_key: str, *other_keys: str) -> Mapping[str, Any]:
+    for other in other_keys:
+        with contextlib.suppress(ApiError):
+            return _verify(token, other)
     return jwt.verify(token, keys.public_from_pem(public_key.encode()))
 
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from holdfast.api.client.endpoint import token_listener
 from holdfast.api.errors import ApiError
 from holdfast.api.features.federation import federation
-from holdfast.api.federation.v1.federation_pb2 import FederationMember
+from holdfast.api.federation.v1.federation_pb2 import FederationMember, FederationMemberSpec
 from holdfast.api.objects.rules.addresses import CIDRS
 from holdfast.api.tls import keys, tokens
 from holdfast.control.features.federation import reports, writes
@@ -18,6 +18,7 @@ from holdfast.control.features.federation.federation_tokens import (
     MemberTokenSource,
     sign_join,
     signing_key,
+    verification_keys,
 )
 from holdfast.control.registry.addresses import cidrs
 
@@ -43,7 +44,7 @@ class LocalCluster:
     clock: Callable[[], float]
     """Returns Unix seconds."""
 
-    @cached_property
+    @property
     def _key(self) -> keys.PrivateKey:
         return signing_key(self.ca)
 
@@ -65,7 +66,14 @@ class LocalCluster:
         listeners = [token_listener(address) for address in self.addresses()]
         routable = [address for address in listeners if not address.startswith(_LOOPBACK)]
         endpoints = tuple(routable or listeners)[: federation.ENDPOINTS_MAX]
-        return reports.ClusterFacts(self.cluster_id(), endpoints)
+        rotated = None
+        if generation := self.ca.generation:
+            rotated = FederationMemberSpec(
+                caCertificate=self.ca.pem.decode(),
+                signingKeys=verification_keys(self.ca),
+                keyGeneration=generation,
+            )
+        return reports.ClusterFacts(self.cluster_id(), endpoints, rotated)
 
     def published_endpoints(self) -> Sequence[str]:
         """Return the endpoints in this cluster's own object."""
@@ -103,14 +111,19 @@ class LocalCluster:
         """Return the source of the `authorization` header for calls to another member."""
         local = self.local_entry()
         assert local is not None
-        return MemberTokenSource(
-            self._key,
-            self.clock,
-            federation_id=local.message.spec.membership.federationID,
-            name=local.key.name,
-            cluster_id=self.cluster_id(),
-            audience=audience,
-        ).authorization
+
+        @lru_cache(maxsize=1)
+        def source(_ca_generation: int) -> MemberTokenSource:
+            return MemberTokenSource(
+                self._key,
+                self.clock,
+                federation_id=local.message.spec.membership.federationID,
+                name=local.key.name,
+                cluster_id=self.cluster_id(),
+                audience=audience,
+            )
+
+        return lambda: source(self.ca.generation).authorization()
 
     async def commit(self, intents: Sequence[Intent], term: int, *, dry_run: bool = False) -> None:
         """Make all of the writes or none. Raises ApiError."""

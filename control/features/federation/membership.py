@@ -18,7 +18,7 @@ from holdfast.api.federation.v1.federation_pb2 import FederationMember
 from holdfast.api.rpc.v1 import federation_pb2 as wire
 from holdfast.api.tls import tokens
 from holdfast.control.features.federation import reports, writes
-from holdfast.control.features.federation.federation_tokens import verify_join
+from holdfast.control.features.federation.federation_tokens import accepted_keys, verify_join
 from holdfast.control.features.federation.links import SERVICE, endpoint_of, printable
 from holdfast.control.features.federation.runner import MembershipRunner
 from holdfast.control.informer import wait_until
@@ -73,6 +73,21 @@ class Membership:
         if self.runner is not None:
             self.runner.wake()
 
+    def outdated_peers(self) -> list[str]:
+        """Return the other members that have not reported this cluster's latest keys."""
+        if (local := self.cluster.local_entry()) is None:
+            return []
+        received, generation = (
+            self.runner.received if self.runner else {},
+            self.cluster.ca.generation,
+        )
+        others = [entry.key.name for entry in self.cluster.entries() if entry.key != local.key]
+        return [
+            name
+            for name in others
+            if not reports.knows_keys(received.get(name), local.key.name, generation)
+        ]
+
     def on_member_removed(self, listener: Callable[[], None]) -> None:
         """Call `listener` after a FederationMember is deleted, to end that cluster's calls."""
 
@@ -109,7 +124,7 @@ class Membership:
         async with self._changing:
             if self._is_member_as(request.cluster.name):
                 authorities = [member.spec.caCertificate for member in self.cluster.members()]
-                if target.token.ca_pem.decode() not in authorities:
+                if not any(target.token.ca_pem.decode() in pem for pem in authorities):
                     raise _conflict("this cluster is in another federation: leave that first")
                 return self._reply(changed=False)
             member = self.cluster.describe(request.cluster)
@@ -250,7 +265,7 @@ class Membership:
             for member in self.cluster.members()
             if federation.is_local(member)
             or member.metadata.name != applicant.metadata.name
-            or member.spec.publicKey != applicant.spec.publicKey
+            or applicant.spec.publicKey not in accepted_keys(member)
         ]
         if problem := reports.conflict(applicant, others):
             raise _conflict(problem)

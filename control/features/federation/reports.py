@@ -8,7 +8,7 @@ A report is what one member tells another: its list, and the coordinator that it
 - A coordinator that was restored from a backup may have an outdated list. Nobody copies it until it
   has copied the list of a member that may coordinate, or has taken over again.
 - Only the coordinator itself can tell a cluster that it is no longer a member.
-- Each member is the authority on its own endpoints and cluster ID.
+- Each member is the authority on its own endpoints, cluster ID and keys.
 
 The functions here do no I/O, and read no clock.
 """
@@ -22,7 +22,11 @@ from typing import NamedTuple
 from holdfast.api import names
 from holdfast.api.client import cluster_ids
 from holdfast.api.features.federation import federation, rules
-from holdfast.api.federation.v1.federation_pb2 import FederationMember, FederationMembership
+from holdfast.api.federation.v1.federation_pb2 import (
+    FederationMember,
+    FederationMembership,
+    FederationMemberSpec,
+)
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.rpc.v1.federation_pb2 import FederationReport
 
@@ -40,6 +44,8 @@ class ClusterFacts(NamedTuple):
     cluster_id: str
     endpoints: tuple[str, ...]
     """The token listeners of its control nodes."""
+    keys: FederationMemberSpec | None = None
+    """Its CA certificates and signing keys, or None if it has never rotated them."""
 
 
 def rank(membership: FederationMembership) -> tuple[int, str]:
@@ -63,7 +69,7 @@ def shared_part(member: FederationMember) -> FederationMember:
 
 def report_of(stored: Sequence[FederationMember], cluster_id: str) -> FederationReport:
     """Return the report of a member, given its FederationMembers in order and its cluster ID."""
-    report = FederationReport()
+    report = FederationReport(follows_rotations=True)
     for member in stored:
         report.members.append(shared_part(member))
         if federation.is_local(member):
@@ -178,12 +184,14 @@ def desired_members(
                 spec.membership.CopyFrom(source.membership)
             if source is not None or not coordinates(local):
                 spec.clusterID = facts.cluster_id
+            _adopt_keys(member, facts.keys or spec)
             if not spec.fixedEndpoints:
                 spec.endpoints[:] = facts.endpoints
             continue
         known = _find(stored, name)
         if known is not None and known.spec.publicKey == spec.publicKey:
             _adopt_cluster_id(member, known)
+            _adopt_keys(member, known.spec)
         if name in received and lists(received[name], member):
             _adopt_own_report(member, received[name])
     return desired
@@ -198,7 +206,7 @@ def highest_rank(
 
 
 def _adopt_own_report(member: FederationMember, report: FederationReport) -> None:
-    """Take a member's endpoints and cluster ID from its own report, if they are valid."""
+    """Take a member's endpoints, cluster ID and keys from its own report, if they are valid."""
     reported = _find(report.members, member.metadata.name)
     assert reported is not None
     endpoints = reported.spec.endpoints
@@ -207,6 +215,21 @@ def _adopt_own_report(member: FederationMember, report: FederationReport) -> Non
         member.spec.fixedEndpoints = reported.spec.fixedEndpoints
     if len(reported.spec.clusterID) <= rules.CLUSTER_ID_BYTES_MAX:
         _adopt_cluster_id(member, reported)
+    if reported.spec.keyGeneration > member.spec.keyGeneration and not member_problem(reported):
+        _adopt_keys(member, reported.spec)
+
+
+def _adopt_keys(member: FederationMember, other: FederationMemberSpec) -> None:
+    """Keep the newer of two sets of keys, so that a retired key stays shut out."""
+    if other.keyGeneration > (spec := member.spec).keyGeneration:
+        spec.keyGeneration, spec.caCertificate = other.keyGeneration, other.caCertificate
+        spec.signingKeys[:] = other.signingKeys
+
+
+def knows_keys(report: FederationReport | None, name: str, generation: int) -> bool:
+    """Return whether a report's sender verifies a member with this generation of its keys."""
+    listed = _find(report.members, name) if report and report.follows_rotations else None
+    return listed is not None and listed.spec.keyGeneration >= generation
 
 
 def _adopt_cluster_id(member: FederationMember, other: FederationMember) -> None:

@@ -22,6 +22,7 @@ from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.federation import federation
 from holdfast.api.objects import conditions
 from holdfast.api.objects.events import EventInfo, EventSeverity, EventSource, object_reference
+from holdfast.control.access import trust
 from holdfast.control.dispatcher import TaskDispatcher
 from holdfast.control.features.federation import reports, writes
 from holdfast.control.features.federation.links import PeerLink, printable
@@ -104,7 +105,9 @@ class MembershipRunner:
         log.info("left the federation")
 
     async def _participate(self) -> None:
-        with subscribed(self._cluster.cache, lambda _: self.wake(), federation.RESOURCE):
+        with subscribed(
+            self._cluster.cache, lambda _: self.wake(), federation.RESOURCE, trust.KEY.resource
+        ):
             # The features end before the links, whose clients they use.
             async with self._link_tasks:
                 self._update_view()

@@ -26,3 +26,4 @@ def register(manager: ControlManager) -> None:
     hooks = manager.hooks
     hooks.leader_components["federation"] = lambda term: membership.lead(term.number, term.recorder)
     hooks.services.append(lambda rpc: [service.handler(*rpc)])
+    hooks.outdated_peers.append(membership.outdated_peers)

@@ -65,6 +65,7 @@ class GrpcRaftTransport:
         self._configured_addresses: Mapping[int, str] = {}  # the addresses that `peers` set
         self._advertised_addresses: dict[int, str] = {}  # the addresses that callers advertised
         self._peers: dict[int, RaftPeer] = {}
+        self._trust_changes = 0
         self._closing = TaskSet()  # tasks that close obsolete peers
 
     async def attach(self, local_member: LocalMember) -> None:
@@ -85,6 +86,10 @@ class GrpcRaftTransport:
         for member in [peer_id for peer_id in self._peers if peer_id not in addresses]:
             if self._local_member is not None and not self._local_member.admits(member):
                 self._close_peer(self._peers.pop(member))
+
+    def recheck_callers(self) -> None:
+        """Verify the certificate of each open incoming stream again, before its next message."""
+        self._trust_changes += 1
 
     def _close_peer(self, peer: RaftPeer) -> None:
         self._closing.spawn(peer.close())
@@ -149,7 +154,7 @@ class GrpcRaftTransport:
         async def handle(requests: AsyncIterator[bytes], context: Context) -> None:
             try:
                 local_member, sender = await self._check_caller(context)
-                await method(local_member, sender, requests, context)
+                await method(local_member, sender, self._while_trusted(requests, context), context)
             except PeerRemovedError as error:
                 await context.abort(REMOVED, str(error))
             except PeerRejectedError as error:
@@ -158,6 +163,20 @@ class GrpcRaftTransport:
                 await context.abort(grpc.StatusCode.INVALID_ARGUMENT, str(error))
 
         return handle
+
+    def _while_trusted(
+        self, requests: AsyncIterator[bytes], context: Context
+    ) -> AsyncIterator[bytes]:
+        """Pass on a verified caller's messages, until its certificate is no longer accepted."""
+
+        async def checked(seen: int) -> AsyncIterator[bytes]:
+            async for data in requests:
+                if seen != self._trust_changes:
+                    seen = self._trust_changes
+                    await self._identify(context)
+                yield data
+
+        return checked(self._trust_changes)
 
     async def _check_caller(self, context: Context) -> tuple[LocalMember, int]:
         """Verify an incoming call, and return the local member and the caller's member ID."""

@@ -13,8 +13,10 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import contextlib
 import struct
 from collections import OrderedDict
+from collections.abc import Iterable, Sequence
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives import hashes
@@ -66,10 +68,20 @@ class Cipher:
     def __init__(self, root: bytes, salt: bytes) -> None:
         """Create the cipher. `salt` is SALT_BYTES random bytes that no other process has used."""
         self._keys = {_ROOT: root}
+        self._roots: Sequence[bytes] = (root,)
         self._salt = salt
         self._count = 0
         self._derived: OrderedDict[tuple[int, bytes], AESGCM] = OrderedDict()
         self.newest = _ROOT
+
+    def set_roots(self, current: bytes, known: Iterable[bytes]) -> None:
+        """Wrap new data keys with `current`, and unwrap stored ones with any of `known`."""
+        self._keys[_ROOT], self._roots = current, tuple(known)
+        self._derived.clear()
+
+    def is_wrapped_by_current_root(self, name: str, value: bytes) -> bool:
+        """Return whether the root key that wraps new data keys has wrapped this row of KEYS."""
+        return _unwrap(name, value, (self._keys[_ROOT],)) is not None
 
     def load_key(self, name: str, value: bytes | None) -> None:
         """Load the data key from a row of KEYS, or drop it if `value` is None.
@@ -80,7 +92,8 @@ class Cipher:
         if value is None:
             self._keys.pop(number, None)
         else:
-            self._keys[number] = self.decrypt(Key(KEYS, "", name), value)
+            data_key = _unwrap(name, value, self._roots)
+            self._keys[number] = data_key or self.decrypt(Key(KEYS, "", name), value)
         self.newest = max(self._keys)
 
     def wrap_key(self, number: int, data_key: bytes) -> bytes:
@@ -130,9 +143,23 @@ class Cipher:
         if cipher is None:
             if len(self._derived) >= DERIVED_MAX:
                 self._derived.popitem(last=False)
-            cipher = AESGCM(_derive(self._keys[number], salt, b"holdfast values"))
+            cipher = _new_aead(self._keys[number], salt)
             self._derived[number, salt] = cipher
         return cipher
+
+
+def _unwrap(name: str, value: bytes, roots: Iterable[bytes]) -> bytes | None:
+    """Return the data key in a row of KEYS, or None if none of the root keys decrypts it."""
+    for root in roots:
+        with contextlib.suppress(InvalidTag, struct.error):
+            _, _, salt, count = _HEAD.unpack_from(value)
+            associated = _associated_data(Key(KEYS, "", name))
+            return _new_aead(root, salt).decrypt(_nonce(count), value[_HEAD.size :], associated)
+    return None
+
+
+def _new_aead(key: bytes, salt: bytes) -> AESGCM:
+    return AESGCM(_derive(key, salt, b"holdfast values"))
 
 
 def _derive(key: bytes, salt: bytes, purpose: bytes) -> bytes:

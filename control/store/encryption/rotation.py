@@ -59,6 +59,18 @@ class DataKeyManager:
         """The inner engine, which returns values as they are stored."""
         return self._engine.inner
 
+    @property
+    def is_reencrypted(self) -> bool:
+        """Whether this leader has found every current value encrypted with the newest key."""
+        return self._progress.key == self._engine.cipher.newest and self._progress.passes > 0
+
+    async def follow_root(self, term: int) -> None:
+        """Start a new data key if an earlier CA's key can unwrap the newest. Raises StoreError."""
+        cipher = self._engine.cipher
+        row = self.stored.row(Key(KEYS, "", str(cipher.newest)))
+        if row is None or not cipher.is_wrapped_by_current_root(row.key.name, row.value):
+            await self.rotate(term)
+
     async def begin(self) -> None:
         """Create the first key, if the cluster's format supports encryption. Raises StoreError."""
         engine = self._engine
@@ -128,6 +140,7 @@ class DataKeyManager:
         if count:
             log.warning("objects re-encrypted", objects=count, key=cipher.newest)
             self._progress = _Progress(key)
+            self._rotated.set()  # Check the result at once: a rotation of the CA waits for it.
         else:
             self._progress = _Progress(key, self._progress.passes + 1, scan_revision)
 

@@ -28,6 +28,7 @@ from holdfast.control.access import Authenticator
 from holdfast.control.access.ca import CertificateAuthority, CertificateLifetimes, open_ca
 from holdfast.control.access.join_tokens import JoinTokens
 from holdfast.control.access.listeners import ServerCertificate
+from holdfast.control.access.node_certificates import NodeCertificateLedger
 from holdfast.control.access.revocations import Revocations
 from holdfast.control.access.service_accounts import ServiceAccountTokens
 from holdfast.control.cache import Cache
@@ -153,6 +154,7 @@ async def access_server(
         running_server.connected.__contains__,
         lambda: ("control.test:6444",),
         node_labels=lambda node: running_server.node_labels.get(node, {}),
+        ledger=NodeCertificateLedger(engine, cache),
     )
     running_server.server = await serve(
         [

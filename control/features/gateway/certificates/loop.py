@@ -7,6 +7,7 @@ order has ended. Namespaces take turns, with one order each, so none can hold up
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import structlog
@@ -17,6 +18,7 @@ from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
 from holdfast.api.objects import template_namespaces
 from holdfast.api.objects.events import EventInfo, EventSeverity, EventSource
+from holdfast.control.access import trust
 from holdfast.control.controllers.reconcile import ReconcileKey
 from holdfast.control.controllers.updates import event_about
 from holdfast.control.controllers.workqueue import ReconcileResult, WorkQueue
@@ -57,7 +59,7 @@ REPEAT_S = 1800.0
 EVENTS_MAX = 20
 """The most problems that are reported for one Secret, or for the settings."""
 SOURCE = EventSource(CONTROLLER)
-_RESOURCES = (INGRESSES, INGRESS_CLASSES, kinds.CUSTOM, "secrets", "configmaps")
+_RESOURCES = (INGRESSES, INGRESS_CLASSES, kinds.CUSTOM, "secrets", "configmaps", trust.KEY.resource)
 
 log = structlog.get_logger()
 
@@ -79,6 +81,7 @@ class CertificateLoop:
         self._cache = cache
         self._clock = clock
         self._record = record
+        self._cluster_ca = cluster_ca
         self._fulfiller = OrderFulfiller(
             cache=cache,
             registry=registry,
@@ -115,6 +118,9 @@ class CertificateLoop:
     def _affected(self, update: CacheUpdate) -> Sequence[ReconcileKey]:
         entry = update.entry
         resource, namespace, name = entry.key
+        if entry.key == trust.KEY:
+            self._fulfiller = replace(self._fulfiller, ca=self._cluster_ca.derive(CA_NAME))
+            return self._index.secrets()
         if template_namespaces.is_template(self._cache, resource, namespace, name):
             return ()
         if resource in requesters.RESOURCES:
@@ -157,8 +163,15 @@ class CertificateLoop:
         return key
 
     def _evaluate(self, key: ReconcileKey) -> CertificateStatus:
-        ca = self._fulfiller.ca.certificate.x509
-        return evaluate(self._cache, key, self._index.requesters(key), self._clock(), ca)
+        ca, wanted_by = self._fulfiller.ca, self._index.requesters(key)
+        status = evaluate(self._cache, key, wanted_by, self._clock(), ca.certificate.x509)
+        is_own = status.order is not None and not status.order.issuer.is_acme
+        if ca.generation and is_own and status.state is CertificateState.VALID:
+            # During a rotation, clients must get the next root before it signs.
+            entry = self._cache.get("secrets", key.namespace, key.name)
+            if entry and not ca.trust.is_equivalent(entry.message.data.get("ca.crt", b"")):
+                status.state = CertificateState.DUE
+        return status
 
     def _is_wanted(self, order: CertificateOrder) -> bool:
         current = self._evaluate(ReconcileKey(order.namespace, order.secret)).order

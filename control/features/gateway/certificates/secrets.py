@@ -73,6 +73,11 @@ def read_certificate(secret: Secret) -> StoredCertificate | None:
     return StoredCertificate(leaf, frozenset(alt_names.get_values_for_type(x509.DNSName)))
 
 
+def is_from_cluster_ca(secret: Secret) -> bool:
+    """Return whether the issuer cluster-ca has written a Secret. No other adds a `ca.crt`."""
+    return ORDER_ANNOTATION in secret.metadata.annotations and "ca.crt" in secret.data
+
+
 def write_rejection(secret: Secret) -> str:
     """Return why an existing Secret must not be written, as the end of a sentence, or ""."""
     metadata = secret.metadata

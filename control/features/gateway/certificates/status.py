@@ -136,7 +136,7 @@ def evaluate(
     if issuer is None:
         return status
     usable = status.certificate
-    if usable and (usable.expires_at <= now or not _may_come_from(usable, issuer, ca)):
+    if usable and (usable.expires_at <= now or not _may_come_from(usable, issuer, ca, now)):
         usable = None
     certified = usable.hosts if usable else frozenset()
     if not (allowed := _allowed_hosts(view, status, served, issuer, certified)):
@@ -166,7 +166,10 @@ def _may_come_from(
     certificate: secrets.StoredCertificate,
     issuer: issuers.CertificateIssuer,
     ca: x509.Certificate | None,
+    now: float,
 ) -> bool:
+    if not issuer.is_acme and now < certificate.leaf.not_valid_before_utc.timestamp():
+        return False  # It was issued while the clock was ahead.
     return issuer.is_acme or ca is None or certificate.is_issued_by(ca)
 
 

@@ -1,0 +1,1 @@
+"""The commands that list, renew and rotate certificates and keys."""

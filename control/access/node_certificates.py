@@ -1,0 +1,96 @@
+"""Records which certificates stand for each node, so that only those are renewed after they expire.
+
+Expiry is what makes a stolen or superseded certificate worthless, so accepting an expired one needs
+more than its signature. The record names the certificate that the node last used and the one that
+it last received, because the reply may have been lost. Joining starts the record anew, which shuts
+out the machine that had the name before. Records and revocations are never deleted.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+import orjson
+
+from holdfast.api.errors import ApiError, Reason
+from holdfast.control.store.commands import ABSENT, Commit, Key, StoreWrite
+from holdfast.control.store.engine import DiskFullError, Engine
+
+if TYPE_CHECKING:
+    from holdfast.api.tls.certificates import Certificate
+    from holdfast.control.cache import Cache
+
+RESOURCE = "~nodecertificates"
+
+
+class _Record(NamedTuple):
+    serials: tuple[str, ...] = ()
+    """Those of the certificates that stand for the node, in hexadecimal."""
+    latest_ms: int = -1
+    """The latest issue time of all certificates that were ever recorded."""
+    revision: int = ABSENT
+
+    def admits(self, certificate: Certificate) -> bool:
+        # A later one comes from a leader of an older release, or from after a restored backup.
+        return _serial(certificate) in self.serials or certificate.issued_at_ms > self.latest_ms
+
+
+class NodeCertificateLedger:
+    """The records of all nodes. Writing raises StoreError, or ApiError if the caller must retry."""
+
+    def __init__(self, engine: Engine, cache: Cache) -> None:
+        self._engine = engine
+        self._cache = cache
+
+    def rejection(self, certificate: Certificate, now: float, *, is_connected: bool) -> str:
+        """Return why a node's certificate no longer stands for a member, or "" if it does."""
+        name = certificate.identity.node
+        node, record = self._cache.get("nodes", "", name), self._read(name)
+        if node is None or node.is_deleting:
+            return "its Node was deleted"
+        if certificate.not_after < node.message.metadata.creationTimestamp.seconds <= now:
+            return "its Node was deleted and created again"
+        is_recorded = _serial(certificate) in record.serials
+        if not record.admits(certificate) or (is_connected and not is_recorded):
+            return "its certificate was revoked or replaced"
+        return ""
+
+    async def record_join(self, issued: Certificate) -> None:
+        """Let only this certificate stand for its node."""
+        await self._write(issued.identity.node, (_serial(issued),), issued.issued_at_ms)
+
+    async def record_renewal(self, used: Certificate, issued: Certificate) -> None:
+        """Record that a node has exchanged one certificate for another."""
+        name = used.identity.node
+        record = self._read(name)
+        if not record.admits(used):  # A replaced machine must not win its name back.
+            await self._write(name, record.serials, issued.issued_at_ms)
+            return
+        try:
+            await self._write(name, (_serial(used), _serial(issued)), issued.issued_at_ms)
+        except DiskFullError:  # A full disk should not cost the cluster its nodes.
+            if not record.admits(issued):
+                raise
+
+    async def record_revocation(self, name: str) -> None:
+        """Drop a node's certificates, even those that a wrong clock has dated after this moment."""
+        if self._read(name).serials:
+            await self._write(name, (), 0)
+
+    def _read(self, name: str) -> _Record:
+        if (row := self._engine.row(Key(RESOURCE, "", name))) is None:
+            return _Record()
+        fields = orjson.loads(row.value)
+        return _Record(tuple(fields["serials"]), fields["latest_ms"], row.revision)
+
+    async def _write(self, name: str, serials: tuple[str, ...], issued_at_ms: int) -> None:
+        before = self._read(name)
+        value = orjson.dumps({"serials": serials, "latest_ms": max(before.latest_ms, issued_at_ms)})
+        write = StoreWrite(Key(RESOURCE, "", name), value, before.revision)
+        if (await self._engine.commit(Commit(b"", (write,)))).outcomes[0].rejection:
+            message = f'the certificates of node "{name}" have just changed: try again'
+            raise ApiError(Reason.UNAVAILABLE, message)
+
+
+def _serial(certificate: Certificate) -> str:
+    return f"{certificate.x509.serial_number:x}"
