@@ -8,11 +8,13 @@ server, even if it has the front proxy's name.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Mapping
 from urllib.parse import quote
 
+from holdfast.api.errors import ApiError
 from holdfast.api.identity import Identity
-from holdfast.api.tls import keys
+from holdfast.api.tls import certificates, keys
 from holdfast.control.access.ca import CertificateAuthority, RenewalWindow
 
 NAME = "front-proxy-client"
@@ -84,5 +86,9 @@ class FrontProxy:
         Each control node derives the same CA certificate, but with a different signature. A change
         of leader should not update the ConfigMap for that alone.
         """
-        published = before.encode()
-        return published if self._ca.trust.is_equivalent(published) else self._ca.pem
+        trust = self._ca.trust
+        with contextlib.suppress(ApiError):
+            stored = certificates.all_from_pem(before.encode())[: len(trust.certificates)]
+            if trust.is_equivalent(pem := b"".join(certificate.pem for certificate in stored)):
+                return pem
+        return trust.pem

@@ -232,3 +232,14 @@ async def test_deleting_a_completed_backup_needs_a_confirmation() -> None:
     )
     await world.delete(BACKUPS, completed)
     assert deleted(world) == [True, True]
+
+
+async def test_a_jump_of_the_clock_expires_nothing_and_its_correction_stops_nothing() -> None:
+    world = await hourly(await World().boot(), retention={"maxAgeSeconds": 24 * HOUR_S})
+    await take(world, 3)
+    for jump_days in (400, -400):
+        before = len(deleted(world))
+        world.now += jump_days * 24 * HOUR_S
+        world.start(BackupScheduleController())
+        await take(world, 2)
+        assert len(deleted(world)) > before and not any(deleted(world))

@@ -20,7 +20,8 @@ from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
-from holdfast.control.access.ca import CertificateAuthority, open_ca
+from holdfast.control.access import trust
+from holdfast.control.access.ca import CertificateAuthority, generate_ca, open_ca
 from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.controllers.crd import CrdController
 from holdfast.control.event_budget import EventBudget
@@ -35,6 +36,7 @@ from holdfast.control.features.gateway.certificates.status import (
 from holdfast.control.features.gateway.distributor import RoutingTerm
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import IdGenerator, Intent, IntentVerb
+from holdfast.control.store.commands import ANY, Commit, StoreWrite
 from tests.control.controllers.gateway.gateway_api.cluster import definition, listener, terminating
 from tests.control.controllers.gateway.ingress.cluster import (
     HOST,
@@ -339,3 +341,27 @@ async def test_a_held_name_is_lost_only_to_the_service_it_leads_to(world: Certif
     assert world.statuses()[0].state is CertificateState.VALID
     await add_headless_service(world, "shop", "test")
     assert "a Service in another namespace" in problem_of(world.statuses())
+
+
+async def test_a_certificate_from_a_wrong_clock_is_due(world: CertificateWorld) -> None:
+    await world.request(INTERNAL)
+    await world.lead_until("CertificateIssued")
+    world.now -= 400 * DAY_S
+    assert world.statuses()[0].state is CertificateState.DUE
+
+
+async def test_the_next_root_is_published_before_it_signs(world: CertificateWorld) -> None:
+    await world.request(INTERNAL)
+    await world.lead_until("CertificateIssued")
+    ca = world.ca
+    successor = generate_ca("next", ca.clock, ca.rng, ca.lifetimes)
+    ca.add_keys(successor.keyring_pem)
+    ca.follow(world.cache)
+    old, new = ca.certificate, successor.certificate
+    for trusted in ((old, new), (new, old), (new,)):
+        known = x509.load_pem_x509_certificates(world.get("secrets", "tls").data.get("ca.crt"))
+        write = StoreWrite(trust.KEY, ca.trust.successor(trusted, new).encode(), ANY)
+        async with world.leading("CertificateIssued"):
+            await world.cache.engine.commit(Commit(b"", [write]))
+        assert any(map(world.certificate().is_issued_by, known))
+        assert world.get("secrets", "tls").data.get("ca.crt").count(b"BEGIN") == len(trusted)

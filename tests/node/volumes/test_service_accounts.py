@@ -10,7 +10,7 @@ import pytest
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason, not_found
 from holdfast.api.objects.storage import tokens
-from holdfast.api.tls import jwt, keys
+from holdfast.api.tls import jwt, keys, token_lifetimes
 from holdfast.node.object_cache import NodeObjectCache
 from holdfast.node.volumemanager import mounter
 from holdfast.node.volumes import atomic_writer, service_accounts
@@ -145,3 +145,11 @@ def test_declared_token_volume_follows_the_automount_setting(
     assert mounter.paths(pod, tmp_path) == {tokens.NAME: service_accounts.directory(tmp_path)}
     pod.spec.automountServiceAccountToken = False
     assert mounter.paths(pod, tmp_path)[tokens.NAME] != service_accounts.directory(tmp_path)
+
+
+async def test_a_token_of_a_key_that_is_being_retired_is_replaced_early(tmp_path: Path) -> None:
+    cluster, pod = Cluster(), web()
+    first = await cluster.refresh(pod, tmp_path)
+    cluster.now += 1
+    cluster.old_token_key = token_lifetimes.unverified_key_id(first.decode())
+    assert await cluster.refresh(pod, tmp_path) != first
