@@ -65,6 +65,7 @@ nav:
       - guides/networking.md
       - guides/federation.md
       - guides/security.md
+      - guides/rotation.md
       - guides/admission.md
   - Look up:
       - reference/differences.md

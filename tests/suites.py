@@ -238,6 +238,13 @@ SUITES = (
         packages=(*MACHINE_PACKAGES, "/usr/sbin/sshd:openssh-server"),
     ),
     LongSuite(
+        "credentials",
+        15,
+        "rotations under faults, and machines that return after 3 and 400 days",
+        tests=("tests/integration/credentials",),
+        packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS, "faketime:faketime"),
+    ),
+    LongSuite(
         "federation",
         10,
         "membership, Placements, routes and shared Services of clusters that are cut off",

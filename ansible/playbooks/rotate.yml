@@ -1,8 +1,8 @@
 ---
 # Issues new certificates to the administrator and all nodes, then revokes the old certificates and
 # all join tokens. Pods keep running. Control nodes only need a restart, because they generate new
-# keys at each start. The CA does not change. The inventory group holdfast_asked contains the one
-# control node that runs cluster commands.
+# keys at each start. Then it rotates the keys in holdfast_rotate, such as the CA. The inventory
+# group holdfast_asked contains the one control node that runs cluster commands.
 - name: Record the start time
   hosts: localhost
   connection: local
@@ -25,6 +25,12 @@
       ansible.builtin.import_role:
         name: holdfast.cluster.holdfast
         tasks_from: machine
+
+    - name: Check the list of keys
+      ansible.builtin.assert:
+        that: holdfast_rotate is subset(['ca', 'token-key', 'encryption-key'])
+        fail_msg: holdfast_rotate must be a list of ca, token-key and encryption-key
+        quiet: true
 
 - name: Restart the control nodes, one at a time
   hosts: "control:&{{ groups | holdfast.cluster.cluster_group(holdfast_cluster | default('')) }}"
@@ -73,3 +79,32 @@
         argv: [/usr/local/bin/holdfast, token, revoke, --all]
       register: holdfast_tokens
       changed_when: holdfast_tokens.stdout != ''
+
+    - name: Rotate the keys
+      when: holdfast_rotate | length > 0
+      block:
+        # The old CA's key can decrypt a token key that was made before it is retired.
+        - name: Rotate the CA
+          when: "'ca' in holdfast_rotate"
+          ansible.builtin.command:
+            argv: "{{ ['/usr/local/bin/holdfast', 'cluster', 'rotate-ca'] + holdfast_rotate_ca_flags }}"
+          changed_when: true
+
+        - name: Rotate the token signing key
+          when: "'token-key' in holdfast_rotate"
+          ansible.builtin.command:
+            argv: >-
+              {{ ['/usr/local/bin/holdfast', 'cluster', 'rotate-token-key']
+                 + holdfast_rotate_token_key_flags }}
+          changed_when: true
+
+        - name: Rotate the encryption key
+          when: "'encryption-key' in holdfast_rotate"
+          ansible.builtin.command:
+            argv: [/usr/local/bin/holdfast, cluster, rotate-key]
+          changed_when: true
+      always:
+        - name: Fetch the kubeconfig that trusts the new CA
+          ansible.builtin.import_role:
+            name: holdfast.cluster.holdfast
+            tasks_from: kubeconfig

@@ -149,7 +149,7 @@ def fingerprint(team: YearTeam, *, with_pods: bool) -> dict[str, object]:
         found: dict[str, object] = {}
         for resource in DECLARED:
             for item in (await client.list(resource, team.namespace)).objects:
-                if not item.metadata.ownerReferences:
+                if not item.metadata.ownerReferences and item.metadata.name != "kube-root-ca.crt":
                     fields = {field.name: value for field, value in item.ListFields()}
                     content = {key: fields[key] for key in fields.keys() - {"metadata", "status"}}
                     identity = (item.metadata.uid, item.metadata.deletionTimestamp.seconds)

@@ -107,6 +107,8 @@ def _run_step(count: int, step: YearStep, teams: Sequence[YearTeam]) -> None:
         }
         began = time.monotonic()
         perform(actor)
+        for team in teams if MayAffect.CREDENTIALS in may_affect else ():
+            team.sign_in()
     _check_teams(count, teams)
     for team, flags in allowed.items():
         with _checking(count, f"team {team.namespace} is untouched"):

@@ -37,6 +37,8 @@ class MayAffect(Flag):
     REQUESTS = auto()
     BOTH_TEAMS = auto()
     """The other flags apply to the other team too."""
+    CREDENTIALS = auto()
+    """Both teams must sign in again."""
     ROLLOUT = OBJECTS | PODS
     RESTART = PODS | REQUESTS
 
@@ -261,6 +263,14 @@ def revoke(kind: str, team: YearTeam) -> None:
         team.sign_in()
 
 
+def rotate(command: str, team: YearTeam) -> None:
+    assert "Completed" in team.admin.holdfast("cluster", command, "--overlap=15s", TIMEOUT)
+
+
+def rotate_encryption_key(team: YearTeam) -> None:
+    team.admin.holdfast("cluster", "rotate-key")
+
+
 def restart_cluster(team: YearTeam) -> None:
     team.lab.run(HOLDFAST, "down", timeout_s=COMMAND_S)
     team.lab.run(HOLDFAST, "up", "--detach", timeout_s=COMMAND_S)
@@ -348,6 +358,11 @@ OPERATIONS: dict[str, dict[str, OperationVariant]] = {
     "revoke": {
         "role": OperationVariant(partial(revoke, "rolebinding"), MayAffect.OBJECTS),
         "account": OperationVariant(partial(revoke, "serviceaccount")),
+    },
+    "rotate": {
+        "ca": OperationVariant(partial(rotate, "rotate-ca"), MayAffect.CREDENTIALS),
+        "token-key": OperationVariant(partial(rotate, "rotate-token-key"), MayAffect.CREDENTIALS),
+        "encryption-key": OperationVariant(rotate_encryption_key),
     },
     "restart": {"cluster": OperationVariant(restart_cluster, _ALL_RESTART)},
     "kill": {

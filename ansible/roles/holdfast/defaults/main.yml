@@ -139,3 +139,9 @@ holdfast_restore_files: {}
 holdfast_restore_arguments: []
 # Where the administrator's kubeconfig is written. Only its entries named "holdfast" are updated.
 holdfast_kubeconfig: "{{ inventory_dir }}/{{ holdfast_cluster or 'admin' }}.kubeconfig"
+
+# The keys that rotate.yml also replaces: any of ca, token-key and encryption-key.
+holdfast_rotate: []
+# The options of `holdfast cluster rotate-ca` and `rotate-token-key`, such as --skip=pods.
+holdfast_rotate_ca_flags: [--timeout=30m]
+holdfast_rotate_token_key_flags: [--timeout=30m]
