@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import release
 from holdfast.api.errors import ApiError, Cause, Reason
+from holdfast.api.features.machines import machines
 from holdfast.api.features.upgrades import upgrades
 from holdfast.api.features.upgrades.upgrades import RESOURCE, UpgradeAction
 from holdfast.api.identity import ADMINS, Identity
@@ -40,6 +41,8 @@ class ClusterUpgradeStrategy(Strategy):
     ) -> None:
         require_administrator(context.caller)
         if old is not None:
+            if old.spec.action != new.spec.action == UpgradeAction.FINISH:
+                _require_control_nodes_on(new.spec.release, context)
             return
         if new.spec.action != UpgradeAction.UPGRADE:
             raise ApiError(Reason.BAD_REQUEST, "spec.action of a new upgrade must be Upgrade")
@@ -59,6 +62,14 @@ class ClusterUpgradeStrategy(Strategy):
     def check_delete(self, old: ClusterUpgrade, context: RequestContext) -> None:
         require_administrator(context.caller)
         _require_rest(old)
+
+
+def _require_control_nodes_on(name: str, context: RequestContext) -> None:
+    """One may have been switched back by hand, and a request to finish cannot be withdrawn."""
+    for entry in context.view.list(machines.RESOURCE):
+        if entry.message.status.controlRelease not in ("", name):
+            message = f"control node {entry.key.name} does not run {name}: upgrade it again first"
+            raise ApiError(Reason.CONFLICT, message)
 
 
 def _require_rest(upgrade: ClusterUpgrade) -> None:

@@ -130,12 +130,10 @@ class _StepDecision:
             self._advance()
 
     def _is_overtaken(self) -> bool:
-        """Return whether no control node runs a release on which this upgrade can have left it."""
+        """Return whether all control nodes run neither the new release nor their previous one."""
         for machine in self._controls:
-            expected = {self._spec.release}
-            if self.status.phase == UpgradePhase.FAILED:
-                expected.add(upgrades.previous_release(self.status, machine.metadata.name))
-            if machine.status.currentRelease in expected:
+            previous = upgrades.previous_release(self.status, machine.metadata.name)
+            if machine.status.currentRelease in (self._spec.release, previous):
                 return False
         return bool(self._controls)
 

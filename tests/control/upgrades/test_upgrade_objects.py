@@ -42,6 +42,19 @@ async def in_phase(env: World, phase: str) -> CacheEntry:
     return await env.update(RESOURCE, created, "status")
 
 
+async def add_control_node(env: World, running: str) -> None:
+    machine = Machine(metadata={"name": "a"}, status={"controlRelease": running})
+    await env.create(machines.RESOURCE, Machine(metadata=machine.metadata))
+    await env.update(machines.RESOURCE, machine, "status")
+
+
+async def test_finishing_needs_the_release_on_all_control_nodes(env: World) -> None:
+    await in_phase(env, "Upgraded")
+    await add_control_node(env, "0.3.0")
+    with pytest.raises(ApiError, match="control node a does not run"):
+        await env.update(RESOURCE, upgrade(action="Finish"))
+
+
 async def test_only_administrators_write_upgrades_and_requests(env: World) -> None:
     entry = await in_phase(env, "Failed")
     changed = entry.copy_message()
@@ -89,9 +102,7 @@ async def test_an_upgrade_must_be_valid_and_alone(env: World) -> None:
     ],
 )
 async def test_health(env: World, phase: str, at_once: list[str], after_a_month: list[str]) -> None:
-    machine = Machine(metadata={"name": "a"}, status={"controlRelease": "0.4.0"})
-    await env.create(machines.RESOURCE, Machine(metadata=machine.metadata))
-    await env.update(machines.RESOURCE, machine, "status")
+    await add_control_node(env, "0.4.0")
     entry = await in_phase(env, phase)
     for age_s, expected in ((60, at_once), (30 * 86400, after_a_month)):
         diagnosis = health.diagnose(DiagnosisContext(env.cache, env.now + age_s), entry, ())

@@ -230,6 +230,16 @@ def test_the_format_waits_for_finish() -> None:
     assert world.settle() == UpgradePhase.FINISHED
 
 
+def test_a_control_node_that_was_repaired_by_hand_can_roll_the_nodes_back() -> None:
+    world = UpgradeSimulation(1, controls=1)
+    world.settle()
+    repaired = world.hosts["control-0"]
+    repaired.run(repaired.original)
+    world.settle()
+    world.ask(UpgradeAction.ROLL_BACK)
+    assert world.settle() == UpgradePhase.ROLLED_BACK
+
+
 def test_a_later_upgrade_by_other_means_is_left_alone() -> None:
     world = UpgradeSimulation(1)
     world.settle()
