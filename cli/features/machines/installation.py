@@ -103,8 +103,11 @@ def start_control(settings: MachineSettings, target: JoinTarget | None) -> None:
         atomic_files.write(_FIRST_START, f"HOLDFAST_FIRST={arguments}\n".encode(), Durability.NEW)
     try:
         systemd.start(_CONTROL_UNIT)
-    except ApiError:
-        systemd.systemctl("stop", _CONTROL_UNIT)  # It would retry a rejected token for ever.
+    except ApiError as error:
+        if not host.has_control_data():  # It would retry a rejected token for ever.
+            systemd.systemctl("stop", _CONTROL_UNIT)
+        elif target:
+            error.message += f"; check that the leader can reach port {settings.port + 3} here"
         raise
     _FIRST_START.unlink(missing_ok=True)
     _TOKEN.unlink(missing_ok=True)

@@ -69,7 +69,8 @@ def command(line: str, token_file: BinaryIO | None, control: bool, **flags: Any)
     options = PreflightOptions(flags["check"], flags["ignore_check"])
     with host.locked():
         machine = _plan(target, given, options, control=control or line_says_control)
-        _install(machine, target)
+        if host.unfinished() or machine != host.stored_settings() or not _is_complete(machine):
+            _install(machine, target)
     role = "control node" if machine.is_control else "node"
     click.echo(f"{machine.name} has joined the cluster as a {role}")
     if machine.is_control:
@@ -183,6 +184,12 @@ def _is_certified() -> bool:
     return credentials.exist(layout.CREDENTIALS) and asyncio.run(
         bootstrap.is_accepted(cluster_calls.as_node(), time.time())
     )
+
+
+def _is_complete(machine: MachineSettings) -> bool:
+    """Return whether the machine has what each of its roles needs."""
+    lacks_data = machine.is_control and not host.has_control_data()
+    return not lacks_data and (not machine.is_node or _is_certified())
 
 
 def _install(machine: MachineSettings, target: JoinTarget) -> None:

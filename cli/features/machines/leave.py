@@ -97,7 +97,7 @@ def _leave(request: LeaveRequest, *, is_local: bool, delete_cluster: bool) -> No
         raise ApiError(Reason.CONFLICT, message)
     if marker is None or marker.command is not HostCommand.LEAVE:
         if is_local or not _tell_cluster(request, delete_cluster=delete_cluster):
-            _check_local_data(may_delete=request.delete_data)
+            _check_local_data(may_delete=request.delete_data, has_store=host.has_control_data())
             report("if the cluster still lists this machine, remove it with `leave --dead NAME`")
         host.begin(HostCommand.LEAVE)
     report("erasing this machine")
@@ -113,10 +113,7 @@ def _tell_cluster(request: LeaveRequest, *, delete_cluster: bool) -> bool:
     """Have the cluster remove this machine. Return False if it has no credentials that work."""
     try:
         if host.has_control_data() and layout.KUBECONFIG.exists():
-            name, admin = reconfiguration.current_settings().name, cluster_calls.as_admin()
-            cluster_calls.call(
-                admin, lambda client: remove_control(client, admin, name, request, delete_cluster)
-            )
+            _leave_as_control(request, delete_cluster=delete_cluster)
         elif credentials.exist(layout.CREDENTIALS):
             report("draining this node")
             cluster_calls.call(cluster_calls.as_node(), lambda client: remove_self(client, request))
@@ -131,8 +128,22 @@ def _tell_cluster(request: LeaveRequest, *, delete_cluster: bool) -> bool:
     return True
 
 
-def _check_local_data(*, may_delete: bool) -> None:
-    held = [layout.CONTROL_DIR] if host.has_control_data() else []
+def _leave_as_control(request: LeaveRequest, *, delete_cluster: bool) -> None:
+    machine, admin = reconfiguration.current_settings(), cluster_calls.as_admin()
+
+    async def leave(client: Client) -> None:
+        # If this machine was removed earlier, its name may belong to another one by now.
+        own = f"{machine.address}:{machine.port}"
+        if any(own in member.endpoints for member in await members.list_members(client)):
+            await remove_control(client, admin, machine.name, request, delete_cluster)
+        else:
+            _check_local_data(may_delete=request.delete_data, has_store=False)
+
+    cluster_calls.call(admin, leave)
+
+
+def _check_local_data(*, may_delete: bool, has_store: bool) -> None:
+    held = [layout.CONTROL_DIR] if has_store else []
     held += (layout.NODE_DIR / "volumes").glob("[!.]*")
     if held and not may_delete:
         message = f"{held[0]} may be the only copy of its data: add --delete-data to destroy it"

@@ -17,7 +17,7 @@ from holdfast.api import build_info, release
 from holdfast.api.client import Client
 from holdfast.api.coordination.v1.coordination_pb2 import Lease
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.cli import members, quorum
+from holdfast.cli import members, quorum, session
 from holdfast.cli.checks.evaluators.versions import parse_version
 from holdfast.cli.features.backups import download
 from holdfast.cli.features.machines import (
@@ -53,6 +53,8 @@ def run(given: Mapping[str, object], options: PreflightOptions) -> None:
     is_adoption, before = not installation.is_self_managing(), current_settings()
     if is_adoption or not layout.SETTINGS.exists():
         unit_settings.check_nothing_lost(_unit_texts(), units.render(before))
+    elif before.unknown:
+        session.warn(f"{layout.SETTINGS} has unknown settings: {', '.join(before.unknown)}")
     machine = before.changed(given)
     if is_adoption:
         _check_order(machine)

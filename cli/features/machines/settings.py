@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -30,6 +30,8 @@ class MachineSettings:
 
     values: Mapping[str, Any]
     """A value for each entry of `SETTINGS`."""
+    unknown: tuple[str, ...] = field(default=(), compare=False)
+    """The other names that were given: mistakes, or the settings of a later release."""
 
     @property
     def name(self) -> str:
@@ -93,9 +95,9 @@ def parse_value(name: str, value: object) -> object:
 
 
 def parse(given: Mapping[str, object]) -> MachineSettings:
-    """Validate settings and add the defaults. Names that only a later release knows are ignored."""
+    """Validate settings and add the defaults."""
     values = {key: parse_value(key, given.get(key, spec.default)) for key, spec in SETTINGS.items()}
-    settings = MachineSettings(values)
+    settings = MachineSettings(values, tuple(name for name in given if name not in SETTINGS))
     if not values["roles"]:
         raise _invalid("the setting roles must have control, node or both")
     for name in ("pod_cidr", "service_cidr"):

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from holdfast.api.errors import ApiError, Reason
 
+START_S = 300
 _LOG_LINES = 50
 
 
@@ -31,15 +32,10 @@ def systemctl(*arguments: str) -> str:
     return run("systemctl", *arguments)
 
 
-def is_active(unit: str) -> bool:
-    """Return whether a unit has started and still runs."""
-    return systemctl("show", "--property=ActiveState", "--value", unit).strip() == "active"
-
-
 def start(unit: str) -> None:
-    """Start a unit unless it runs, and wait until it is ready."""
+    """Start a unit unless it runs, and wait for at most START_S until it is ready."""
     try:
-        systemctl("start", unit)
+        run("timeout", "--foreground", str(START_S), "systemctl", "start", unit)
     except ApiError:
         raise ApiError(Reason.INTERNAL, f"{unit} does not start: {last_error(unit)}") from None
 

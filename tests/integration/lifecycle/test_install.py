@@ -102,6 +102,7 @@ def test_bad_input_interruptions_and_removals() -> None:
         a_dead_node_is_removed(pair, line)
         settings_change_or_go_back(pair)
         control_nodes_leave(pair, line)
+        a_backup_file_is_restored(pair)
 
 
 def names_every_problem(pair: InstalledCluster) -> None:
@@ -173,8 +174,16 @@ def settings_change_or_go_back(pair: InstalledCluster) -> None:
 def control_nodes_leave(pair: InstalledCluster, line: str) -> None:
     pair.run("node-1", *line.split(), "--control")
     assert "api.example" in pair.run("node-1", "systemctl", "cat", "holdfast-control")
+    pair.holdfast("create", "configmap", "saved")
+    pair.holdfast("backup", "save", "/srv/cluster.backup")
     pair.holdfast("leave")
     assert "--delete-cluster" in pair.refused("leave", on="node-1")
     assert "--delete-data" in pair.refused("leave", "--local", on="node-1")
     pair.holdfast("leave", "--delete-cluster", on="node-1")
     assert not traces(pair, FIRST) + traces(pair, "node-1")
+
+
+def a_backup_file_is_restored(pair: InstalledCluster) -> None:
+    pair.holdfast("backup", "restore", "/srv/cluster.backup", "--data-dir=/var/lib/holdfast")
+    pair.holdfast("init", "--service-cidr=10.97.0.0/16", "--ignore-check=obstacles")
+    pair.holdfast("get", "configmap/saved")
