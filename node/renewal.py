@@ -22,6 +22,8 @@ from holdfast.api.tls import bootstrap, certificates
 
 CHECK_S = 10.0
 """How often the wall clock and the session are checked."""
+CHECKS_WITHOUT_SESSION = 3
+"""After this many, the certificate is suspected. An election must not cause a wave of renewals."""
 RETRY_S_MAX = 15.0
 CLOCK_SKEW_S = 300.0
 """How far in the future a certificate may begin before the clock counts as set back."""
@@ -55,6 +57,7 @@ class CertificateRenewal:
         """Return the credentials that follow the `current` ones. Save them at once."""
         certificate = certificates.from_pem(current().certificate_pem or b"")
         backoff = JitteredBackoff(max_s=max(RETRY_S_MAX, self._check_s))
+        failed_checks = 0
         while True:
             revision = self._requested_revision
             wait_s = self._due_in_s(certificate)
@@ -65,7 +68,8 @@ class CertificateRenewal:
                 self._requested.clear()
                 await wait_for_event(self._requested, min(self._check_s, max(0.05, wait_s)))
                 # The certificate may have expired by the control nodes' clocks alone.
-                if not has_session() and not await _can_connect(current()):
+                failed_checks = 0 if has_session() else failed_checks + 1
+                if failed_checks >= CHECKS_WITHOUT_SESSION and not await _can_connect(current()):
                     renewed = await bootstrap.reinstate(current())
                     break
             except ApiError as error:

@@ -95,10 +95,12 @@ def _rotation_command(name: str, key: RotatedKey, description: str) -> click.Com
                 client, rotations.ROTATE, request, KeyRotation, f"cluster {name}"
             )
 
+        # New options can end the overlap at once, which must not lock the caller out.
+        is_renewed = key == RotatedKey.CA and session.run(target, partial(_catch_up, target))
         rotation = session.run(target, start)
         click.echo(_headline(rotation))
         if wait:
-            _Follower(target, rotation, timeout or math.inf).run()
+            _Follower(target, rotation, timeout or math.inf).run(is_renewed=is_renewed)
 
     return rotate
 
@@ -114,10 +116,11 @@ class _Follower:
         self._shown: set[str] = set()
         self._warnings = session.WarningPrinter()
 
-    def run(self) -> None:
+    def run(self, *, is_renewed: bool) -> None:
         """Return when the rotation is completed. Raises ApiError."""
         is_ca = self._rotation.key == RotatedKey.CA
-        if is_ca:  # Each connection reads the kubeconfig that the one before has written.
+        # Each connection reads the kubeconfig that the one before has written.
+        if is_ca and not is_renewed:
             session.run(self._target, partial(self._follow, until=RotationPhase.REISSUING))
         session.run(self._target, partial(self._follow, until=RotationPhase.COMPLETED))
         if is_ca:
@@ -157,7 +160,19 @@ class _Follower:
             self._shown = {wait.message for wait in rotation.waits}
 
 
-async def _list(client: Client) -> ListCredentialsReply:
+async def _catch_up(target: ClusterTarget, client: Client) -> bool:
+    """Update the kubeconfig and return True, if a new CA is waiting for its users."""
+    is_due = any(
+        item.key == RotatedKey.CA
+        and item.phase in (RotationPhase.REISSUING, RotationPhase.OVERLAPPING)
+        for item in (await _list(client, "rotate-ca")).rotations
+    )
+    if is_due:
+        await update_kubeconfig(client, target)
+    return is_due
+
+
+async def _list(client: Client, command: str = "certificates") -> ListCredentialsReply:
     from holdfast.api.rpc.v1.rotation_pb2 import ListCredentialsReply, ListCredentialsRequest
 
     return await session.call(
@@ -165,7 +180,7 @@ async def _list(client: Client) -> ListCredentialsReply:
         rotations.LIST,
         ListCredentialsRequest(),
         ListCredentialsReply,
-        "cluster certificates",
+        f"cluster {command}",
     )
 
 

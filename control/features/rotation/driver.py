@@ -24,6 +24,7 @@ from holdfast.api.rpc.v1.sessions_pb2 import RefreshCredentials
 from holdfast.api.tls import keys
 from holdfast.control.access import dashboard_sessions, join_tokens, service_accounts, trust
 from holdfast.control.access.ca import CertificateAuthority, generate_ca
+from holdfast.control.cluster.peers import CLOCK_SKEW_S
 from holdfast.control.features.gateway.certificates.secrets import is_from_cluster_ca
 from holdfast.control.features.rotation import dependents, machines, phases
 from holdfast.control.informer import subscribed
@@ -211,7 +212,8 @@ class RotationDriver:
         pods = await self._find("pods", is_outdated)
         waits = _unless_skipped(rotation, RotationWaitReason.PODS, _names(pods))
         ends_at = rotation.phase_since_s + rotation.overlap_s
-        if rotation.overlap_s and self._manager.clock() < ends_at:
+        earliest = rotation.phase_since_s - CLOCK_SKEW_S  # Before that, a wrong clock has dated it.
+        if rotation.overlap_s and earliest < self._manager.clock() < ends_at:
             message = f"the old key stays valid until at least {times.time_text(ends_at)}"
             waits.append(RotationWait(reason=RotationWaitReason.OVERLAP, message=message))
         return waits

@@ -16,7 +16,7 @@ from holdfast.api.errors import Reason, tolerating
 from holdfast.api.features.rotation import rotations
 from holdfast.api.rpc.v1 import cluster_pb2
 from holdfast.api.rpc.v1 import rotation_pb2 as wire
-from holdfast.control.cluster import backends
+from holdfast.control.cluster import backends, joiner
 from holdfast.control.config import ControlConfig
 from holdfast.control.main import ControlNode
 from holdfast.node import main
@@ -37,6 +37,7 @@ async def running(config: ControlConfig) -> AsyncIterator[ControlNode]:
     async with contextlib.AsyncExitStack() as stack:
         node = ControlNode(config, stack, await backends.join_if_needed(config, secrets.randbelow))
         await node.start()
+        joiner.mark_complete(config.data_dir)
         yield node
 
 
