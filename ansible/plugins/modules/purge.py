@@ -117,7 +117,7 @@ def path_units(units: dict[str, Path]) -> list[Path]:
     return [path for path in candidates if path.exists()]
 
 
-def remove_programs(units: dict[str, Path]) -> None:
+def remove_programs(units: dict[str, Path], cleaned: tuple[str, ...] = CLEANED) -> None:
     """Stop the programs, clean up and delete their units. Raises PurgeError or OSError.
 
     `units` has the path of each installed service's unit file, by program name.
@@ -126,7 +126,7 @@ def remove_programs(units: dict[str, Path]) -> None:
     for files in (triggers, list(units.values())):  # A path unit would start its service again.
         if files:
             run("systemctl", "disable", "--quiet", "--now", *(path.name for path in files))
-    for name in CLEANED:
+    for name in cleaned:
         if name in units:
             run(*cleaning(units[name].read_text("utf-8")))
     for path in (*triggers, *units.values()):

@@ -101,10 +101,10 @@ def _leave(request: LeaveRequest, *, is_local: bool, delete_cluster: bool) -> No
             report("if the cluster still lists this machine, remove it with `leave --dead NAME`")
         host.begin(HostCommand.LEAVE)
     report("erasing this machine")
-    units = purge.installed_units()
-    if "node" in units:
+    # A node that never started has left nothing, and its programs may not even work.
+    if was_node := layout.NODE_DIR.exists():
         systemd.start(system_services.CONTAINERD_UNIT)
-    purge.remove_programs(units)
+    purge.remove_programs(purge.installed_units(), purge.CLEANED if was_node else ())
     purge.remove_files()
     click.echo("this machine has left the cluster")
 
