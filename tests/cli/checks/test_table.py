@@ -250,15 +250,11 @@ PROBLEMS = [
         "chown 0 /d/ca.key",
     ),
     Problem("etcd", facts.EtcdFact(("db-1",), encrypted=False), FAILURE, "plain text", "ca="),
-    Problem(
-        "certificates", _expiring_in(ADMIN, 9 * DAY_S), WARNING, "expires in 9d", "--kubeconfig"
-    ),
-    Problem("certificates", _expiring_in(ADMIN, -60), FAILURE, "expired 60s ago", "--kubeconfig"),
+    Problem("certificates", _expiring_in(ADMIN, 9 * DAY_S), WARNING, "expires in 9d", "renew"),
+    Problem("certificates", _expiring_in(ADMIN, -60), FAILURE, "expired 60s ago", "control node"),
     Problem("certificates", _expiring_in(AGENT, 3600), WARNING, "node's", "its agent should"),
     Problem("certificates", _expiring_in(AGENT, -60), FAILURE, "expired", "token create"),
-    Problem(
-        "certificates", _expiring_in(CA_CERTIFICATE, 99 * DAY_S), WARNING, "99d", "new cluster"
-    ),
+    Problem("certificates", _expiring_in(CA_CERTIFICATE, 99 * DAY_S), WARNING, "99d", "rotate-ca"),
     Problem(
         "certificates",
         facts.CertificatesFact(NOW, (replace(ADMIN, not_before=NOW + 60),)),

@@ -130,3 +130,11 @@ async def test_run_together_stops_all_tasks_when_one_ends() -> None:
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
     assert ended == ["b", "a", "c", "d"]
+
+
+async def test_the_work_can_be_restarted_within_its_term() -> None:
+    async with running_elector() as (elector, work):
+        elector.on_leadership_change(View(3, True))
+        await work.until("begins 3")
+        elector.restart()
+        await work.until("begins 3", "ended 3", "begins 3")

@@ -118,7 +118,7 @@ def test_certificate_close_to_expiry(local_cluster: Cluster) -> None:
     code, (problem,) = outcome
     assert (code, problem["check"], problem["result"]) == (0, "certificates", "warning")
     assert f"{path} expires in 4d23h" in problem["found"]
-    assert "restart the control node" in problem["fix"]
+    assert "holdfast certificate renew" in problem["fix"]
 
 
 def test_missing_packet_rules_are_reported(local_cluster: Cluster) -> None:
