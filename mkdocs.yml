@@ -54,6 +54,7 @@ nav:
       - guides/traces.md
       - guides/dashboard.md
       - guides/usage.md
+      - guides/alerts.md
       - guides/monitoring.md
       - guides/operations.md
       - guides/high-availability.md

@@ -58,6 +58,12 @@ SUITES = (
         packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
     ),
     LongSuite(
+        "alert-delivery",
+        6,
+        "alerts and heartbeats across changes of the leader, failing receivers and a restore",
+        tests=("tests/integration/alert_delivery",),
+    ),
+    LongSuite(
         "ansible",
         20,
         "the playbooks on booted machines: install, upgrade, rotate, restore, federate, reset",

@@ -21,6 +21,7 @@ This creates a new cluster of one control node from the data in {place}.
  - Writes that were acknowledged are lost if this control node had not received them yet. Choose
    the one with the newest data; make a copy of its directory first.
  - The cluster gets a new ID, and clients relist everything. Nodes and pods keep running.
+ - Alerts are paused until you run `holdfast alerts resume`.
  - Afterwards start it, and let new control nodes join (`holdfast member add`)."""
 
 

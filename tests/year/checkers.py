@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import time
 from collections.abc import Callable, Iterable, Set
 
@@ -12,6 +13,7 @@ from holdfast.api.rpc.v1.planning_pb2 import UrlRequest
 from holdfast.cli.input import resource_args
 from holdfast.cli.output import diagnosis, problems
 from tests.year.load import request
+from tests.year.plan import TEAMS
 from tests.year.teams import NamespaceUser, YearTeam
 
 SETTLE_S = 120.0
@@ -140,6 +142,22 @@ def outage_is_reported(team: YearTeam, since: float) -> None:
         why_agrees(team, succeeding=False)
 
     eventually(check)
+
+
+def hears_only_of_itself(team: YearTeam) -> None:
+    """Check that the team's alerts name no other team or copy, and that none is sent twice."""
+    assert team.webhook.with_status("test"), "the team's receiver has never worked"
+    others = "|".join({*TEAMS, team.copy.namespace} - {team.namespace})
+    firing: dict[str, str] = {}
+    # A leader that is killed may repeat a notification, but only with the same ID.
+    for item in {item.id: item for item in team.webhook.received}.values():
+        is_own = item.fields["namespace"] in ("", team.namespace)
+        assert is_own and not re.search(rf"\b({others})\b", f"{item.title} {item.text}"), item
+        if item.status == "firing":
+            assert item.title not in firing.values(), f"it was still firing: {item}"
+            firing[item.fields["alert"]] = item.title
+        elif item.status == "resolved":
+            assert firing.pop(item.fields["alert"], None), f"it never fired: {item}"
 
 
 def fingerprint(team: YearTeam, *, with_pods: bool) -> dict[str, object]:

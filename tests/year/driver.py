@@ -62,6 +62,7 @@ def run(steps: Sequence[YearStep], evidence: Path, report: Callable[[str], None]
             raise
         rows = sum(len(team.load.acknowledged) for team in teams)
         report(f"{sum(team.load.sent for team in teams)} requests, {rows} acknowledged rows")
+        report(f"{sum(len(team.webhook.with_status('firing')) for team in teams)} alerts")
 
 
 @contextlib.contextmanager
@@ -85,7 +86,10 @@ def _install(
     lab.holdfast(
         "backup", "repository", "add", "main", str(repository), f"--password-file={password}"
     )
+    delays = ("--fire-after=20s", "--resolve-after=20s")
+    lab.holdfast("alerts", "configure", *delays, "--allow-cidr=127.0.0.1/32")
     for team in teams:
+        loads.enter_context(team.webhook)
         team.set_up()
         eventually(partial(checkers.requests_succeed, team))
         loads.enter_context(team.load.running(team.gateway))
@@ -129,6 +133,8 @@ def _check_teams(count: int, teams: Sequence[YearTeam]) -> None:
             eventually(partial(checkers.why_agrees, team, succeeding=True))
         with _checking(count, "no data is lost"):
             checkers.data_is_kept(team)
+        with _checking(count, "alerts stay within the team"):
+            checkers.hears_only_of_itself(team)
 
 
 def _save_evidence(lab: Cluster, directory: Path) -> None:

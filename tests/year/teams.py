@@ -19,6 +19,7 @@ import yaml
 
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client
+from tests.alert_sinks import WebhookSink
 from tests.clients import conda
 from tests.machines.light.clusters import HOLDFAST, Cluster
 from tests.year.load import SteadyLoad
@@ -121,6 +122,8 @@ class YearTeam(NamespaceUser):
         self.copy = NamespaceUser(lab, self.admin.config, f"{name}-copy")
         """The administrator in the restored namespace. RBAC would not protect the original."""
         self.load = SteadyLoad(f"shop.{name}.example")
+        self.webhook = WebhookSink()
+        """The receiver of the team's alerts."""
         self.gateway = ""
         """The address of the gateway's Service, which exists once there is an Ingress."""
         self.releases: list[ShopRelease] = []
@@ -145,6 +148,7 @@ class YearTeam(NamespaceUser):
         self.admin.holdfast("create", "serviceaccount", "developer")
         self.grant_role()
         self.sign_in()
+        self.holdfast("alerts", "add", stdin=self.webhook.url)
         self.install("db", "database")
         self.compose("up", "--wait")
         self.publish()

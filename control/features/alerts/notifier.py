@@ -16,7 +16,7 @@ from holdfast.control.dispatcher import TaskDispatcher
 from holdfast.control.features.alerts import machine
 from holdfast.control.features.alerts.courier import TAKEOVER_S, AlertCourier
 from holdfast.control.features.alerts.sender.protocol import SendError
-from holdfast.control.informer import subscribed
+from holdfast.control.informer import subscribed, wait_until
 from holdfast.control.registry.intents import Intent
 
 if TYPE_CHECKING:
@@ -148,8 +148,21 @@ class AlertNotifier:
             if result.is_accepted:
                 failures = 0
             else:
-                await asyncio.sleep(backoff_s(failures, RETRY_S, RETRY_S_MAX))
+                await self._back_off(entry, backoff_s(failures, RETRY_S, RETRY_S_MAX))
                 failures += 1
+
+    async def _back_off(self, entry: CacheEntry, delay_s: float) -> None:
+        """Wait for the next attempt, which comes early if a test shows that the receiver works."""
+        await asyncio.sleep(RETRY_S)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(delay_s - RETRY_S):
+                await wait_until(
+                    self._context.cache, lambda: not self._is_failing(entry), entry.key.resource
+                )
+
+    def _is_failing(self, receiver: CacheEntry) -> bool:
+        current = self._context.cache.get(*receiver.key) or receiver
+        return alerts.failure_of(current.message) is not None
 
     async def _beat(self, receiver: _Receiver) -> None:
         entry, clock = receiver.entry, asyncio.get_running_loop().time
@@ -169,9 +182,7 @@ class AlertNotifier:
         """Return whether a problem would be noticed, and reach a receiver if there is any."""
         entries = self._context.cache.list(RECEIVERS.cluster)
         failing = [
-            alerts.failure_of(entry.message) is not None
-            for entry in entries
-            if not entry.message.spec.heartbeatSeconds
+            self._is_failing(entry) for entry in entries if not entry.message.spec.heartbeatSeconds
         ]
         return self._is_working() and not (failing and all(failing))
 
@@ -183,5 +194,4 @@ class AlertNotifier:
     def _slot(self, receiver: CacheEntry) -> contextlib.AbstractAsyncContextManager[None]:
         if not receiver.key.namespace:
             return contextlib.nullcontext()
-        current = self._context.cache.get(*receiver.key) or receiver
-        return self._retries if alerts.failure_of(current.message) else self._senders
+        return self._retries if self._is_failing(receiver) else self._senders
