@@ -110,7 +110,7 @@ class _MachineTasks:
 
     def _endpoint(self) -> Endpoint:
         if self._machine.is_control:
-            return kubeconfig.load((layout.KUBECONFIG,), None)
+            return kubeconfig.load_admin(layout.KUBECONFIG)
         return credentials.load(layout.CREDENTIALS)
 
     def _in_cluster(self, work: Callable[[Client], Awaitable[object]]) -> None:

@@ -61,6 +61,18 @@ async def test_format_rises_to_the_lowest_supported_one_after_a_delay(env: World
     await asyncio.gather(leading, return_exceptions=True)
 
 
+async def test_a_held_format_rises_only_on_request(env: World) -> None:
+    polls = []
+    upgrader = FormatUpgrader(env.registry, lambda: [NEXT], holds=[lambda: not polls.append(1)])
+    leading = asyncio.create_task(upgrader.run(0))
+    await within(lambda: len(polls) > 2 * format_upgrade.SETTLED_S / format_upgrade.POLL_S)
+    assert current_format(env) == release.FIRST
+    await upgrader.raise_now()
+    assert current_format(env) == NEXT.format
+    leading.cancel()
+    await asyncio.gather(leading, return_exceptions=True)
+
+
 async def test_new_cluster_starts_with_the_newest_format(tmp_path: Path) -> None:
     async with world(tmp_path / "data") as cluster:
         assert current_format(cluster) == release.KNOWN
