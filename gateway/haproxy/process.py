@@ -105,9 +105,16 @@ async def reload(directory: Path, executable: str) -> None:
 
 
 def is_outdated(directory: Path) -> bool:
-    """Return whether the master's executable or one of its libraries was replaced on disk."""
+    """Return whether the master's executable or one of its libraries was replaced on disk.
+
+    An upgrade replaces the HAProxy in Holdfast's package by switching a link in its path.
+    """
+    master = Path(f"/proc/{master_pid(directory)}")
     try:
-        return bool(_REPLACED_CODE.search(Path(f"/proc/{master_pid(directory)}/maps").read_bytes()))
+        if _REPLACED_CODE.search((master / "maps").read_bytes()):
+            return True
+        program = os.fsdecode((master / "cmdline").read_bytes().partition(b"\0")[0])
+        return not (master / "exe").samefile(program)
     except OSError:
         return False
 

@@ -19,7 +19,7 @@ optional program is missing or too old, only the features that need it are unava
 
 Ubuntu 22.04 has HAProxy 2.4 and restic 0.12, which are too old. The Debian package therefore
 includes {shipped}. Holdfast uses these copies only where the machine's own are missing or
-too old, and does so even if Ansible or `holdfast up` runs the cluster.
+too old, even in a cluster that runs from a clone or a bundle, while the package is installed.
 """
 
 

@@ -179,6 +179,19 @@ async def test_an_updated_haproxy_takes_over_unless_it_is_broken(directory: Path
         assert (await get(port, "b.test")).status == 200
 
 
+async def test_the_haproxy_of_a_new_release_takes_over(directory: Path) -> None:
+    port, link = free_port(), directory.with_name("current-haproxy")
+    link.symlink_to("/usr/sbin/haproxy")
+    async with echo_server() as server, agent(directory, str(link)) as plane:
+        await plane.put(*frontend("http", port), route("a.test"), backend("echo", server.port))
+        assert not process.is_outdated(directory)
+        link.unlink()
+        link.symlink_to(shutil.copy("/usr/sbin/haproxy", directory.with_name("new-haproxy")))
+        assert process.is_outdated(directory)
+        await until(lambda: not process.is_outdated(directory))
+        assert (await get(port, "a.test")).status == 200
+
+
 async def test_a_missing_haproxy_is_a_problem(directory: Path) -> None:
     async with agent(directory, "no-such-haproxy") as plane:
         await plane.put(*frontend("http", free_port()))
