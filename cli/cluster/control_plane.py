@@ -90,6 +90,8 @@ async def failover_port(settings: LocalClusterSettings) -> AsyncIterator[None]:
             kubeconfig.load_admin(settings.kubeconfig).ca_pem, READINESS_TIMEOUT_S
         )
 
+    check = load_check(0)
+
     async def is_ready(host: str, port: int) -> bool:
         nonlocal check
         with contextlib.suppress(ApiError, OSError):  # A rotation of the CA rewrites the file.
@@ -98,7 +100,6 @@ async def failover_port(settings: LocalClusterSettings) -> AsyncIterator[None]:
 
     # `control_port` is a control node's gRPC port. Its REST API is on the port below that.
     ports = [settings.control_port(number + 1) - 1 for number in range(settings.control)]
-    check = load_check(0)
     proxy = FailoverProxy([("127.0.0.1", port) for port in ports], is_ready)
     host, port = plan.control_address(settings), settings.failover_port
     async with contextlib.AsyncExitStack() as stack:

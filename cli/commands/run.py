@@ -112,7 +112,7 @@ def _pod_json(name: str, arguments: tuple[str, ...], opts: dict[str, Any]) -> Tr
     return tree
 
 
-def _apply_overrides(tree: Tree, text: str) -> generators.Tree:
+def _apply_overrides(tree: Tree, text: str) -> Tree:
     from holdfast.api import codec, patches
 
     documents = codec.load_yaml(text.encode())

@@ -110,7 +110,7 @@ async def add_silence(client: Client, audience: str, spec: alerts_pb2.AlertSilen
         silence.spec.ClearField("namespace")
     silence.metadata.generateName = "silence-"
     silence = await client.create(SILENCES.of(audience), silence, audience)
-    return silence.metadata.name
+    return str(silence.metadata.name)
 
 
 async def configure(

@@ -71,7 +71,8 @@ async def _request(
         if upgrade.status.phase == UpgradePhase.FAILED:
             spec.attempt += 1
         try:
-            return await client.update(upgrades.RESOURCE, upgrade)
+            upgrade.CopyFrom(await client.update(upgrades.RESOURCE, upgrade))
+            return upgrade
         except ApiError as error:
             if error.reason is not Reason.CONFLICT:
                 raise

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from holdfast.api.features.machines.spool import RequestSpool
     from holdfast.api.machines.v1.machines_pb2 import MachineRequest
 
-ACTIONS = {
+ACTIONS: dict[str, str] = {
     REBOOT: f"{__name__}:reboot",
     **dict.fromkeys(UpgradeTask, "holdfast.cli.features.upgrades.tasks:perform"),
 }

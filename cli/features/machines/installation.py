@@ -62,7 +62,7 @@ def defer_to_current_release() -> None:
     """
     current = (releases.ROOT / releases.CURRENT).resolve()
     if is_self_managing() and Path(sys.prefix).resolve() != current:
-        os.execv(layout.CURRENT_COMMAND, [layout.CURRENT_COMMAND, *sys.argv[1:]])
+        os.execv(layout.CURRENT_COMMAND, [str(layout.CURRENT_COMMAND), *sys.argv[1:]])
 
 
 def stage() -> str:

@@ -66,9 +66,9 @@ class _ReceiverStrategy(_LimitedStrategy):
         if new.spec.secretName != old.spec.secretName:  # The old URL's failure no longer counts.
             new.ClearField("status")
 
-    def admit(
+    def admit(  # type: ignore[override]
         self, new: alerts.AnyReceiver, old: alerts.AnyReceiver | None, context: RequestContext
-    ) -> None:  # type: ignore[override]
+    ) -> None:
         super().admit(new, old, context)
         if old is not None and new.spec == old.spec:
             return

@@ -165,7 +165,7 @@ def _check_waiting_reboot(
     """Report a reboot that has failed, cannot start, or is needed and has not happened."""
     reboot, command = machine.status.reboot, f"holdfast reboot {machine.metadata.name}"
     required = condition(machine.status.conditions, MachineCondition.REBOOT_REQUIRED)
-    required_at = required.lastTransitionTime.seconds if required else context.now
+    required_at = required.lastTransitionTime.seconds if required else int(context.now)
     since, state = reboot.lastTransitionTime.seconds, ProblemState.LASTING
     is_recent = required_at <= since or context.now < since + DAY_S
     if reboot.phase == RebootPhase.FAILED and machine.spec.reboot.id == reboot.id and is_recent:

@@ -139,7 +139,7 @@ def _http(service: str, request: requests.Request) -> AlertDestination:
         raise SendError("the URL has no valid host and port") from None
 
     def send() -> SendResult:
-        options = session.merge_environment_settings(prepared.url, {}, True, None, None)
+        options = session.merge_environment_settings(str(prepared.url), {}, True, None, None)
         timeouts = (CONNECT_TIMEOUT_S, TIMEOUT_S)
         with (
             session,
