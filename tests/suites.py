@@ -229,6 +229,18 @@ SUITES = (
         packages=("promtool:prometheus", "chromium:chromium", "npm:npm"),
     ),
     LongSuite(
+        "alerts",
+        10,
+        "37 faults at once, each with one alert and one resolution across a change of leader",
+        tests=("tests/integration/alerts/test_faults.py",),
+    ),
+    LongSuite(
+        "quiet-hour",
+        65,
+        "an hour of healthy releases, drains and scaling, which must cause no alert",
+        tests=("tests/integration/alerts/test_quiet_hour.py",),
+    ),
+    LongSuite(
         "dashboard",
         10,
         "every page and action of the dashboard in Chromium, with axe-core",
