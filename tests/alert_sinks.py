@@ -33,7 +33,7 @@ def wait_for(holds: Callable[[], object], timeout_s: float = 90.0) -> None:
     deadline = time.monotonic() + timeout_s
     while not holds():
         assert time.monotonic() < deadline, f"it did not happen within {timeout_s} s"
-        time.sleep(0.2)
+        time.sleep(0.5)
 
 
 class _Sink(socketserver.ThreadingTCPServer):

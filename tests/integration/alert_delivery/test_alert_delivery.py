@@ -108,7 +108,7 @@ def test_changes_of_the_leader(processes: ControlProcesses, store: list[str]) ->
     admin = processes.start("a", *store)
     for name in NAMES[1:]:
         admin = processes.start(name, *store, "--join", admin.run("member", "add").split()[-1])
-    wait_for(lambda: admin.run("member", "list").count(" voter ") == 2)
+    wait_for(lambda: admin.attempt("member", "list").out.count(" voter ") == 2)
     with WebhookSink() as hook, WebhookSink() as heartbeat:
         set_up(admin, hook)
         admin.run("alerts", "silence", "--reason=ControlNodeDown")
@@ -153,7 +153,9 @@ def test_failing_receivers_and_a_restored_copy(processes: ControlProcesses) -> N
         file = str(processes.directory / "backup")
         admin.run("backup", "save", file)
         processes.kill("original")
-        admin.run("backup", "restore", file, f"--data-dir={processes.directory}/copy")
+        restore = admin.process("backup", "restore", file, f"--data-dir={processes.directory}/copy")
+        output = restore.communicate()
+        assert restore.returncode == 0, output
         sent = len(hook.requests)
         copy = processes.start("copy")
         copy.eventually("paused", "alerts", "receivers")
