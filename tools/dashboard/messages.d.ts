@@ -79,6 +79,46 @@ interface UsersReply {
   warnings: string[];
 }
 
+interface AlertsReply {
+  alerts: any[];
+  total: number;
+  receivers?: any[];
+  silences?: any[];
+}
+interface MachineRow {
+  name: string;
+  status: any;
+  hasOpenReboot: boolean;
+}
+interface CertificateRow {
+  namespace: string;
+  secret: string;
+  hosts: string[];
+  users: Target[];
+  issuer: string;
+  expiry: number;
+  renewal: number;
+  isOrdered: boolean;
+  problems: string[];
+}
+interface ClusterCredential {
+  kind: string;
+  name: string;
+  state: string;
+  expiresAtS: number;
+  expiresSoon: boolean;
+  renewal: string;
+}
+interface CredentialsReply {
+  credentials: ClusterCredential[];
+  rotations: {
+    key: string;
+    phase: string;
+    phaseSinceS: number;
+    waits: { message: string; step: string }[];
+  }[];
+}
+
 interface BackupRow {
   name: string;
   phase: string;
@@ -141,6 +181,8 @@ interface ObjectProblem {
   cause: string;
   sinceTime: number;
   why?: WhyReply;
+  affected: string[];
+  affectedCount: number;
 }
 interface HealthCount {
   group: string;

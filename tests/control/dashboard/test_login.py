@@ -61,6 +61,14 @@ async def test_the_page_is_public_and_confined_by_its_policy(browser):
             assert response.status == status
 
 
+def test_a_qr_code_needs_an_address_that_a_phone_reaches(cluster):
+    assert "give --url" in cluster.refused("dashboard", "--qr", code=2)
+    assert "--duration" in cluster.refused("dashboard", "--duration=721h", code=2)
+    result = cluster.attempt("dashboard", "--qr", "--url=https://a.example/", "--duration=720h")
+    assert result.out.startswith("https://a.example/dashboard/#/login?code=")
+    assert "█" in result.err
+
+
 async def test_a_link_works_once_and_its_session_ends_on_logout(browser, cluster):
     code = await browser.login_code(as_user(cluster, "ada"))
     replies = await asyncio.gather(*(browser.post("login", code=code) for _ in range(5)))

@@ -1,13 +1,8 @@
-"""The pages Backups and Federation, and their problems, in two clusters with hollow nodes.
-
-Playwright keeps an event loop running in its thread, and the other tests' browser has the main
-thread. Each test therefore runs in a thread of its own, and the commands run in yet another one.
-"""
+"""The pages Backups and Federation, and their problems, in two clusters with hollow nodes."""
 
 from __future__ import annotations
 
 import contextlib
-import functools
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -15,18 +10,10 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.cli.federated import federated_clusters
-from tests.machines.light.browsers import browser_tab, chromium
+from tests.integration.dashboard.tabs import row, tab_of, threaded
+from tests.machines.light.browsers import chromium
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
-
-
-def in_thread(function, *arguments, **options):
-    with ThreadPoolExecutor(1) as thread:
-        return thread.submit(function, *arguments, **options).result()
-
-
-def threaded(test):
-    return functools.wraps(test)(lambda **fixtures: in_thread(test, **fixtures))
 
 
 @pytest.fixture(scope="module")
@@ -45,23 +32,6 @@ def clusters(tmp_path_factory):
     # The clusters' processes end with the thread that started them.
     with ThreadPoolExecutor(1) as thread, contextlib.ExitStack() as stack:
         yield thread.submit(start).result()
-
-
-@contextlib.contextmanager
-def tab_of(browser, cluster, account=""):
-    """Yield a tab of the administrator, or of a ServiceAccount in the namespace `team`."""
-    with browser_tab(browser, f"https://127.0.0.1:{cluster.port - 1}") as tab:
-        if account:
-            tab.sign_in(in_thread(cluster.run, "create", "token", "-n", "team", account).strip())
-        else:
-            words = in_thread(cluster.run, "dashboard").split()
-            tab.open(next(word for word in words if "#/login" in word).partition("#")[2])
-            expect(tab.page.get_by_role("heading", name="Overview")).to_be_visible()
-        yield tab
-
-
-def row(tab, table, text):
-    return tab.page.get_by_role("table", name=table).get_by_role("row").filter(has_text=text)
 
 
 def click(scope, name):

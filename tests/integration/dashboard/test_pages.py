@@ -36,6 +36,8 @@ PAGES = {
     "kinds": ("/resources", "NetworkPolicies"),
     "changes": ("/changes?ns=shop", "dana"),
     "logs": ("/logs?ns=shop", "200 OK"),
+    "no-alerts": ("/alerts", "Nobody is notified"),
+    "certificates": ("/certificates?ns=shop", "Applications of namespace shop"),
     "no-backups": ("/backups", "No backup"),
     "no-federation": ("/federation", "No Placements"),
     "empty": ("/resources/cronjobs?ns=shop", "No CronJobs"),
@@ -74,12 +76,15 @@ def test_a_viewer_sees_only_their_namespace(viewer: BrowserTab) -> None:
     viewer.shows("checkout", "Namespace shop")
     sections = viewer.page.get_by_role("navigation", name="Sections")
     expect(sections).to_contain_text("ConfigMaps")
-    expect(sections).not_to_contain_text(re.compile("Nodes|Secrets"))
+    expect(sections).not_to_contain_text(re.compile("Nodes|Secrets|Users|Upgrades"))
     expect(viewer.page.get_by_role("main")).not_to_contain_text(re.compile("reports|Cluster load"))
     expect(viewer.page.get_by_label("Namespace", exact=True)).to_have_text("shop")
     viewer.inspect("viewer-overview")
     for fragment in (
         "/nodes",
+        "/users",
+        "/upgrades",
+        "/deploy",
         "/resources/secrets",
         "/applications/deployments.apps/staging/reports",
     ):

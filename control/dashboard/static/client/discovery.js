@@ -27,6 +27,19 @@ export const STANDBYS = "standbys.holdfast.dev";
 export const MEMBERS = "federationmembers.holdfast.dev";
 export const PLACEMENTS = "placements.holdfast.dev";
 export const SERVICE_IMPORTS = "serviceimports.multicluster.x-k8s.io";
+export const MACHINES = "machines.holdfast.dev";
+export const UPGRADES = "clusterupgrades.holdfast.dev";
+export const WINDOWS = "maintenancewindows.holdfast.dev";
+
+/** @param {string} audience A team's namespace, or "" for the administrators. */
+export function alertResources(audience) {
+  const scope = audience ? "" : "cluster";
+  return {
+    alerts: `${scope || "namespace"}alerts.holdfast.dev`,
+    receivers: `${scope}alertreceivers.holdfast.dev`,
+    silences: `${scope}alertsilences.holdfast.dev`,
+  };
+}
 
 /**
  * @typedef {object} Kind

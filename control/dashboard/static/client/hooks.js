@@ -107,7 +107,7 @@ export function useListing(action) {
  * Return the result of an asynchronous function, which is called again when `key` changes.
  * @template T
  * @param {string} key
- * @param {() => Promise<T>} load
+ * @param {() => Promise<T | undefined>} load
  * @param {number} [refreshMs] Calls it again this long after it has returned.
  * @returns {Loaded<T>}
  */

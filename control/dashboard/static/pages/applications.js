@@ -35,7 +35,7 @@ const COLUMNS = [
   { title: "State", width: 170, render: ({ object }) => object.summary },
   {
     title: "Ready pods",
-    width: 120,
+    width: 110,
     render: ({ object, readyPods, desiredPods }) =>
       desiredPods + readyPods === 0
         ? html`<span class="muted">–</span>`
@@ -48,7 +48,7 @@ const COLUMNS = [
   },
   {
     title: "Images",
-    width: 210,
+    width: 200,
     render: ({ images }) =>
       html`<code class="muted" title=${images.join("\n")}>${images.join(", ")}</code>`,
   },

@@ -67,7 +67,10 @@ export function OverviewPage() {
 }
 
 /** @param {{problem: ObjectProblem, startsOpen: boolean}} props */
-function Problem({ problem: { object, cause, sinceTime, why }, startsOpen }) {
+function Problem({
+  problem: { object, cause, sinceTime, why, affected, affectedCount },
+  startsOpen,
+}) {
   const [isOpen, setOpen] = useState(startsOpen);
   const { tone } = healthStyle(object.health);
   return html`
@@ -76,13 +79,14 @@ function Problem({ problem: { object, cause, sinceTime, why }, startsOpen }) {
         <span class="tile small ${tone}"><${Icon} name=${object.resource} /></span>
         <div class="problem-title">
           <div class="row">
-            <h2 class="truncate"><a data-item href=${objectHref(object)}>${object.name}</a></h2>
+            <h2 class="truncate">${may("get", object.resource, object.namespace, object.name) ? html`<a data-item href=${objectHref(object)}>${object.name}</a>` : object.name}</h2>
             <span class="muted truncate">${object.kind}${object.namespace && ` in ${object.namespace}`}</span>
             <span class="spacer" />
             ${sinceTime > 0 && html`<span class="muted row">for <${Age} time=${sinceTime} /></span>`}
             ${object.summary && html`<span class="badge ${tone}"><span class="truncate">${object.summary}</span></span>`}
           </div>
           <p>${sentence(cause)}</p>
+          ${affectedCount > 0 && html`<p class="muted">It affects ${affected.join(", ")}${affectedCount > affected.length && ` and ${affectedCount - affected.length} more`}.</p>`}
         </div>
         ${why && html`<${Button} variant="quiet" icon=${isOpen ? "up" : "down"} label="Details of ${object.name}" aria-expanded=${isOpen} onClick=${() => setOpen(!isOpen)} />`}
       </div>

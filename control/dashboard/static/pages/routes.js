@@ -9,9 +9,11 @@ const OTHERS_AFTER_MS = 1_500;
 
 /** @type {Record<string, () => Promise<unknown>>} */
 const PAGES = {
+  alerts: async () => (await import("./alerts.js")).AlertsPage,
   application: async () => (await import("./application.js")).ApplicationPage,
   applications: async () => (await import("./applications.js")).ApplicationsPage,
   backups: async () => (await import("./backups.js")).BackupsPage,
+  certificates: async () => (await import("./certificates.js")).CertificatesPage,
   changes: async () => (await import("./changes.js")).ChangesPage,
   create: async () => (await import("./create.js")).CreatePage,
   deploy: async () => (await import("./deploy.js")).DeployPage,
@@ -22,6 +24,7 @@ const PAGES = {
   object: async () => (await import("./object.js")).ObjectPage,
   overview: async () => (await import("./overview.js")).OverviewPage,
   resources: async () => (await import("./kinds.js")).KindsPage,
+  upgrades: async () => (await import("./upgrades.js")).UpgradesPage,
   users: async () => (await import("./users.js")).UsersPage,
 };
 /** The pages whose path is their name. */

@@ -3,11 +3,15 @@ import {
   BACKUPS,
   BINDINGS,
   INGRESSES,
+  MACHINES,
   MEMBERS,
   PLACEMENTS,
   SCHEDULES,
   SERVICE_IMPORTS,
+  UPGRADES,
+  WINDOWS,
   WORKLOADS,
+  alertResources,
   kindOf,
 } from "../client/discovery.js";
 import { may } from "../client/rights.js";
@@ -36,6 +40,14 @@ export function mainSections() {
   return [
     { title: "Overview", icon: "overview", path: [], key: "o", shown: true },
     {
+      title: "Alerts",
+      icon: "alerts",
+      path: ["alerts"],
+      shown: [selected || "default", ""].some((audience) =>
+        mayList(alertResources(audience).alerts),
+      ),
+    },
+    {
       title: "Applications",
       icon: "applications",
       path: ["applications"],
@@ -59,6 +71,18 @@ export function mainSections() {
       path: ["federation"],
       key: "f",
       shown: [MEMBERS, PLACEMENTS, SERVICE_IMPORTS].some(mayList),
+    },
+    {
+      title: "Certificates",
+      icon: "certificates",
+      path: ["certificates"],
+      shown: mayList(INGRESSES),
+    },
+    {
+      title: "Upgrades",
+      icon: "upgrades",
+      path: ["upgrades"],
+      shown: [UPGRADES, MACHINES, WINDOWS].some(mayList),
     },
     { title: "Users", icon: "user", path: ["users"], key: "u", shown: mayList(BINDINGS) },
   ].filter((section) => section.shown);
