@@ -8,15 +8,15 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api import codec
-from holdfast.api.bulk import batching, calls, object_watch
+from holdfast.api.bulk import batching, calls, object_watch, pending_references
 from holdfast.api.bulk.batching import BulkKey
+from holdfast.api.bulk.pending_references import PendingObject
 from holdfast.api.client.events import Write, WriteVerb
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds import Kind
 from holdfast.cli import session
 from holdfast.cli.failures import ErrorCollector
-from holdfast.cli.input import discovery, pending_references
-from holdfast.cli.input.pending_references import PendingObject
+from holdfast.cli.input import discovery
 from holdfast.cli.output import write_results
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget

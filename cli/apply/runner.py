@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.api import kinds
-from holdfast.api.bulk import batching, lookups, object_watch
+from holdfast.api.bulk import batching, lookups, object_watch, pending_references
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.client.events import Write, WriteVerb
 from holdfast.api.errors import ApiError, Reason
@@ -27,7 +27,6 @@ from holdfast.cli.apply.waiting import AwaitedObject
 from holdfast.cli.apply.writes import AppliedChange
 from holdfast.cli.commands import apply_prune
 from holdfast.cli.failures import ErrorCollector, print_error
-from holdfast.cli.input import pending_references
 from holdfast.cli.input.manifests import ObjectManifest
 from holdfast.cli.output import printer, write_results
 from holdfast.cli.progress import StatusLine

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api.bulk import batching, calls, deletions, lookups
+from holdfast.api.bulk import batching, calls, deletions, lookups, pending_references
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.bulk.deletions import BulkDeleteOptions, DeleteTarget
 from holdfast.api.client.events import Write, WriteVerb
@@ -24,7 +24,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
 from holdfast.cli import session
 from holdfast.cli.failures import ErrorCollector, print_error
-from holdfast.cli.input import last_applied, manifests, pending_references
+from holdfast.cli.input import last_applied, manifests
 from holdfast.cli.input.manifests import ObjectManifest
 from holdfast.cli.output import printer, write_results
 from holdfast.cli.progress import StatusLine

@@ -14,6 +14,7 @@ import orjson
 
 from holdfast.api.alerts.v1 import alerts_pb2
 from holdfast.api.authorization.v1.authorization_pb2 import SelfSubjectAccessReview
+from holdfast.api.bulk.calls import write_together
 from holdfast.api.client import Write, WriteVerb
 from holdfast.api.core.v1.core_pb2 import Secret
 from holdfast.api.errors import ApiError, Reason
@@ -71,7 +72,7 @@ async def add_receiver(
         receiver = alerts_pb2.AlertReceiver() if audience else alerts_pb2.ClusterAlertReceiver()
         receiver.metadata.name, verb = name, WriteVerb.CREATE
     receiver.spec.secretName, receiver.spec.heartbeatSeconds = secret.metadata.name, heartbeat_s
-    await _commit(client, [*writes, Write(verb, resource, receiver, audience)])
+    await write_together(client, [*writes, Write(verb, resource, receiver, audience)])
     return name
 
 
@@ -84,7 +85,7 @@ async def remove_receiver(client: Client, audience: str, name: str) -> None:
     """Delete a receiver, and its Secret if `add_receiver` created that."""
     receiver = await client.get(RECEIVERS.of(audience), name, audience)
     deletion = Write(WriteVerb.DELETE, RECEIVERS.of(audience), None, audience, name)
-    await _commit(client, [deletion, *await _secret_deletion(client, receiver)])
+    await write_together(client, [deletion, *await _secret_deletion(client, receiver)])
 
 
 async def resume_receiver(client: Client, audience: str, name: str) -> None:
@@ -172,9 +173,3 @@ async def _secret_deletion(client: Client, receiver: alerts.AnyReceiver) -> list
     meta = secret.metadata
     deletion = Write(WriteVerb.DELETE, "secrets", None, meta.namespace, meta.name, uid=meta.uid)
     return [deletion] if secret.type == alerts.SECRET_TYPE else []
-
-
-async def _commit(client: Client, writes: list[Write]) -> None:
-    for outcome in await client.batch(writes, atomic=True):
-        if outcome.error:
-            raise outcome.error

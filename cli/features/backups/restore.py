@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.api import names
+from holdfast.api.bulk.pending_references import PendingObject, correct_warnings
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.restore.objects import RestoreScope
 from holdfast.api.objects.storage import claims
 from holdfast.cli import session, shared_flags
 from holdfast.cli.features.backups import repositories
-from holdfast.cli.input.pending_references import PendingObject, correct_warnings
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.waits import duration_option
 

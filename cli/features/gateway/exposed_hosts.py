@@ -9,13 +9,13 @@ import click
 
 from holdfast.api import codec
 from holdfast.api.bulk.calls import write_together
+from holdfast.api.bulk.pending_references import PendingObject, correct_warnings
 from holdfast.api.client.events import Write, WriteVerb
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.gateway import exposure, gateway
 from holdfast.api.features.gateway.exposure import HTTP_PORT
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.cli import creation
-from holdfast.cli.input.pending_references import PendingObject, correct_warnings
 from holdfast.cli.output import write_results
 
 if TYPE_CHECKING:

@@ -37,7 +37,8 @@ async def stored(page, resource, namespace, name):
 
 
 async def test_the_form_creates_what_the_command_line_would(page, form, run):
-    await act(page, "deploy", **form, environment="\ufeffA=b=c\r\n\r\n# note\r\nEMPTY=\r\n")
+    reply = await act(page, "deploy", **form, environment="\ufeffA=b=c\r\n\r\n# note\r\nEMPTY=\r\n")
+    assert reply["warnings"] == []
     deployment = await stored(page, "deployments.apps", form["namespace"], "web")
     [container] = deployment["spec"]["template"]["spec"]["containers"]
     assert [(item["name"], item.get("value", "")) for item in container["env"]] == [

@@ -26,6 +26,9 @@ def lab() -> Iterator[Cluster]:
         lab.run("sh", "-c", "echo 1 > /proc/sys/net/ipv6/conf/default/addr_gen_mode || true")
         lab.holdfast("up", "--detach")
         lab.holdfast("annotate", "node", "--all", "holdfast.dev/cost=0.12$/h")
+        lab.holdfast(
+            "annotate", "namespace", "kube-system", "holdfast.dev/gateway-host-ports=80,443"
+        )
         shop = ROOT / "examples/shop"
         lab.holdfast("create", "namespace", "shop")
         lab.holdfast("apply", "-n", "shop", "-f", f"{shop}/manifests")

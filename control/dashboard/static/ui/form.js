@@ -16,6 +16,7 @@ export function useForm(defaults) {
   useLayoutEffect(() => {
     const first = document.querySelector(".field.invalid :is(input, select, textarea)");
     if (first instanceof HTMLElement) first.focus();
+    first?.scrollIntoView({ block: "center" });
   }, [rejections]);
 
   return {

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.api import codec, names
+from holdfast.api import codec, kinds, names
 from holdfast.api.bulk.calls import write_together
+from holdfast.api.bulk.pending_references import PendingObject, correct_warnings
 from holdfast.api.client.events import Write, WriteVerb
 from holdfast.api.errors import Reason
 from holdfast.api.features.gateway import exposure, gateway
@@ -43,6 +44,10 @@ async def deploy(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
     """Create the Deployment, the Service and the Ingress in one transaction. Raises ApiError."""
     form, client = _parse(fields), viewer.client.managed_by(FIELD_MANAGER)
     writes = _writes(form, await exposure.needs_built_in_class(client))
+    pending = [
+        PendingObject(kinds.by_resource(write.resource), form.namespace, write.message)
+        for write in writes
+    ]
     warnings: list[str] = []
     with blaming("name", Reason.ALREADY_EXISTS), blaming("namespace", Reason.NOT_FOUND):
         # Only a user who may create the Ingress learns who has its host.
@@ -51,6 +56,7 @@ async def deploy(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
             host=_host_conflict(viewer.cache, form), issuer=_issuer_problem(viewer.cache, form)
         )
         client.warned = warnings.append
+        correct_warnings(client, pending)
         await write_together(client, writes)
     await send({"name": form.name, "warnings": warnings})
 

@@ -8,23 +8,33 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
     from holdfast.api.kinds import Kind
-    from holdfast.cli.input.manifests import ObjectManifest
+
+
+class _Pending(Protocol):
+    """A `PendingObject`, or a manifest of the command line."""
+
+    @property
+    def kind(self) -> Kind: ...
+    @property
+    def namespace(self) -> str: ...
+    @property
+    def message(self) -> Any: ...
 
 
 class PendingObject(NamedTuple):
-    """An object that the command writes, for callers that have no `ObjectManifest`."""
+    """An object that the command writes, for callers that have no manifest."""
 
     kind: Kind
     namespace: str
     message: Any
 
 
-def correct_warnings(client: Client, manifests: Iterable[ObjectManifest | PendingObject]) -> None:
+def correct_warnings(client: Client, manifests: Iterable[_Pending]) -> None:
     """Keep the client from printing the warnings that `manifests` make obsolete.
 
     `manifests` is not read until the first warning arrives.
@@ -43,7 +53,7 @@ def correct_warnings(client: Client, manifests: Iterable[ObjectManifest | Pendin
     client.warned = warn
 
 
-def _corrections(manifests: Sequence[ObjectManifest | PendingObject]) -> dict[str, list[str]]:
+def _corrections(manifests: Sequence[_Pending]) -> dict[str, list[str]]:
     """Map the warnings that the server may send to those to print. "" stands for the original."""
     from holdfast.api.objects import references
 
@@ -70,7 +80,7 @@ def _corrections(manifests: Sequence[ObjectManifest | PendingObject]) -> dict[st
 
 
 def _dependency_corrections(
-    manifest: ObjectManifest | PendingObject, by_key: dict[tuple[str, str, str], Any]
+    manifest: _Pending, by_key: dict[tuple[str, str, str], Any]
 ) -> Iterator[tuple[str, list[str] | None]]:
     """Yield the server's possible sentences, each with the real problems, or None if it stands."""
     from holdfast.api.objects import references
