@@ -160,11 +160,11 @@ async def _abort(context: Context, name: str, error: Exception) -> NoReturn:
 
 
 def leader_only(
-    require: RequireLeader, method: Callable[[Any, Identity], Awaitable[Reply]]
-) -> Callable[[Any, Identity], Awaitable[Reply]]:
+    require: RequireLeader, method: Callable[[Any, CallerInfo], Awaitable[Reply]]
+) -> Callable[[Any, CallerInfo], Awaitable[Reply]]:
     """Wrap a method so that it fails with NotLeader unless this control node is the leader."""
 
-    async def handle(request: Any, identity: Identity) -> Reply:
+    async def handle(request: Any, identity: CallerInfo) -> Reply:
         """Run the method after the leader check."""
         await require()
         return await method(request, identity)

@@ -7,7 +7,6 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
 from tests.alert_sinks import MailSink, ReceivedAlert, WebhookSink
-
 from tests.machines.light.clusters import Cluster
 from tests.machines.light.waiting import until
 

@@ -16,11 +16,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 
 from holdfast.api.objects.storage import tokens
 from holdfast.api.tls import certificates, token_lifetimes
 from holdfast.cli.features.machines.layout import NODE_DIR
+from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.machines import packages, sets
 from tests.machines.light.waiting import until
 

@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from playwright.sync_api import expect
-from tests.alert_sinks import WebhookSink
 
+from tests.alert_sinks import WebhookSink
 from tests.cli import harness
 from tests.integration.dashboard.tabs import confirm, in_thread, row, tab_of, tap, threaded
 from tests.machines.light.browsers import browser_tab, chromium
