@@ -9,6 +9,7 @@ import contextlib
 import subprocess
 import sys
 import time
+import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -113,7 +114,8 @@ def test_changes_of_the_leader(processes: ControlProcesses, store: list[str]) ->
         set_up(admin, hook)
         admin.run("alerts", "silence", "--reason=ControlNodeDown")
         with during_delivery(admin, hook, "transferred") as leader:
-            admin.run("member", "transfer", next(name for name in NAMES if name != leader))
+            if not store:  # With etcd, leadership cannot be transferred.
+                admin.run("member", "transfer", next(name for name in NAMES if name != leader))
         with during_delivery(admin, hook, "stopped") as leader:
             processes.children[leader].terminate()
             time.sleep(1)
@@ -156,10 +158,15 @@ def test_failing_receivers_and_a_restored_copy(processes: ControlProcesses) -> N
         restore = admin.process("backup", "restore", file, f"--data-dir={processes.directory}/copy")
         output = restore.communicate()
         assert restore.returncode == 0, output
-        sent = len(hook.requests)
-        copy = processes.start("copy")
+        sent, metrics_port = len(hook.requests), _free_port()
+        copy = processes.start("copy", f"--metrics-port={metrics_port}")
         copy.eventually("paused", "alerts", "receivers")
-        assert "holdfast alerts resume mail" in copy.attempt("why", "-A").out
+        assert "it is paused" in copy.attempt("why", "-A").out
+        checked = copy.attempt("check").out
         assert stays_silent(heartbeat) and len(hook.requests) == sent
         copy.run("alerts", "resume")
         wait_for(lambda: len(about(hook, "broken")) == 2 and not stays_silent(heartbeat))
+    assert "it is paused" in checked
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(f"http://127.0.0.1:{metrics_port}/metrics") as response:
+        assert b'holdfast_alert_deliveries_total{result="success",type="firing"}' in response.read()
