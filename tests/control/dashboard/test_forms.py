@@ -6,6 +6,8 @@ import json
 
 import pytest
 
+from tests.alert_sinks import WebhookSink
+
 
 async def act(page, verb, **fields):
     """Run an action, and return its last reply, if any."""
@@ -125,3 +127,35 @@ async def test_a_phone_signs_in_with_a_link_from_the_page(page, browser):
     code = reply["link"].removeprefix("https://cluster.example/dashboard/#/login?code=")
     _, login = await browser.post("login", code=code)
     assert await browser.user(login["token"]) == page.hello["user"]
+
+
+async def test_receivers_and_silences(page):
+    assert "url" in await rejected(page, "add-receiver", url="nonsense")
+    with WebhookSink("127.0.0.1") as hook:
+        added = await act(page, "add-receiver", url=hook.url)
+        await act(page, "silence", object={"resource": "nodes", "name": "node-0"}, hours=8)
+        listed = await act(page, "alerts")
+        await act(page, "remove-receiver", **added)
+    assert [item["metadata"]["name"] for item in listed["receivers"]] == [added["name"]]
+    assert [item["spec"]["name"] for item in listed["silences"]] == ["node-0"]
+    assert hook.url not in json.dumps(listed)
+
+
+async def test_windows_and_a_step_of_another_upgrade(page):
+    window = {"name": "default", "spec.start": "03:00", "spec.durationMinutes": 60}
+    assert "spec.timeZone" in await rejected(page, "save-window", **window | {"spec.timeZone": "x"})
+    for days in ("Sat Sun", ""):
+        await act(page, "save-window", **window | {"spec.days": days, "spec.timeZone": "UTC"})
+        [row] = (await act(page, "windows"))["items"]
+        assert row["spec"].get("days", []) == days.split()
+    assert not (await act(page, "machines"))["hasMore"]
+    finish = {"verb": "upgrade-step", "name": "upgrade-1", "step": "Finish"}
+    assert (await page.error(action=finish))[0] == 409
+
+
+async def test_a_viewer_gets_nothing_that_is_the_administrators(browser, viewer):
+    async with browser.page(await browser.sign_in(viewer)) as page:
+        for verb in ("alerts", "silence", "machines", "windows", "upgrade", "rotate"):
+            assert (await page.error(action={"verb": verb, "key": "ca"}))[0] == 403, verb
+        assert (await page.error(call={"method": "Rotation/ListCredentials"}))[0] == 403
+        assert (await act(page, "alerts", namespace=viewer.namespace))["alerts"] == []
