@@ -54,7 +54,7 @@ async def report_forever(
             log.debug("machine not reported", why=error.message)
             if error.reason is Reason.METHOD_NOT_ALLOWED:
                 interval_s = OLD_LEADER_S
-        except OSError as error:
+        except (OSError, UnicodeError) as error:  # A file name may not be UTF-8.
             if str(error) != last_error:
                 log.warning("cannot use the machine's files", why=str(error))
             last_error = str(error)

@@ -146,6 +146,13 @@ def check_clock_offsets(fact: facts.ClusterFact) -> list[CheckResult]:
     nodes = {machine.name: machine.ahead_s for machine in fact.nodes if machine.ahead_s is not None}
     if not member_offsets_s and not nodes:
         return []
+    # If most machines differ from the leader in one direction, the leader's clock is the wrong one.
+    ordered = sorted((nodes | member_offsets_s).values())
+    median_s = min(ordered[len(ordered) // 2], ordered[(len(ordered) - 1) // 2], key=abs)
+    if member_offsets_s and abs(median_s) >= NODE_SKEW_WARNING_S:
+        reference = "most machines'"
+        member_offsets_s = {name: each - median_s for name, each in member_offsets_s.items()}
+        nodes = {name: round(each - median_s) for name, each in nodes.items()}
     skewed = [
         (name, offset_s)
         for name, offset_s in member_offsets_s.items()

@@ -14,10 +14,11 @@ from holdfast.api.features.machines.host import HostObserver
 from holdfast.api.identity import MEMBERS, Identity, for_member
 from holdfast.api.imports import preload
 from holdfast.api.rpc.v1.machine_reports_pb2 import MachineReport, MachineReportReply
+from holdfast.api.side_work import log_failure
 from holdfast.control.cluster.manager import ControlManager, LeaderTerm, RpcGuards
+from holdfast.control.features.machines.leader_link import MachineReportLink
 from holdfast.control.features.machines.tracker import MachineTracker
 from holdfast.control.manager import Component
-from holdfast.control.rest.leader_client import LeaderClient
 from holdfast.control.rpc.interceptors import leader_only, unary
 
 
@@ -74,20 +75,20 @@ class MachinesService:
             from holdfast.control.features.machines.rebooter import MachineRebooter
 
             holds = self._manager.shared(reboot_holds)
-            await MachineRebooter(self._manager, term, tracker, holds).run()
+            with log_failure("reboots failed"):
+                await MachineRebooter(self._manager, term, tracker, holds).run()
+            await asyncio.sleep(tracker.interval_s())
 
     async def report_own_machine(self, _term: int) -> None:
         """Report this control node's machine until cancelled."""
         manager, member = self._manager, self._manager.group.member
-        leader = LeaderClient(
-            manager.ca, manager.member_list.addresses, lambda: manager.engine.status().cluster_id
-        )
+        leader = MachineReportLink(manager)
 
         async def send(report: MachineReport) -> MachineReportReply:
             if manager.group.view.leads or manager.leadership.alone:
                 await wait_for_event(self._has_led, reporter.TIMEOUT_S)
                 return await self._receive(report, for_member(member))
-            return await reporter.send_report(leader.as_member(member), report)
+            return await leader.send(report)
 
         try:
             await reporter.report_forever(

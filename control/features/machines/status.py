@@ -1,7 +1,7 @@
 """Derives a Machine's status from the reports of its programs.
 
 A control node speaks for its machine. A node of the same name adds to that only if it reports the
-same machine ID, and never supplies the host's description or the result of a request (I9).
+same machine ID, and can neither ask for a reboot nor supply the result of a request (I9).
 
 Pure module: no I/O, clock or randomness.
 """
@@ -55,6 +55,9 @@ def derive_status(old: MachineStatus, evidence: MachineEvidence, now: float) -> 
         agent = evidence.reports.get(NODE)
         if agent and status.machineID and agent.host.machineID != status.machineID:
             roles.remove(NODE)
+        elif boot_id := (agent.host if agent else old).bootID:
+            # In a system container, the control node's private /proc shows the host's boot ID.
+            status.bootID = boot_id
     status.roles[:] = roles
     reports = {role: evidence.reports[role] for role in roles if role in evidence.reports}
     for role, field in _RELEASE_FIELDS.items():

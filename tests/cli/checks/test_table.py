@@ -369,6 +369,13 @@ PROBLEMS = [
     ),
     Problem(
         "clocks",
+        replace(CLUSTER, members=(replace(MEMBERS[0], ahead_s=-30.0), *MEMBERS[1:]), nodes=()),
+        WARNING,
+        "30 s behind most",
+        "chronyc",
+    ),
+    Problem(
+        "clocks",
         replace(CLUSTER, nodes=(replace(NODE, ahead_s=3),)),
         WARNING,
         "3 s ahead of",

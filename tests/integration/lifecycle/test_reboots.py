@@ -8,8 +8,14 @@ from typing import Any
 
 import pytest
 
-from tests.integration.lifecycle.applications import DATABASE_NODE, under_load
+from tests.integration.lifecycle.applications import (
+    DATABASE_NODE,
+    deploy_database,
+    deploy_web,
+    under_load,
+)
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
+from tests.machines import packages, sets
 from tests.machines.light.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1500)]
@@ -22,6 +28,13 @@ def boot_ids(cluster: InstalledCluster) -> dict[str, str]:
 
 def statuses(cluster: InstalledCluster) -> dict[str, dict[str, Any]]:
     return {each["metadata"]["name"]: each["status"] for each in cluster.items("machines")}
+
+
+def have_rebooted(cluster: InstalledCluster, boots_before: dict[str, str]) -> bool:
+    return all(
+        status["bootID"] != boots_before[name] and status["reboot"]["phase"] == "Succeeded"
+        for name, status in statuses(cluster).items()
+    )
 
 
 @pytest.fixture
@@ -41,12 +54,9 @@ def test_a_rolling_reboot_loses_no_request_and_no_row(cluster: InstalledCluster)
         others = [name for name in cluster.names if name != FIRST]
         for name in others:
             cluster.run(name, "touch", "/run/reboot-required")
-        wait = ("wait", "machines", *others, "--timeout=9m")
-        cluster.holdfast(*wait, "--for=condition=RebootRequired")
-        cluster.holdfast(*wait, "--for=jsonpath={.status.reboot.phase}=Succeeded")
+        until(lambda: have_rebooted(cluster, before), "the automatic reboots", 2 * WAIT_S, 10)
         users.wait_for_web()
     after = boot_ids(cluster)
-    assert all(before[name] != after[name] for name in cluster.names)
     assert {name: status["bootID"] for name, status in statuses(cluster).items()} == after
     assert not any(node["spec"].get("unschedulable") for node in cluster.items("nodes"))
     assert "database system was shut down at" in cluster.holdfast("logs", "db-0")
@@ -68,3 +78,24 @@ def test_everything_returns_after_a_power_cut_in_another_order(cluster: Installe
         return reported == boot_ids(cluster)
 
     until(all_report, "the machines' reports", WAIT_S, 5)
+
+
+def test_the_only_machine_reboots_and_its_pods_return() -> None:
+    with sets.booted(1, same=True, prepared=True) as machines:
+        cluster = InstalledCluster(machines)
+        packages.install(machines, cluster.names)
+        cluster.create()
+        deploy_database(cluster, FIRST)
+        deploy_web(cluster)
+        before = boot_ids(cluster)
+        with under_load(cluster, requests_may_fail=True) as users:
+            cluster.holdfast("reboot", "--all", "--timeout=0")
+            blocked = "--for=jsonpath={.status.reboot.reason}=DisruptionBudget"
+            cluster.holdfast("wait", "machine", FIRST, blocked, "--timeout=5m")
+            assert not users.failures and not users.failed_writes
+            cluster.holdfast("delete", "poddisruptionbudget", "web")
+            until(lambda: users.failed_writes, "the end of PostgreSQL", WAIT_S, 1)
+            users.stored_rows()
+            until(lambda: have_rebooted(cluster, before), "the end of the reboot", WAIT_S, 5)
+            users.wait_for_web()
+        assert "database system was shut down at" in cluster.holdfast("logs", "db-0")
