@@ -11,17 +11,19 @@ from typing import TYPE_CHECKING
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.machines.v1.machines_pb2 import DisruptedWorkload
-from holdfast.api.objects import eviction, owners, readiness
+from holdfast.api.objects import affinity, eviction, owners, readiness, taints
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.storage import claims
 from holdfast.api.phrases import join_first
 from holdfast.control.cache.indexes import NODE, OWNER
 
 if TYPE_CHECKING:
-    from holdfast.api.core.v1.core_pb2 import Pod
+    from holdfast.api.core.v1.core_pb2 import Node, Pod
     from holdfast.control.controllers.reconcile import ClusterView
 
 WORKLOADS_MAX = 500
+_COMPARED_NODES_MAX = 200
+"""Among more nodes than this, a pod is assumed to find a place."""
 _RESOURCES = {
     "DaemonSet": "daemonsets.apps",
     "ReplicaSet": "replicasets.apps",
@@ -46,14 +48,18 @@ def is_evictable(pod: Pod) -> bool:
     return owner_kind(pod) != "DaemonSet" and not mirrors.is_mirror(pod)
 
 
-def is_pinned(view: ClusterView, pod: Pod) -> bool:
-    """Return whether the pod has a volume that only its node can mount."""
+def can_move(view: ClusterView, pod: Pod, others: Sequence[Node]) -> bool:
+    """Return whether a pod's volumes, node affinity and tolerations allow one of these nodes."""
     for name in claims.used_by(pod):
         claim = view.get(claims.CLAIMS, pod.metadata.namespace, name)
         volume = claim and view.get(claims.VOLUMES, "", claim.message.spec.volumeName)
         if volume and node_of(volume.message):
-            return True
-    return False
+            return False
+    return len(others) > _COMPARED_NODES_MAX or any(
+        affinity.matches_node(pod.spec, dict(node.metadata.labels), node.metadata.name)
+        and taints.find_untolerated(node.spec.taints, pod.spec.tolerations) is None
+        for node in others
+    )
 
 
 def format_pods(pods: Iterable[Pod]) -> str:

@@ -189,8 +189,8 @@ class RebootPlanner:
         jobs = [pod for pod in remaining if pods.owner_kind(pod) == "Job"]
         if jobs and elapsed_s < JOBS_S and not force:
             return self._step(entry, phase, "Jobs", f"it lets {pods.format_pods(jobs)} finish")
-        has_spare = any(not node.spec.unschedulable for node in self._other_ready_nodes(machine))
-        if movable := [pod for pod in remaining if has_spare and not pods.is_pinned(view, pod)]:
+        others = [node for node in self._other_ready_nodes(machine) if not node.spec.unschedulable]
+        if movable := [pod for pod in remaining if pods.can_move(view, pod, others)]:
             return self._evict(entry, movable, ignores_budgets=False)
         if not force and (denial := pods.budget_denial(view, remaining, self._now)):
             return self._step(entry, phase, "DisruptionBudget", denial)

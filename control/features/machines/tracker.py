@@ -191,6 +191,9 @@ class MachineTracker:
         old = entry.message if entry else Machine()
         new = Machine(status=derive_status(old.status, evidence, self._clock()))
         new.status.clusterID = self._cluster_id
+        if old.spec.request.id and not machines.has_open_request(old):
+            # A reinstalled machine has lost its journal, and must not get the request again.
+            new.status.result.CopyFrom(old.status.result)
         if entry is None:
             new.metadata.name = name
             return Intent(IntentVerb.CREATE, RESOURCE, "", name, new)

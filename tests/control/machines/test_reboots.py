@@ -128,6 +128,17 @@ async def test_nothing_stops_that_cannot_move_while_a_budget_blocks(names: tuple
     assert fleet.serving("db") and fleet.serving("guarded")
 
 
+async def test_pods_that_no_other_node_accepts_stop_last() -> None:
+    fleet = await Fleet("n1", "c1").boot()
+    await fleet.deploy("web", 1)
+    taint = {"key": "reserved", "effect": "NoSchedule"}
+    await fleet.change("nodes", "c1", lambda node: node.spec.taints.add(**taint))
+    original = fleet.serving("web")
+    await fleet.ask("n1")
+    await advance_to(fleet, "n1", "Stopping")
+    assert fleet.serving("web") == original
+
+
 @pytest.mark.parametrize("reason", ["Quorum", "PodsWithoutController"])
 async def test_a_loss_needs_force(reason: str) -> None:
     fleet = await Fleet("c1", "c2" if reason == "Quorum" else "n1").boot()

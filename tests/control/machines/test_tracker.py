@@ -118,6 +118,15 @@ async def test_no_control_node_gets_a_reboot_while_another_is_silent(leader: Lea
 
 
 @with_leader
+async def test_a_reinstalled_machine_gets_no_finished_request(leader: Leader) -> None:
+    await leader.change(RESOURCE, "n1", lambda machine: machine.MergeFrom(REBOOT))
+    leader.programs["n1", NODE] = {"host": {"result": {"id": "1", "phase": "Succeeded"}}}
+    await leader.lead()
+    leader.programs["n1", NODE] = {}
+    assert not await leader.lead()
+
+
+@with_leader
 async def test_a_restored_cluster_replays_no_request(leader: Leader) -> None:
     await leader.change(RESOURCE, "n1", lambda machine: machine.MergeFrom(REBOOT))
     assert not await leader.lead(cluster_id="restored")
