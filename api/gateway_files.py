@@ -29,10 +29,3 @@ METRICS_SOCKET = "gateway/metrics.sock"
 def is_in_use(node_directory: Path) -> bool:
     """Return whether the node has a gateway's credentials or a data plane."""
     return any((node_directory / path).exists() for path in (CREDENTIALS, DATA_PLANE))
-
-
-def find_haproxy() -> str:
-    """Return the path of HAProxy's executable, or where the distribution would install it."""
-    from holdfast.api import installed_programs, outside_programs  # only gateways need them
-
-    return installed_programs.find(outside_programs.HAPROXY).path or "/usr/sbin/haproxy"

@@ -42,6 +42,11 @@ def find(program: OutsideProgram, release: Path = Path(sys.prefix)) -> Installed
     return own
 
 
+def find_haproxy() -> str:
+    """Return the path of HAProxy's executable, or where the distribution would install it."""
+    return find(outside_programs.HAPROXY).path or "/usr/sbin/haproxy"
+
+
 def examine(program: OutsideProgram, path: str | None) -> InstalledProgram:
     """Return the program at `path` with its version. Without a path it is not installed."""
     if not path:

@@ -16,7 +16,7 @@ from typing import Any
 import click
 
 from holdfast import import_hook
-from holdfast.api import gateway_files, logs
+from holdfast.api import installed_programs, logs
 from holdfast.api.concurrency import in_background, run_until_signal
 from holdfast.api.errors import ApiError
 from holdfast.api.flags import PATH, SETTINGS, ProgramCommand
@@ -49,7 +49,7 @@ from holdfast.gateway.main import GatewayConfig, cleanup, run
 def command(**given: Any) -> None:
     """Run the gateway, which serves Ingresses and Gateways with HAProxy."""
     flags = SimpleNamespace(**given)
-    haproxy = flags.haproxy or gateway_files.find_haproxy()
+    haproxy = flags.haproxy or installed_programs.find_haproxy()
     config = GatewayConfig(flags.name, Path(flags.dir).absolute(), haproxy)
     try:
         logs.configure("gateway", flags.log_level)

@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING
 
+import holdfast.control.access.trust as trust
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.control.access import trust
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     ClusterView,

@@ -11,10 +11,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING
 
+import holdfast.control.access.trust as trust
 from holdfast.api import multimaps
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.rules.configs import ACCOUNT_NAME_ANNOTATION, SERVICE_ACCOUNT_TOKEN
-from holdfast.control.access import trust
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     ClusterView,

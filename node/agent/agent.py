@@ -122,13 +122,8 @@ class NodeAgent:
         self._image_maintenance = ImageMaintenance(deps.runtime, self._image_gc, timers.now)
         self._runtime_config: RuntimeConfig | None = None  # None until the runtime has answered.
         self._pressure_conditions: Mapping[str, str] = {}
-        self.writer = StatusWriter(
-            timers,
-            self._recorder,
-            node_info.internal_ip,
-            self._on_pod_gone,
-            node_info.additional_ips,
-        )
+        address, others = node_info.internal_ip, node_info.additional_ips
+        self.writer = StatusWriter(timers, self._recorder, address, self._on_pod_gone, others)
         self.pods = PodManager(
             timers, self._execute, self._on_pod_changed, self._new_pod_machine, deps.allocatable
         )

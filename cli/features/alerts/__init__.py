@@ -1,1 +1,1 @@
-"""The command `holdfast alerts`."""
+"""The command `holdfast alerts`, which manages receivers and silences."""

@@ -96,7 +96,7 @@ def _leave(request: LeaveRequest, *, is_local: bool, delete_cluster: bool) -> No
         message = "the cluster of `holdfast up` is partly adopted: run `holdfast init` again first"
         raise ApiError(Reason.CONFLICT, message)
     if marker is None or marker.command is not HostCommand.LEAVE:
-        if is_local or not _tell_cluster(request, delete_cluster=delete_cluster):
+        if is_local or not _notify_cluster(request, delete_cluster=delete_cluster):
             _check_local_data(may_delete=request.delete_data, has_store=host.has_control_data())
             report("if the cluster still lists this machine, remove it with `leave --dead NAME`")
         host.begin(HostCommand.LEAVE)
@@ -109,7 +109,7 @@ def _leave(request: LeaveRequest, *, is_local: bool, delete_cluster: bool) -> No
     click.echo("this machine has left the cluster")
 
 
-def _tell_cluster(request: LeaveRequest, *, delete_cluster: bool) -> bool:
+def _notify_cluster(request: LeaveRequest, *, delete_cluster: bool) -> bool:
     """Have the cluster remove this machine. Return False if it has no credentials that work."""
     try:
         if host.has_control_data() and layout.KUBECONFIG.exists():

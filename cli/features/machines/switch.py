@@ -45,7 +45,7 @@ OOMScoreAdjust=-999
 """
 _UNIT_MODE = 0o644
 _DNS_TABLE = "table inet holdfast_switch"
-_DROP_DNS_REFUSALS = (
+_DROP_DNS_ERRORS = (
     f"add {_DNS_TABLE} {{ chain output {{ type filter hook output priority 0; "
     # The offsets, in bits, are those of the destination port in the packet that the error quotes.
     "icmp type destination-unreachable icmp code 3 @th,240,16 53 drop; "
@@ -243,7 +243,7 @@ class ReleaseSwitcher(NamedTuple):
         """Restart a program, wait until it is ready, and return the ID of that start."""
         since = time.time()
         if unit == _NETPROXY:
-            self._try_nft(_DROP_DNS_REFUSALS)
+            self._try_nft(_DROP_DNS_ERRORS)
         try:
             self.run("systemctl", "restart", unit)
         except ReleaseError:

@@ -38,7 +38,7 @@ class _Receiver(NamedTuple):
     url: str
     """It is empty if the Secret has none, and `error` then says why."""
     error: str
-    has_news: asyncio.Event
+    has_update: asyncio.Event
 
 
 class AlertNotifier:
@@ -71,7 +71,7 @@ class AlertNotifier:
                 audiences = {update.new.key.namespace for update in updates if update.new}
                 for receiver in tasks.values():
                     if receiver.entry.key.namespace in audiences:
-                        receiver.has_news.set()
+                        receiver.has_update.set()
 
             with (
                 subscribed(cache, wake, *ALERTS),
@@ -109,7 +109,9 @@ class AlertNotifier:
                 else:
                     await self._accept(entry)
                     is_heartbeat = entry.message.spec.heartbeatSeconds
-                    await (self._beat(receiver) if is_heartbeat else self._notify(receiver))
+                    await (
+                        self._send_heartbeats(receiver) if is_heartbeat else self._notify(receiver)
+                    )
             await asyncio.sleep(RETRY_S)
 
     async def _adopt(self, receiver: CacheEntry) -> None:
@@ -131,9 +133,9 @@ class AlertNotifier:
         if entry.message.metadata.uid in self._inherited:
             await asyncio.sleep(self._takeover_at - asyncio.get_running_loop().time())
         while True:
-            receiver.has_news.clear()
+            receiver.has_update.clear()
             if not (owed := self._owed(entry)):
-                await receiver.has_news.wait()
+                await receiver.has_update.wait()
                 continue
             # After a failure it is another's turn, in case the service rejects only one message.
             notification = owed[failures % len(owed)]
@@ -164,7 +166,7 @@ class AlertNotifier:
         current = self._context.cache.get(*receiver.key) or receiver
         return alerts.failure_of(current.message) is not None
 
-    async def _beat(self, receiver: _Receiver) -> None:
+    async def _send_heartbeats(self, receiver: _Receiver) -> None:
         entry, clock = receiver.entry, asyncio.get_running_loop().time
         while True:
             due_at = clock() + entry.message.spec.heartbeatSeconds

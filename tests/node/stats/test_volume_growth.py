@@ -22,22 +22,22 @@ def warnings(free_share: Callable[[int], float], disk_blocks: int = 2 * BLOCKS) 
     """Return the times of the warnings within three hours."""
     forecaster, disk = VolumeForecaster(), file_system(1, disk_blocks)
     return [
-        now
-        for now in range(0, 3 * HOUR_S, 15)
-        if forecaster.observe({("shop", "db"): file_system(free_share(now))}, disk, now)
+        at_s
+        for at_s in range(0, 3 * HOUR_S, 15)
+        if forecaster.observe({("shop", "db"): file_system(free_share(at_s))}, disk, at_s)
     ]
 
 
 @pytest.mark.parametrize(("full_s", "first_s"), [(600, 60), (20 * HOUR_S, 2 * HOUR_S)])
 def test_steady_growth_is_reported_each_minute_even_once_full(full_s: int, first_s: int) -> None:
-    assert warnings(lambda now: 1 - now / full_s) == [*range(first_s, 3 * HOUR_S, 60)]
+    assert warnings(lambda at_s: 1 - at_s / full_s) == [*range(first_s, 3 * HOUR_S, 60)]
 
 
 def test_slow_growth_one_large_write_and_the_disk_of_the_node_are_not_reported() -> None:
-    assert not warnings(lambda now: 1 - now / (100 * HOUR_S))
-    assert not warnings(lambda now: now < HOUR_S)
-    assert not warnings(lambda now: 1 - now / 600, disk_blocks=BLOCKS)
+    assert not warnings(lambda at_s: 1 - at_s / (100 * HOUR_S))
+    assert not warnings(lambda at_s: at_s < HOUR_S)
+    assert not warnings(lambda at_s: 1 - at_s / 600, disk_blocks=BLOCKS)
 
 
 def test_the_warning_ends_when_space_is_freed() -> None:
-    assert warnings(lambda now: 1 - now / 600 if now < 500 else 1)[-1] < 500
+    assert warnings(lambda at_s: 1 - at_s / 600 if at_s < 500 else 1)[-1] < 500
