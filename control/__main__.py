@@ -25,6 +25,7 @@ from holdfast.control import trace_settings as tracing_settings
 from holdfast.control.config import (
     CHANGE_HISTORY_HOURS,
     CHANGE_HISTORY_MIB,
+    DATABASE_QUOTA_MIB,
     PORT,
     RAFT_STORE,
     ControlConfig,
@@ -195,6 +196,15 @@ DNS_OFFSET = 10
     show_default=True,
     metavar="MIB",
     help="The size limit of the compressed change history. Set it on every control node.",
+)
+@click.option(
+    "--database-quota-mib",
+    type=click.IntRange(64, 1 << 20),
+    default=DATABASE_QUOTA_MIB,
+    show_default=True,
+    metavar="MIB",
+    help="The size of the built-in store past which users cannot add objects. Set it on every"
+    " control node.",
 )
 @flags.add_flags
 @tracing_settings.add_flags

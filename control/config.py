@@ -20,6 +20,7 @@ DEFAULT_NAME = "control-1"
 """The default name of the first control node. Those that join default to their host name."""
 CHANGE_HISTORY_HOURS = 24
 CHANGE_HISTORY_MIB = 16
+DATABASE_QUOTA_MIB = 8192
 RAFT_STORE = "raft"
 """The value of --store that selects the built-in Raft store."""
 REST_PORT_OFFSET = 1
@@ -109,6 +110,8 @@ class ControlConfig:
     """The number of child processes that serve the REST API."""
     log_level: str = "info"
     """The log level of the API workers."""
+    database_quota_mib: int = DATABASE_QUOTA_MIB
+    """The size of the built-in store's database past which users cannot add objects."""
 
     @property
     def endpoints(self) -> tuple[str, ...]:

@@ -68,6 +68,7 @@ from holdfast.control.planning.readiness.waiter import ReadinessWaiter
 from holdfast.control.readiness import ReadinessGate
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import DerivedRandomness, IdGenerator, Registry, strategies
+from holdfast.control.registry.database_quota import DatabaseQuota
 from holdfast.control.rest.aggregated.proxy import AggregatorProxy
 from holdfast.control.rest.handler import ApiServerHandler, HandlerDependencies
 from holdfast.control.rest.leader_client import LeaderClient
@@ -316,6 +317,16 @@ class ControlNode:
         self._group.watch(observer.on_leadership_change)
         observer.on_leadership_change(self._group.view)
 
+    def _new_registry(self, webhooks: WebhookClient) -> Registry:
+        config, engine = self.config, self.engine
+        registry = Registry(engine, self.cache, time.time, self._ids, config.ranges, webhooks)
+        if not config.store:  # etcd has a quota of its own.
+            limit_mib = config.database_quota_mib
+            registry.database_quota = DatabaseQuota(
+                limit_mib, lambda: engine.status().database_bytes
+            )
+        return registry
+
     def _build_manager(self) -> ControlManager:
         config, cache, group, ca = self.config, self.cache, self._group, self._ca
         leadership = LeaderGate(lambda: group.view, group.member, group.members)
@@ -325,7 +336,8 @@ class ControlNode:
             lambda: streams, leadership.require, self._leader_client, group.member
         )
         webhooks = WebhookClient(cache, dial, self._rng)
-        registry = Registry(self.engine, cache, time.time, self._ids, config.ranges, webhooks)
+        registry = self._new_registry(webhooks)
+        planner_hooks = PlannerHooks(live_data=[lambda: registry.database_quota])
         group.watch(leadership.on_leadership_change)
         sessions = NodeSessions(
             cache,
@@ -372,7 +384,7 @@ class ControlNode:
             drivers=SessionCsiCaller(streams),
             volume_agents=VolumeTaskCaller(streams),
             catalog=DiscoveryCatalog(cache, extensions),
-            planner=Planner(cache, simulation, self._tolerations, hooks=PlannerHooks()),
+            planner=Planner(cache, simulation, self._tolerations, hooks=planner_hooks),
             tolerations=self._tolerations,
         )
 

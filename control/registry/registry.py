@@ -32,6 +32,7 @@ from holdfast.control.registry.admission import AdmissionChain
 from holdfast.control.registry.admission.conversion import WebhookConverter
 from holdfast.control.registry.admission.transport import WebhookTransport
 from holdfast.control.registry.commit_request import WriteBatch
+from holdfast.control.registry.database_quota import DatabaseQuota
 from holdfast.control.registry.drafts import Draft, RequestContext, probe, rejected
 from holdfast.control.registry.ids import IdGenerator
 from holdfast.control.registry.intents import CREATING, Intent, WriteResult
@@ -86,6 +87,7 @@ class Registry:
     ) -> None:
         self.ranges = ranges or AddressRanges()
         self.quotas = QuotaEnforcer(engine, cache, clock)
+        self.database_quota: DatabaseQuota | None = None
         self.admission = AdmissionChain(cache, ids.uid, webhooks)
         self.conversions = WebhookConverter(cache, ids.uid, webhooks)
         self.observers: list[CommitObserver] = []
@@ -173,6 +175,12 @@ class Registry:
     def has_webhooks(self) -> bool:
         """Whether any admission or conversion webhook is configured."""
         return self.admission.has_webhooks or bool(self.conversions.resources)
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the database has reached its quota."""
+        quota = self.database_quota
+        return quota is not None and quota.used_share(self._clock()) >= 1
 
     def needs_webhook(self, intent: Intent) -> bool:
         """Return whether an intent may have to wait for a webhook."""
@@ -457,6 +465,9 @@ class Registry:
         denials = await self.admission.validate(
             drafts, request.intents_at(positions), request.context, dry_run=request.dry_run
         )
+        if self.database_quota and self.is_full:
+            callers = [request.intents[at].caller or request.context.caller for at in positions]
+            denials = [*denials, *self.database_quota.denials(drafts, callers)]
         for draft_index, error in denials:
             batch_preparation.release_reservations([drafts[draft_index]], request)
             draft = rejected(drafts[draft_index].key, error)

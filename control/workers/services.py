@@ -149,7 +149,7 @@ class WorkerServices:
         """Return whether a write has no quota, and its namespace and CRD are as the worker saw."""
         if not routing.may_prepare(resource, subresource, namespace, self._cache):
             return False
-        if self._deps.registry.quotas.is_changing(namespace):
+        if self._deps.registry.quotas.is_changing(namespace) or self._deps.registry.is_full:
             return False
         scopes = [("namespaces", namespace)] if namespace else []
         scopes += [(CRD_RESOURCE, resource)] if is_custom(resource) else []

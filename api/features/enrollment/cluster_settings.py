@@ -32,6 +32,7 @@ FOR_CONTROL_NODES = (
     "not_ready_toleration_seconds",
     "change_history_hours",
     "change_history_mib",
+    "database_quota_mib",
     "backup_directories",
 )
 """The further settings of control nodes. A token for nodes does not reveal them."""

@@ -141,5 +141,6 @@ SETTINGS = {
     "not_ready_toleration_seconds": SettingSpec(300, _SECONDS),
     "change_history_hours": SettingSpec(24, _number(0, 24 * 90)),
     "change_history_mib": SettingSpec(16, _number(1, 64)),
+    "database_quota_mib": SettingSpec(8192, _number(64, 1 << 20)),
     "backup_directories": SettingSpec([], _list_of(_PATH)),
 }

@@ -16,6 +16,7 @@ from holdfast.api.objects.storage import claims
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import (
     autoscalers,
+    database,
     deletions,
     generic,
     nodes,
@@ -75,6 +76,7 @@ def health_rules() -> HealthRules:
     unlisted(CRD_RESOURCE, generic.diagnose_definition, condition="Established")
     unlisted(API_SERVICES, generic.diagnose, condition="Available")
 
+    rules.cluster_rules.append(database.diagnose)
     rules.events[fault_events.VOLUME_FULL] = signals.read_full_volume
     register_features("control", "health", rules)
     rules.scalers.append(autoscalers.scalers_of)

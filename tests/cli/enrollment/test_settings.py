@@ -41,7 +41,7 @@ MOST = yaml.safe_load("""
  otlp_endpoint: "http://c/a%20b", otlp_protocol: grpc, otlp_headers_file: /etc/headers,
  gateway_trace_ratio: 0.5, state_metrics: false, api_workers: 2, node_monitor_grace_period: 9,
  unreachable_toleration_seconds: 1, not_ready_toleration_seconds: 0, change_history_hours: 0,
- change_history_mib: 3, backup_directories: [/mnt/a, /mnt/b]}
+ change_history_mib: 3, database_quota_mib: 100, backup_directories: [/mnt/a, /mnt/b]}
 """)
 PLAYBOOK = """
 - hosts: all

@@ -91,6 +91,8 @@ holdfast_not_ready_toleration_seconds: 300
 # For how many hours `holdfast history` keeps changes (0 disables it), and in how many MiB.
 holdfast_change_history_hours: 24
 holdfast_change_history_mib: 16
+# The size of the built-in store past which users cannot add objects.
+holdfast_database_quota_mib: 8192
 # Where the state is stored: on the control nodes (raft) or in your etcd (etcd://HOST:PORT,…).
 holdfast_store: raft
 # The directories that are or contain backup repositories, such as [/mnt/backups]. Each must be the

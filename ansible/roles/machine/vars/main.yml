@@ -37,6 +37,7 @@ machine_variables:
   - holdfast_not_ready_toleration_seconds
   - holdfast_change_history_hours
   - holdfast_change_history_mib
+  - holdfast_database_quota_mib
   - holdfast_backup_directories
 machine_derived:
   holdfast_roles: >-
