@@ -101,9 +101,12 @@ def _shared_checks(
         preflight=True,
         up=False,
     )
-    found = asyncio.run(run_collectors(sources.MACHINE, planned))
+    collectors = dict(sources.MACHINE)
+    # These describe the running programs, which the command may be about to repair.
+    del collectors[facts.KernelRulesFact], collectors[facts.EtcdFact]
     if not new_roles:
-        found.pop(facts.PreflightFact, None)
+        del collectors[facts.PreflightFact]
+    found = asyncio.run(run_collectors(collectors, planned))
     if isinstance(runtimes := found.get(facts.RuntimesFact), facts.RuntimesFact):
         # The installation links the plugins.
         linked = (replace(runtime, missing_cni_plugins="") for runtime in runtimes.runtimes)

@@ -155,10 +155,10 @@ def a_node_joins_and_leaves(pair: InstalledCluster, line: str) -> None:
 
 def a_dead_node_is_removed(pair: InstalledCluster, line: str) -> None:
     pair.run("node-1", *pair.holdfast("token", "create", "--print-join-command").split())
-    pair.machines.power_off("node-1")
+    pair.machines.pause("node-1")
     pair.holdfast("wait", "--for=condition=Ready=Unknown", "node/node-1", "--timeout=5m")
     pair.holdfast("leave", "--dead", "node-1")
-    pair.machines.power_on("node-1")
+    pair.machines.resume("node-1")
     assert names_of_nodes(pair) == [FIRST]
     pair.run("node-1", *line.split())
 
