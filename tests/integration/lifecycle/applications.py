@@ -67,6 +67,12 @@ class ApplicationUsers(SteadyLoad):
         """Wait until each address serves the page."""
         _repeat(lambda: [self.fetch([address]) for address in self._addresses])
 
+    def avoid(self, address: str) -> None:
+        """Stop using an address, as after its removal from DNS, and wait for pending requests."""
+        other = next(known for known in self._addresses if known != address)
+        self._addresses = [other if known == address else known for known in self._addresses]
+        self.failures_since(0)
+
     def stored_rows(self) -> set[int]:
         """Return the rows in the database, once it answers."""
         _repeat(lambda: self.query("select 1"))

@@ -73,7 +73,8 @@ def test_from_the_package_file_to_https(
 
 
 def test_a_control_node_leaves_and_joins_again_under_load(cluster: InstalledCluster) -> None:
-    with applications.under_load(cluster):
+    with applications.under_load(cluster) as users:
+        users.avoid(cluster.addresses["control-3"])
         assert "default/data-db-0" in cluster.refused("leave", on=applications.DATABASE_NODE)
         cluster.holdfast("member", "transfer", "control-3")
         cluster.holdfast("leave", on="control-3")
