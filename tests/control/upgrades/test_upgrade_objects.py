@@ -5,23 +5,27 @@ from __future__ import annotations
 import hashlib
 from collections.abc import AsyncIterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from holdfast.api import release
+from holdfast.api.concurrency import in_background
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.machines import machines
-from holdfast.api.features.upgrades.upgrades import RESOURCE
+from holdfast.api.features.upgrades.upgrades import RESOURCE, UpgradeTask
 from holdfast.api.identity import Identity
 from holdfast.api.machines.v1.machines_pb2 import Machine
+from holdfast.api.objects.conditions import set_condition
 from holdfast.api.rpc.v1.upgrades_pb2 import PackageChunk
 from holdfast.api.upgrades.v1.upgrades_pb2 import ClusterUpgrade
 from holdfast.control.cache import CacheEntry
-from holdfast.control.features.upgrades import health
+from holdfast.control.features.upgrades import health, runner
 from holdfast.control.features.upgrades.packages import KEPT_MAX, PackageStore
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.registry.world import World, world
+from tests.control.store.replicated.group import within
 
 
 @pytest.fixture
@@ -107,6 +111,32 @@ async def test_health(env: World, phase: str, at_once: list[str], after_a_month:
     for age_s, expected in ((60, at_once), (30 * 86400, after_a_month)):
         diagnosis = health.diagnose(DiagnosisContext(env.cache, env.now + age_s), entry, ())
         assert [problem.reason for problem in diagnosis.lasting()] == expected
+
+
+async def test_the_leader_writes_each_step_and_retires_the_previous_upgrade(
+    env: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(runner, "ACTIVE_INTERVAL_S", 0.01)
+    status = {"roles": ["Control"], "managed": True, "architecture": "amd64"}
+    machine = Machine(metadata={"name": "a"}, status={**status, "currentRelease": "0.3.0"})
+    set_condition(machine.status.conditions, "Ready", "True", env.now, "Reporting", "it reports")
+    await env.create(machines.RESOURCE, Machine(metadata=machine.metadata))
+    await env.update(machines.RESOURCE, machine, "status")
+    await in_phase(env, "Failed")
+    await env.create(RESOURCE, upgrade(2, clusterID=env.engine.status().cluster_id))
+    manager = SimpleNamespace(**vars(env), group=env.engine, clock=lambda: env.now)
+    for task in UpgradeTask:
+        async with in_background(runner.run_upgrades(manager, 0)):  # a new leader each time
+            await within(lambda: machines.has_open_request(env.get(machines.RESOURCE, "a", "")))
+        request = env.get(machines.RESOURCE, "a", "").spec.request
+        assert request.action == task
+        machine.status.result.id, machine.status.result.phase = request.id, "Succeeded"
+        machine.status.installedReleases[:] = ["0.4.0"]
+        machine.status.currentRelease = "0.4.0" if request.disruptive else "0.3.0"
+        await env.update(machines.RESOURCE, machine, "status")
+    async with in_background(runner.run_upgrades(manager, 0)):
+        await within(lambda: env.get(RESOURCE, "upgrade-2", "").status.phase == "Upgraded")
+    assert env.get(RESOURCE, "upgrade-1", "").status.phase == "Abandoned"
 
 
 def chunk(content: bytes, start: int = 0, end: int | None = None) -> PackageChunk:
