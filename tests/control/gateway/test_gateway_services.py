@@ -28,6 +28,8 @@ from holdfast.control.features.gateway.controllers.endpoints import (
 )
 from holdfast.control.features.gateway.controllers.exposure import Exposure, ExposureRequest, expose
 from holdfast.control.registry import Intent, IntentVerb
+from holdfast.control.sessions import node_updates
+from holdfast.control.sessions.liveness import NodeLiveness
 from holdfast.netproxy.forwarding import ServiceEndpoint, ports_of
 from tests.control.controllers.world import World
 from tests.control.gateway.objects import (
@@ -180,6 +182,23 @@ async def test_host_ports_are_taken_only_while_all_are_allowed() -> None:
     assert (await _expose(world, request)).addresses == ["192.0.2.2"]
     await annotate(world, host_ports.HOST_PORTS_ANNOTATION, "")
     assert (await _expose(world, request)).addresses == ["192.0.2.200"]
+
+
+async def test_a_node_keeps_its_host_ports_until_it_is_lost() -> None:
+    world, request = await _cluster(), _ingress(80)
+    await annotate(world, host_ports.HOST_PORTS_ANNOTATION, "80")
+    port = (await _expose(world, request)).node_ports[80]
+    _lead(world, n1=_listening(port), n2=_listening(port))
+    entry = world.cache.get("nodes", "", "n2")
+    silent = node_updates.desired_status(entry.message, NodeLiveness.ABSENT, world.now)
+    await world.do(Intent.update_of(entry, silent, "status"))
+    assert await _listed(world) == ["n1", "n2"]
+    assert "192.0.2.2" in (await _expose(world, request)).addresses
+    entry = world.cache.get("nodes", "", "n2")
+    lost = node_updates.desired_taints(entry.message, NodeLiveness.LOST, world.now)
+    await world.do(Intent.update_of(entry, lost))
+    assert await _listed(world) == ["n1"]
+    assert "192.0.2.2" not in (await _expose(world, request)).addresses
 
 
 async def test_a_host_port_belongs_to_one_service() -> None:

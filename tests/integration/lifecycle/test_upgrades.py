@@ -10,13 +10,14 @@ import contextlib
 import hashlib
 import re
 import subprocess
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from holdfast.api import package_files, release
-from tests.integration.lifecycle.applications import under_load
+from tests.integration.lifecycle.applications import ApplicationUsers, under_load
 from tests.integration.lifecycle.clusters import COMMAND_S, FIRST, InstalledCluster
 from tests.machines import packages, sets
 from tests.machines.light.waiting import until
@@ -141,6 +142,20 @@ def test_an_upgrade_outlives_terminal_and_leader_and_rolls_back(
 
         assert "RolledBack" in cluster.holdfast("upgrade", "rollback")
         assert releases(cluster) == before
+
+
+def test_a_machine_serves_while_its_agent_is_stopped(cluster: InstalledCluster) -> None:
+    """The load would not notice a refused connection, because it then tries another address."""
+    users = ApplicationUsers(cluster)
+    users.wait_for_web()
+    cluster.run(FIRST, "systemctl", "stop", "holdfast-node")
+    try:
+        for _ in range(10):
+            users.fetch([cluster.addresses[FIRST]])
+            time.sleep(1)
+    finally:
+        cluster.run(FIRST, "systemctl", "start", "holdfast-node")
+    wait_for_machines(cluster)
 
 
 def test_a_broken_release_goes_back_by_itself(cluster: InstalledCluster, broken: Path) -> None:

@@ -89,9 +89,14 @@ class HostPortsController:
         return Decision(actions[:WRITES_MAX], now if len(actions) > WRITES_MAX else None)
 
     def _addresses(self, service: core.Service) -> list[str]:
-        """Return the addresses of the Ready gateway nodes, or of all if none is Ready."""
+        """Return the addresses of the Ready gateway nodes, or of all if none is Ready.
+
+        A node whose agent only restarts stays, because it would refuse connections otherwise.
+        """
         nodes = [node for _, node in sorted(self._inventory.nodes.items())]
-        nodes = ([node for node in nodes if node.ready] or nodes)[:NODES_MAX]
+        nodes = ([node for node in nodes if node.ready or node.lacks_only_agent] or nodes)[
+            :NODES_MAX
+        ]
         addresses = [address for node in nodes for address in node.external_ips]
         addresses += [address for node in nodes for address in node.internal_ips]
         families = ip_families_of(service)

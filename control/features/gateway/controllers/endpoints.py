@@ -4,7 +4,7 @@ Each port has its own slice in each IP family, so a new port does not disturb th
 listed while it is Ready and its gateway listens on the port. HAProxy keeps serving without its
 agent and without a leader, so a gateway that is not connected stays listed, but one is added only
 with a current table. If no Ready node listens on a port, the connected gateways of the other nodes
-are listed.
+are listed. A connected gateway also stays while only its node agent restarts.
 
 The controller needs the gateways' reports, so `control.features.gateway` runs it.
 
@@ -193,9 +193,12 @@ class GatewayEndpointsController:
             for name, node in sorted(self._inventory.nodes.items())
             if self._states.get(name, _UNKNOWN).listens_on(port, is_listed=(port, name) in listed)
         ]
-        return [(name, node) for name, node in listening if node.ready] or [
-            (name, node) for name, node in listening if self._states.get(name, _UNKNOWN).connected
-        ]
+        connected = {name for name, _ in listening if self._states.get(name, _UNKNOWN).connected}
+        return [
+            (name, node)
+            for name, node in listening
+            if node.ready or (node.lacks_only_agent and name in connected)
+        ] or [(name, node) for name, node in listening if name in connected]
 
     def _problem(self) -> tuple[str, str]:
         """Return the reason and the message for a Service that no gateway serves."""

@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import ip_families
 from holdfast.api.features.gateway import gateway
-from holdfast.api.objects import events, readiness
+from holdfast.api.objects import conditions, events, readiness, taints
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL, is_leaving_for_reboot
 from holdfast.api.objects.rules.endpoints import endpoint_ip
 from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey
+from holdfast.control.sessions import node_updates
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -34,6 +35,8 @@ class GatewayNode(NamedTuple):
     external_ips: tuple[str, ...]
     has_loopback_ip: bool
     """Whether it reports 127.0.0.1, as it does on a machine without a default route."""
+    lacks_only_agent: bool = False
+    """Whether its agent is silent but the machine is not considered lost, as in an upgrade."""
 
 
 class GatewayInventory:
@@ -55,6 +58,7 @@ class GatewayInventory:
                 internal_ips=_ips(node, "InternalIP"),
                 external_ips=_ips(node, "ExternalIP"),
                 has_loopback_ip=any(item.address == "127.0.0.1" for item in node.status.addresses),
+                lacks_only_agent=_lacks_only_agent(node),
             )
         return self.nodes.get(name) != old
 
@@ -69,6 +73,12 @@ class GatewayInventory:
         else:
             return None
         return key
+
+
+def _lacks_only_agent(node: core.Node) -> bool:
+    ready = conditions.condition(node.status.conditions, "Ready")
+    is_silent = ready is not None and ready.reason == node_updates.REASON
+    return is_silent and not (taints.is_dead(node) or is_leaving_for_reboot(node.metadata.labels))
 
 
 def is_gateway_node(entry: CacheEntry | None) -> bool:
