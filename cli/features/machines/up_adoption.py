@@ -75,6 +75,8 @@ def copy_images(directory: Path) -> None:
             if not image.startswith("sha256:"):  # containerd adds these names itself.
                 report(f"copying the image {image}")
                 _copy_image([*source, "export", "-", image], image)
+    # containerd does not flush what it unpacks, and the originals are deleted next.
+    systemd.run("sync", "--file-system", str(nearest_existing(Path("/var/lib/containerd"))))
 
 
 @contextlib.contextmanager
