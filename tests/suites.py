@@ -110,6 +110,13 @@ SUITES = (
         commands=("python -m tests.year",),
     ),
     LongSuite(
+        "year-installed",
+        90,
+        "the same on booted machines, with upgrades, reboots and joins between the operations",
+        commands=("python -m tests.year --machines",),
+        packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
+    ),
+    LongSuite(
         "seeds",
         10,
         "over a thousand seeds of the simulation, and that a seed replays exactly",

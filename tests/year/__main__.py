@@ -12,16 +12,20 @@ from pathlib import Path
 
 import click
 
-from tests.year import driver, plan
+from tests.year import driver, installed, plan
 from tests.year.operations import OPERATIONS
 from tests.year.plan import YearStep
+
+
+def _on_machines() -> bool:
+    return click.get_current_context().params["machines"]
 
 
 def _parse_steps(_: click.Context, __: click.Parameter, words: Sequence[str]) -> list[YearStep]:
     known = {
         str(step): step
         for team in plan.TEAMS
-        for operation, variants in OPERATIONS.items()
+        for operation, variants in (installed.OPERATIONS if _on_machines() else OPERATIONS).items()
         for step in (YearStep(team, operation, variant) for variant in variants)
     }
     for word in words:
@@ -38,6 +42,12 @@ def _parse_steps(_: click.Context, __: click.Parameter, words: Sequence[str]) ->
     type=click.IntRange(1),
     multiple=True,
     help="Seed of a run. Repeat the option for several runs. Defaults to 1, 2 and 3.",
+)
+@click.option(
+    "--machines",
+    is_flag=True,
+    is_eager=True,
+    help="Run on booted machines, with upgrades, reboots and joins between the other operations.",
 )
 @click.option("--plan", "only_plan", is_flag=True, help="Print the steps, and run nothing.")
 @click.option(
@@ -58,13 +68,19 @@ def _parse_steps(_: click.Context, __: click.Parameter, words: Sequence[str]) ->
 def main(
     steps: list[YearStep],
     seeds: Sequence[int],
+    machines: bool,
     only_plan: bool,
     shrink_trials: int,
     directory: Path,
 ) -> None:
+    slow = installed.MACHINE_OPERATIONS
     runs = {"steps": steps} if steps else {}
     for seed in seeds or (() if steps else range(1, plan.SEEDS_PER_YEAR + 1)):
-        runs[f"seed-{seed}"] = plan.steps_of(seed, OPERATIONS)
+        runs[f"seed-{seed}"] = (
+            plan.alternating_steps(seed, slow, installed.OPERATIONS)
+            if machines
+            else plan.steps_of(seed, OPERATIONS)
+        )
     if only_plan:
         for name, sequence in runs.items():
             click.echo(f"{name}: {_words(sequence)}")
@@ -72,6 +88,9 @@ def main(
     passed = [name for name in runs if _passes(runs[name], directory / name, shrink_trials)]
     pairs = {frozenset(pair) for name in passed for pair in plan.pairs_of(runs[name])}
     possible = len(OPERATIONS) * (len(OPERATIONS) + 1) // 2
+    if machines:
+        pairs = {pair for pair in pairs if len(pair) == 2 and len(pair & slow.keys()) == 1}
+        possible = len(slow) * len(installed.OTHER_OPERATIONS)
     click.echo(f"{len(pairs)} of {possible} pairs of operations are covered")
     click.echo(f"{len(passed)} passed, {len(runs) - len(passed)} failed")
     sys.exit(len(passed) < len(runs))
@@ -82,12 +101,13 @@ def _passes(steps: Sequence[YearStep], evidence: Path, shrink_trials: int) -> bo
         click.echo(f"{time.strftime('%H:%M:%S')} {evidence.name}: {text}")
 
     try:
-        driver.run(steps, evidence, report)
+        driver.run(steps, evidence, report, on_machines=_on_machines())
     except driver.StepFailedError as failure:
         report(f"FAILED at step {failure.count}, {failure}\nThe cluster's state is in {evidence}")
         if failure.count:
             shortest = _shrink(steps[: failure.count], failure.check, evidence, shrink_trials)
-            report(f"to repeat it, run: bin/test --long year -- {_words(shortest)}")
+            suite = "year-installed" if _on_machines() else "year"
+            report(f"to repeat it, run: bin/test --long {suite} -- {_words(shortest)}")
         return False
     return True
 
@@ -101,7 +121,9 @@ def _shrink(steps: Sequence[YearStep], check: str, evidence: Path, trials: int) 
             return False
         click.echo(f"trying {_words(candidate)}")
         try:
-            driver.run(candidate, evidence / "last-trial", lambda _: None)
+            driver.run(
+                candidate, evidence / "last-trial", lambda _: None, on_machines=_on_machines()
+            )
         except driver.StepFailedError as failure:
             return (failure.count, failure.check) == (len(candidate), check)
         return False

@@ -13,7 +13,7 @@ from pathlib import Path
 from tests.clients import conda
 from tests.machines.light import public_images
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.year import checkers, operations
+from tests.year import checkers, installed, operations
 from tests.year.checkers import eventually
 from tests.year.operations import OPERATIONS, MayAffect
 from tests.year.plan import TEAMS, YearStep
@@ -41,18 +41,20 @@ class StepFailedError(Exception):
         """The name of the check, which tells this failure from others when it is shrunk."""
 
 
-def run(steps: Sequence[YearStep], evidence: Path, report: Callable[[str], None]) -> None:
+def run(
+    steps: Sequence[YearStep], evidence: Path, report: Callable[[str], None], *, on_machines: bool
+) -> None:
     """Run the steps. On a failure, save the cluster's state and raise StepFailedError."""
     # Downloads come first, because the cluster's network namespace leads nowhere.
     image = public_images.build_archive("localhost/year:1", IMAGE)
     conda.program("helm")
-    with cluster() as lab, lab.home.entered(), contextlib.ExitStack() as loads:
-        # With this many pods, it can take longer than `cluster` waits.
-        loads.callback(lab.attempt, HOLDFAST, "down", "--purge", timeout_s=COMMAND_S)
-        teams = [YearTeam(lab, name) for name in TEAMS]
+    place = installed.booted_lab(image) if on_machines else cluster()
+    with place as lab, lab.home.entered(), contextlib.ExitStack() as loads:
+        addresses = (lab.address, lab.gateway) if on_machines else ("127.0.0.1", "")
+        teams = [YearTeam(lab, name, *addresses) for name in TEAMS]
         try:
             with _checking(0, "the installation"):
-                _install(lab, image, teams, loads)
+                _install(lab, _start(lab, image, loads), teams, loads)
             for count, step in enumerate(steps, 1):
                 began = time.monotonic()
                 _run_step(count, step, teams)
@@ -73,21 +75,33 @@ def _checking(count: int, check: str) -> Iterator[None]:
         raise StepFailedError(count, check, error) from error
 
 
-def _install(
-    lab: Cluster, image: Path, teams: Sequence[YearTeam], loads: contextlib.ExitStack
-) -> None:
-    """Start the cluster, the applications and the load, and take a first backup and snapshot."""
+def _start(lab: Cluster, image: Path, stack: contextlib.ExitStack) -> Path:
+    """Start the cluster, and return the directory in which it may keep backups."""
+    if isinstance(lab, installed.InstalledLab):
+        lab.start()
+        return installed.REPOSITORY / "year"
+    # With this many pods, it can take longer than `cluster` waits.
+    stack.callback(lab.attempt, HOLDFAST, "down", "--purge", timeout_s=COMMAND_S)
     lab.run(HOLDFAST, "up", "--detach", "--nodes=2", timeout_s=COMMAND_S)
     lab.run(HOLDFAST, "image", "import", str(image), timeout_s=COMMAND_S)
     lab.holdfast("annotate", "namespace", "kube-system", "holdfast.dev/gateway-host-ports=80,443")
-    password, repository = lab.data_dir.parent / "password", lab.data_dir.parent / "backups"
+    return lab.data_dir.parent / "backups"
+
+
+def _install(
+    lab: Cluster, repository: Path, teams: Sequence[YearTeam], loads: contextlib.ExitStack
+) -> None:
+    """Start the applications and the load, and take a first backup and snapshot."""
+    password = lab.data_dir.parent / "password"
     password.touch(0o600)
     password.write_text(secrets.token_hex())
     lab.holdfast(
         "backup", "repository", "add", "main", str(repository), f"--password-file={password}"
     )
     delays = ("--fire-after=20s", "--resolve-after=20s")
-    lab.holdfast("alerts", "configure", *delays, "--allow-cidr=127.0.0.1/32")
+    lab.holdfast(
+        "alerts", "configure", *delays, f"--allow-cidr={teams[0].webhook.server_address[0]}/32"
+    )
     for team in teams:
         loads.enter_context(team.webhook)
         team.set_up()
@@ -100,7 +114,7 @@ def _install(
 
 
 def _run_step(count: int, step: YearStep, teams: Sequence[YearTeam]) -> None:
-    perform, may_affect = OPERATIONS[step.operation][step.variant]
+    perform, may_affect = (OPERATIONS | installed.OPERATIONS)[step.operation][step.variant]
     (actor,) = (team for team in teams if team.namespace == step.team)
     affected = teams if MayAffect.BOTH_TEAMS in may_affect else [actor]
     allowed = {team: may_affect if team in affected else MayAffect.NOTHING for team in teams}
@@ -144,5 +158,8 @@ def _save_evidence(lab: Cluster, directory: Path) -> None:
     for name, arguments in (EVIDENCE | searches).items():
         result = lab.attempt(HOLDFAST, *arguments)
         (directory / name).write_text(result.stdout + result.stderr)
+    for name in lab.installed.names if isinstance(lab, installed.InstalledLab) else ():
+        journal = lab.installed.attempt(name, "journalctl", "--unit=holdfast-*")
+        (directory / f"{name}.log").write_text(journal.stdout)
     with contextlib.suppress(FileNotFoundError):
         shutil.copytree(lab.data_dir / "logs", directory / "logs")

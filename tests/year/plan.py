@@ -33,13 +33,7 @@ def steps_of(seed: int, variants: Mapping[str, Iterable[str]]) -> list[YearStep]
     circuit = _circuit(sorted(variants), random.Random(year // 2))
     if year % 2:
         circuit.reverse()
-    generator = random.Random(year)
-    rotations = {}
-    for operation in sorted(variants):
-        names = sorted(variants[operation])
-        generator.shuffle(names)
-        rotations[operation] = itertools.cycle(names)
-    chosen = [(operation, next(rotations[operation])) for operation in circuit]
+    chosen = _with_variants(circuit, variants, random.Random(year))
     # Each team gets a stretch of the circuit. Stretches overlap by one step, so no pair is cut.
     count = SEEDS_PER_YEAR * len(TEAMS)
     bounds = [index * (len(circuit) - 1) // count for index in range(count + 1)]
@@ -48,6 +42,33 @@ def steps_of(seed: int, variants: Mapping[str, Iterable[str]]) -> list[YearStep]
         for index, team in enumerate(TEAMS, part * len(TEAMS))
         for choice in chosen[bounds[index] : bounds[index + 1] + 1]
     ]
+
+
+def alternating_steps(
+    seed: int, few: Iterable[str], variants: Mapping[str, Iterable[str]]
+) -> list[YearStep]:
+    """Return steps that alternate between a few slow operations and all the others.
+
+    With three of the few, seeds 1 to 3 together put each directly after each of the others.
+    """
+    year, part = divmod(seed - 1, SEEDS_PER_YEAR)
+    slow = sorted(few)
+    others = sorted(variants.keys() - slow)
+    random.Random(year).shuffle(others)
+    pairs = ((name, slow[index % len(slow)]) for index, name in enumerate(others, part))
+    chosen = _with_variants(itertools.chain(*pairs), variants, random.Random(seed))
+    return [YearStep(TEAMS[seed % len(TEAMS)], *choice) for choice in chosen]
+
+
+def _with_variants(
+    operations: Iterable[str], variants: Mapping[str, Iterable[str]], generator: random.Random
+) -> list[tuple[str, str]]:
+    rotations = {}
+    for operation in sorted(variants):
+        names = sorted(variants[operation])
+        generator.shuffle(names)
+        rotations[operation] = itertools.cycle(names)
+    return [(operation, next(rotations[operation])) for operation in operations]
 
 
 def _circuit(operations: Sequence[str], generator: random.Random) -> list[str]:

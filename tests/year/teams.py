@@ -116,16 +116,16 @@ class NamespaceUser:
 class YearTeam(NamespaceUser):
     """A team. Operations update what it expects, and checkers compare that with the cluster."""
 
-    def __init__(self, lab: Cluster, name: str) -> None:
+    def __init__(self, lab: Cluster, name: str, address: str, gateway: str) -> None:
+        """`address` is the test's own. Without a `gateway`, requests go to its Service."""
         super().__init__(lab, lab.data_dir.parent / f"{name}.kubeconfig", name)
         self.admin = NamespaceUser(lab, lab.data_dir / "admin.kubeconfig", name)
         self.copy = NamespaceUser(lab, self.admin.config, f"{name}-copy")
         """The administrator in the restored namespace. RBAC would not protect the original."""
         self.load = SteadyLoad(f"shop.{name}.example")
-        self.webhook = WebhookSink()
+        self.webhook = WebhookSink(address)
         """The receiver of the team's alerts."""
-        self.gateway = ""
-        """The address of the gateway's Service, which exists once there is an Ingress."""
+        self.gateway = gateway
         self.releases: list[ShopRelease] = []
         """The shop's good releases. The last one must be serving."""
         self.edition = 0
@@ -156,7 +156,7 @@ class YearTeam(NamespaceUser):
         service = self.admin.call(
             lambda api: api.get("services", "holdfast-ingress", "kube-system")
         )
-        self.gateway = service.spec.clusterIP
+        self.gateway = self.gateway or service.spec.clusterIP
 
     def grant_role(self) -> None:
         """Give the team's user the role `edit`."""

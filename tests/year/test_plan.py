@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.year import plan
+from tests.year import installed, plan
 from tests.year.operations import OPERATIONS
 
 
@@ -25,6 +25,13 @@ def test_three_seeds_cover_every_pair_and_every_variant(first):
 def test_six_seeds_cover_every_pair_in_both_orders():
     runs = [plan.steps_of(seed, OPERATIONS) for seed in range(1, 7)]
     assert set().union(*map(plan.pairs_of, runs)) == set(itertools.product(OPERATIONS, repeat=2))
+
+
+def test_three_seeds_put_each_operation_of_machines_after_every_other():
+    few = installed.MACHINE_OPERATIONS
+    runs = [plan.alternating_steps(seed, few, installed.OPERATIONS) for seed in (1, 2, 3)]
+    wanted = set(itertools.product(installed.OTHER_OPERATIONS, few))
+    assert set().union(*map(plan.pairs_of, runs)) >= wanted
 
 
 def test_the_seed_determines_the_steps():

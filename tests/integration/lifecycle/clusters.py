@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -63,6 +64,11 @@ class InstalledCluster:
     def copy(self, machine: str, path: Path) -> str:
         """Copy a file to a machine, and return its path there."""
         return packages.copy(self.machines, machine, path)
+
+    def upgrade_to(self, package: Path) -> tuple[str, ...]:
+        """Copy a package to the first machine, and return the arguments that install it."""
+        checksum = hashlib.sha256(package.read_bytes()).hexdigest()
+        return "upgrade", self.copy(FIRST, package), "--sha256", checksum
 
     def create(self) -> str:
         """Run `init` on the first machine and `join` on all others at once. Return the line."""

@@ -7,7 +7,6 @@ which has one control node and one node.
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import re
 import subprocess
 import time
@@ -45,12 +44,6 @@ def newer() -> Path:
 @pytest.fixture(scope="module")
 def broken() -> Path:
     return packages.variant("next", broken=True)
-
-
-def upgrade_to(cluster: InstalledCluster, package: Path) -> tuple[str, ...]:
-    """Copy a package to the first machine, and return the arguments that install it."""
-    checksum = hashlib.sha256(package.read_bytes()).hexdigest()
-    return "upgrade", cluster.copy(FIRST, package), "--sha256", checksum
 
 
 def current(cluster: InstalledCluster, name: str) -> str:
@@ -100,7 +93,7 @@ def test_bad_input_and_a_dry_run_change_nothing(cluster: InstalledCluster, newer
         return files, cluster.items("clusterupgrades")
 
     wait_for_machines(cluster)
-    before, (_, path, _, checksum) = state(), upgrade_to(cluster, newer)
+    before, (_, path, _, checksum) = state(), cluster.upgrade_to(newer)
     script = f"head -c 1000000 {path} | tee /var/tmp/cut.deb | sha256sum"
     cut_checksum = cluster.run(FIRST, "sh", "-c", script).split()[0]
     for source, given, expected in (
@@ -117,7 +110,7 @@ def test_bad_input_and_a_dry_run_change_nothing(cluster: InstalledCluster, newer
 def test_an_upgrade_outlives_terminal_and_leader_and_rolls_back(
     cluster: InstalledCluster, newer: Path
 ) -> None:
-    before, arguments = releases(cluster), upgrade_to(cluster, newer)
+    before, arguments = releases(cluster), cluster.upgrade_to(newer)
     with undisturbed(cluster):
         cluster.run(FIRST, "systemd-run", "--collect", "--unit=terminal", "holdfast", *arguments)
         until(
@@ -161,7 +154,7 @@ def test_a_machine_serves_while_its_agent_is_stopped(cluster: InstalledCluster) 
 def test_a_broken_release_goes_back_by_itself(cluster: InstalledCluster, broken: Path) -> None:
     before = releases(cluster)
     with undisturbed(cluster):
-        output = cluster.refused(*upgrade_to(cluster, broken))
+        output = cluster.refused(*cluster.upgrade_to(broken))
         assert "holdfast-control.service does not start" in output and "is back on" in output
         assert releases(cluster) == before
         assert "clusterupgrade/" in cluster.attempt(FIRST, "holdfast", "why", "-A").stdout
@@ -186,11 +179,11 @@ def test_a_single_control_node_survives_each_failure_and_finishes(
         def wait_for_switch(machine: str) -> None:
             until(lambda: current(cluster, machine) == name, "the switch", COMMAND_S, 1)
 
-        assert_went_back(*upgrade_to(cluster, broken), cause="does not start")
+        assert_went_back(*cluster.upgrade_to(broken), cause="does not start")
 
         # The power fails in the middle, and the new release cannot even be imported afterwards.
         main = f"/opt/holdfast/{name}/lib/python3.11/site-packages/holdfast/cli/main.py"
-        cluster.holdfast(*upgrade_to(cluster, newer), "--detach")
+        cluster.holdfast(*cluster.upgrade_to(newer), "--detach")
         wait_for_switch(FIRST)
         cluster.run(FIRST, "sh", "-c", f"mv {main} {main}.away && sync --file-system /opt")
         machines.power_off(FIRST)
@@ -210,7 +203,7 @@ def test_a_single_control_node_survives_each_failure_and_finishes(
         assert "has not upgraded every machine" in cluster.refused("upgrade", "finish")
 
         wait_for_machines(cluster)
-        cluster.holdfast(*upgrade_to(cluster, newer))
+        cluster.holdfast(*cluster.upgrade_to(newer))
         assert releases(cluster) == {name}
         assert f"data format {release.KNOWN + 1}" in cluster.holdfast("upgrade", "finish")
         assert "Finished" in cluster.holdfast("upgrade", "status", "--watch")
