@@ -19,7 +19,7 @@ import { Card, PageHeader } from "../ui/layout.js";
 import { EmptyState, NoAccess, Notice, whenLoaded } from "../ui/states.js";
 import { PlainTable } from "../ui/table.js";
 import { Age } from "../ui/text.js";
-import { html } from "../vendor/core.js";
+import { html, useEffect } from "../vendor/core.js";
 
 /** @type {Record<string, string>} */
 const TONES = { Firing: "bad", Pending: "warning", Resolved: "good" };
@@ -67,6 +67,7 @@ export function AlertsPage() {
 /** @param {{alerts: any[], total: number, isOff?: boolean, open: OpenDialog}} props */
 function Alerts({ alerts, total, isOff, open }) {
   const linked = route.value.query.alert;
+  useEffect(() => void document.querySelector("main")?.scrollTo({ top: 0 }), [linked]);
   const current = alerts.filter(
     (alert) => phaseOf(alert) !== "Resolved" || alert.metadata.name === linked,
   );

@@ -90,7 +90,7 @@ function ApplicationCertificates() {
           ${total > certificates.length && html`<p class="card-note">Only ${certificates.length} of ${count(total)} are shown. Select a namespace.</p>`}`
           : html`
           <${EmptyState} icon="certificates" title="No host has a certificate">
-            Choose HTTPS when you deploy an image, or add <code>--issuer letsencrypt</code> to <code>holdfast expose --host</code>.
+            Choose HTTPS when you deploy an image, or add <code class="nowrap">--issuer letsencrypt</code> to <code class="nowrap">holdfast expose --host</code>.
           <//>`,
       )}
     <//>

@@ -45,7 +45,7 @@ function LatestUpgrade() {
     if (!upgrade)
       return html`
       <${EmptyState} icon="upgrades" title="No upgrade yet">
-        Start one with <code>holdfast upgrade PACKAGE --sha256 CHECKSUM</code>, and follow it here.
+        Start one with <code>holdfast upgrade PACKAGE <span class="nowrap">--sha256 CHECKSUM</span></code>, and follow it here.
       <//>
     `;
     const { metadata, spec, status = {} } = upgrade;
