@@ -163,7 +163,8 @@ def _describe(scope: OverviewScope, root: ListedProblem, since: float) -> Lastin
         kind=scope.kind_of(subject),
         object_name=scope.name_of(subject),
         reason=root.problem.reason,
-        summary=root.summary,
+        # A list shows the schedule of a CronJob, which says nothing in a message.
+        summary=root.problem.label if subject.resource == workloads.CRON_JOBS else root.summary,
         cause=problems.cause_of(scope, root.problem),
         step=root.problem.step or _default_step(scope, root),
         since=since,
