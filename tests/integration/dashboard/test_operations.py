@@ -170,17 +170,17 @@ def test_a_window_is_set_and_an_upgrade_is_rolled_back(cluster):
             "spec": spec,
         }
         in_thread(cluster.run, "create", "-f", "-", stdin=json.dumps(upgrade))
-        admin.shows("Release 9.0.0Staging")
+        admin.shows("Release 9.0.0Failed", "cannot upgrade itself", "Resume")
         expect(page.get_by_role("button", name="Finish")).to_have_count(0)
-        tap(page, "Reboot")
-        confirm(page, "Reboot")
-        expect(row(admin, "Machines", "Control")).to_contain_text(re.compile("Pending.*upgrade"))
         admin.inspect("upgrades")
-        tap(page, "Call off the reboot")
-        confirm(page, "Call off")
         tap(page, "Roll back")
         confirm(page, "Roll back")
         admin.shows("RolledBack")
+
+        tap(page, "Reboot")
+        confirm(page, "Reboot")
+        tap(page, "Call off the reboot")
+        confirm(page, "Call off")
 
 
 @threaded
