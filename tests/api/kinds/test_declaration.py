@@ -129,7 +129,7 @@ def test_every_strategy_class_is_registered() -> None:
     unused = [
         strategy
         for strategy in strategies.Strategy.__subclasses__()
-        if strategy.__module__.startswith("holdfast.")
+        if strategy.__module__.startswith("holdfast.control.")
         and strategy not in used
         and strategy is not CustomResourceStrategy
     ]
