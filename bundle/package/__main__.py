@@ -28,7 +28,7 @@ from holdfast.api import package_files
 @click.option(
     "--sources",
     type=click.Path(dir_okay=False, exists=True, path_type=Path),
-    help="File with apt sources for Debian 12. Defaults to this machine's mirror, or to Debian's.",
+    help="File with apt sources for Debian 12. On Debian, defaults to this machine's mirror.",
 )
 @click.option(
     "--out",
