@@ -18,7 +18,7 @@ from holdfast.api import build_info
 from holdfast.api.client import Client
 from holdfast.api.client.endpoint import Endpoint, token_listener
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.objects import conditions
 from holdfast.api.tls import credentials
 from holdfast.cli import access, quorum
@@ -47,6 +47,9 @@ async def collect_cluster(scope: CheckScope) -> facts.ClusterFact | None:
     local_version = build_info.version()
     async with Client.connect(endpoint, others=scope.impersonation) as client:
         try:
+            # The other collectors start now, and can keep this process busy past the deadline.
+            with tolerating(Reason.TIMEOUT):
+                await client.status(STATUS_TIMEOUT_S)
             status = await client.status(STATUS_TIMEOUT_S)
         except ApiError as error:
             rejected = error.reason in (Reason.UNAUTHORIZED, Reason.FORBIDDEN)
