@@ -2,7 +2,7 @@
 
 Expiry is what makes a stolen or superseded certificate worthless, so accepting an expired one needs
 more than its signature. The record names the certificate that the node last used and the one that
-it last received, because the reply may have been lost. Joining starts the record anew, which shuts
+it last received, because the reply may have been lost. Joining resets the record, which shuts
 out the machine that had the name before. Records and revocations are never deleted.
 """
 

@@ -128,7 +128,7 @@ def take_over(directory: Path) -> None:
 
 
 def _clear_node(node: Path) -> None:
-    """Delete what holds the old paths and addresses. The agent creates all of it anew."""
+    """Delete what holds the old paths and addresses. The agent creates all of it again."""
     mounts = Path("/proc/self/mounts").read_text()
     for point in purge.mounts_below(node.resolve() / "containerd", mounts):
         systemd.run("umount", "--lazy", point)

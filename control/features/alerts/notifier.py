@@ -62,7 +62,7 @@ class AlertNotifier:
         self._takeover_at = asyncio.get_running_loop().time() + TAKEOVER_S
 
     async def run(self) -> None:
-        """Follow the receivers until cancelled. A changed one starts anew, without its back-off."""
+        """Follow the receivers until cancelled. A changed one restarts, without its back-off."""
         cache, changed = self._context.cache, asyncio.Event()
         async with asyncio.TaskGroup() as group:
             tasks = TaskDispatcher[object, _Receiver](group, self._serve)

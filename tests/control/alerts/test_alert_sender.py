@@ -99,7 +99,7 @@ def test_pagerduty_resolves_its_incident(
     hook: WebhookSink, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     url = "pagerduty://integration@key"
-    # Apprise may load its plugins anew, so take the table that this one reads.
+    # Apprise may load its plugins again, so take the table that this one reads.
     plugin = destinations.create_plugin(plugins.url_to_dict(url), FIRING)
     addresses = type(plugin).send.__globals__["PAGERDUTY_API_LOOKUP"]
     for region in addresses:

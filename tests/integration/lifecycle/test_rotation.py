@@ -21,7 +21,7 @@ def test_all_three_keys_are_rotated_under_load(cluster: InstalledCluster) -> Non
     def trusted(machine: str, path: str) -> tuple[certificates.Certificate, ...]:
         return certificates.all_from_pem(cluster.run(machine, "cat", path).encode())
 
-    cluster.run(FIRST, "cp", str(KUBECONFIG), "/root/leaked")
+    cluster.run(FIRST, "cp", str(KUBECONFIG), "/run/old.kubeconfig")
     containers, old_ca = cluster.containers(), in_pod("ca.crt")
     old_key = token_lifetimes.unverified_key_id(in_pod("token"))
     with under_load(cluster) as users:
@@ -53,5 +53,5 @@ def test_all_three_keys_are_rotated_under_load(cluster: InstalledCluster) -> Non
             assert trusted(machine, f"{folder}/ca.pem") == certificates.all_from_pem(
                 new_ca.encode()
             )
-    cluster.refused("get", "nodes", "--kubeconfig=/root/leaked")
+    cluster.refused("get", "nodes", "--kubeconfig=/run/old.kubeconfig")
     cluster.wait_until_ready()
