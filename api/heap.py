@@ -8,8 +8,16 @@ from __future__ import annotations
 import asyncio
 import ctypes
 
+M_ARENA_MAX = -8
+"""The number of glibc's `mallopt` parameter that limits the count of malloc arenas."""
 STARTUP_S = 10.0
 """How long a program that is ready still does the work of starting, such as its first sync."""
+
+
+def use_one_arena() -> None:
+    """Make all threads share one malloc arena, because each retains what a burst of work used."""
+    if mallopt := getattr(ctypes.CDLL(None), "mallopt", None):
+        mallopt(M_ARENA_MAX, 1)
 
 
 def trim_after_startup() -> None:

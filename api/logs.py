@@ -19,14 +19,15 @@ from typing import Any
 
 import orjson
 
-# structlog imports rich if it is installed, to format errors on a terminal. That would add 6 MB to
-# every program. A None entry in `sys.modules` blocks the import while structlog loads.
-_RICH: Any = sys.modules.setdefault("rich", None)  # type: ignore[arg-type]
+# structlog imports rich and greenlet if they are installed, which would add 7 MB to every program.
+# A None entry in `sys.modules` blocks the import while structlog loads.
+_BLOCKED: dict[str, Any] = dict.fromkeys({"rich", "greenlet"} - sys.modules.keys())
+sys.modules.update(_BLOCKED)
 import structlog  # noqa: E402
 from structlog.typing import EventDict, Processor, WrappedLogger  # noqa: E402
 
-if _RICH is None:
-    del sys.modules["rich"]
+for _name in _BLOCKED:
+    del sys.modules[_name]
 
 STDERR = 2
 _SECRET_KEYS = frozenset({"token", "secret", "password", "key_pem", "authorization"})

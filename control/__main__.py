@@ -16,7 +16,7 @@ import click
 import uvloop
 
 from holdfast import import_hook
-from holdfast.api import api_workers, ip_families, logs
+from holdfast.api import api_workers, heap, ip_families, logs
 from holdfast.api.errors import ApiError
 from holdfast.api.network_defaults import POD_CIDR, SERVICE_CIDR
 from holdfast.api.objects import unreachable
@@ -216,6 +216,7 @@ def command(log_level: str, workers: str, **given: Any) -> None:
     try:
         logs.configure("control", log_level)
         _raise_open_file_limit()
+        heap.use_one_arena()
         # numpy's BLAS would start a thread for each core, and the scheduler never calls it.
         os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
         count = api_workers.parse(workers)

@@ -15,7 +15,7 @@ import click
 import uvloop
 
 from holdfast import import_hook
-from holdfast.api import logs
+from holdfast.api import heap, logs
 from holdfast.api.concurrency import run_until_signal
 from holdfast.api.errors import ApiError
 from holdfast.api.flags import PATH, SETTINGS, ProgramCommand
@@ -96,6 +96,7 @@ def command(**given: Any) -> None:
             lines = uvloop.run(missing(config))
             sys.stdout.writelines(f"{line}\n" for line in lines)
             return
+        heap.use_one_arena()
         uvloop.run(cleanup(config) if flags.cleanup else run_until_signal(run(config)))
     except (ApiError, ValueError) as error:
         sys.stderr.write(f"error: {error}\n")

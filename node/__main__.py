@@ -5,8 +5,6 @@ An invalid flag value exits with code 1, and a command line that cannot be parse
 
 from __future__ import annotations
 
-import contextlib
-import ctypes
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -18,7 +16,7 @@ import click
 import uvloop
 
 from holdfast import import_hook
-from holdfast.api import host_ipv6, ip_families, logs, quantity
+from holdfast.api import heap, host_ipv6, ip_families, logs, quantity
 from holdfast.api.concurrency import run_until_signal
 from holdfast.api.errors import ApiError
 from holdfast.api.flags import PATH, SETTINGS, ProgramCommand
@@ -42,17 +40,6 @@ CNI_HELP = (
 HOLLOW_NAME = "hollow"
 """The default name prefix of hollow nodes, which are simulated as in kubemark."""
 RESTART_DELAY_LIMIT_S = 300
-M_ARENA_MAX = -8
-"""The number of glibc's `mallopt` parameter that limits the count of malloc arenas."""
-
-
-def _keep_one_heap() -> None:
-    """Make all threads share one malloc arena.
-
-    Per-thread arenas retain the memory that a burst of pods used (1.1 MB after 30 pods).
-    """
-    with contextlib.suppress(AttributeError):  # not glibc
-        ctypes.CDLL(None).mallopt(M_ARENA_MAX, 1)
 
 
 @click.command("node", cls=ProgramCommand, context_settings=SETTINGS)
@@ -286,7 +273,7 @@ def command(**flags: Any) -> None:
     try:
         config = _build_config(options)
         logs.configure("node", options.log_level)
-        _keep_one_heap()
+        heap.use_one_arena()
         uvloop.run(main.cleanup(config) if options.cleanup else run_until_signal(main.run(config)))
     except (ApiError, ValueError, OSError) as error:
         sys.stderr.write(f"error: {error}\n")
