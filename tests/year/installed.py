@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-import shutil
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
+from holdfast.cli.features.machines.layout import KUBECONFIG
 from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.machines import packages, sets
 from tests.machines.light.clusters import HOLDFAST, Cluster
@@ -36,8 +36,8 @@ class InstalledLab(Cluster):
         """Create the cluster."""
         self.installed.holdfast("init", f"--set=backup_directories={REPOSITORY}")
         self.data_dir.mkdir(mode=0o700)
-        root = self.installed.machines.root(FIRST)
-        shutil.copy(root / "var/lib/holdfast/admin.kubeconfig", self.data_dir)
+        config = self.installed.run(FIRST, "cat", str(KUBECONFIG))
+        (self.data_dir / KUBECONFIG.name).write_text(config)
         self._import_image(FIRST)
         self.join(NODE)
 
