@@ -14,7 +14,7 @@ import time
 
 import structlog
 
-from holdfast.api import ip_families
+from holdfast.api import heap, ip_families
 from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.metrics import unix_socket
 from holdfast.api.metrics.exposition import MetricsText
@@ -300,6 +300,7 @@ class ProxyAgent:
             self._router.forget()
             self._held = None
             self._replan()
+            heap.trim_later(SLOW_STEP_S)  # Reading all rules back leaves holes in the heap.
 
     async def _find_upstreams(self) -> None:
         own_addresses = (self._config.dns_address,)

@@ -53,6 +53,7 @@ def run_containerd(directory: Path, registries: Path | None = None, hostname: st
     config.write_text(containerd.render_config(layout, containerd.detect_features(layout.root)))
     argv = containerd.command(config)
     os.umask(0o022)  # All users in a container must be able to read containerd's resolv.conf.
+    os.environ.setdefault("GOGC", "40")  # Its shims collect garbage this early too. It saves 3 MB.
     if hostname:
         _set_private_hostname(hostname)
     os.execvp(argv[0], argv)  # noqa: S606

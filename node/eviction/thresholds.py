@@ -53,7 +53,7 @@ class ThresholdValue(NamedTuple):
 
     def resolve(self, capacity: int) -> int:
         """Return the absolute value for this capacity."""
-        return self.number or int(capacity * self.share)
+        return self.number or capacity * self.share.numerator // self.share.denominator
 
 
 class EvictionThreshold(NamedTuple):

@@ -20,8 +20,8 @@ ROOT = Path("/")
 FULL_WITHIN_S = 86400.0
 CALM_S = 1800.0
 """How long a disk stays reported after its last bad forecast, unless space has been freed."""
-FIRST_SURVEY_S, SURVEY_INTERVAL_S = 60.0, 600.0
-"""When the outside programs are asked for their versions. A start is too busy for that."""
+FIRST_SURVEY_S, SURVEY_INTERVAL_S = 10.0, 600.0
+"""When the outside programs are asked for their versions, which must not delay a start."""
 _RELEASES_MAX = 20
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
