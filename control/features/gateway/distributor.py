@@ -18,7 +18,6 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.routing.keys import STANDBY_KEY
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
-from holdfast.api.objects.readiness import node_ready
 from holdfast.api.rpc.v1.gateways_pb2 import GatewayReport, RoutingItem
 from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.features.gateway import backends
@@ -26,7 +25,7 @@ from holdfast.control.features.gateway.controllers.endpoints import (
     GatewayEndpointsController,
     GatewayState,
 )
-from holdfast.control.features.gateway.controllers.inventory import is_gateway_node
+from holdfast.control.features.gateway.controllers.inventory import has_returned, is_gateway_node
 from holdfast.control.features.gateway.feed import RoutingFeed, TablePosition, tailor
 from holdfast.control.features.gateway.table import RoutingTable
 from holdfast.control.sessions.session import HELLO_TIMEOUT_S, read_first
@@ -53,7 +52,7 @@ class _GatewayStream:
     def __init__(self, feed: RoutingFeed) -> None:
         self.feed = feed
         self.version_min = 0
-        """The table's version when the node last became Ready. A stream can outlast a partition."""
+        """The table's version when the node last returned. A stream can outlast a partition."""
         self.serves_path_responses = False
         self.may_send = asyncio.Event()
         self.ended: asyncio.Future[BaseException | None] = (
@@ -254,7 +253,7 @@ class RoutingTerm:
             self._states.pop(node, None)
             if stream:
                 stream.end(_not_a_gateway_node(node))
-        elif stream and node_ready(new.message) and not node_ready(old.message):
+        elif stream and has_returned(old.message, new.message):
             stream.version_min = self._position.version
             self._set_state(node, self._states.get(node, GatewayState()))
 

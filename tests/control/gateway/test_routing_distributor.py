@@ -29,6 +29,8 @@ from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import IdGenerator
 from holdfast.control.rpc.interceptors import context_authenticator
 from holdfast.control.rpc.server import GrpcListener, serve
+from holdfast.control.sessions import node_updates
+from holdfast.control.sessions.liveness import NodeLiveness
 from tests.control.controllers.world import World
 from tests.control.gateway.objects import (
     SLICES,
@@ -200,6 +202,28 @@ async def test_a_node_that_returns_gets_requests_once_its_gateway_has_caught_up(
     await set_ready("Unknown")
     leader.term.put("source", [route("a", "web")])
     await set_ready("True")
+    assert not leader.term.gateways["n1"].listens_on(*ports, is_listed=False)
+    update = await call.read()
+    await call.write(GatewayReport(applied_sequence=update.sequence, listening_ports=ports))
+    await _until(lambda: leader.term.gateways["n1"].listens_on(*ports, is_listed=False))
+
+
+async def test_a_gateway_must_catch_up_even_if_its_node_loses_the_taint_before_it_is_ready(
+    leader: RoutingLeader,
+) -> None:
+    def fall_silent(node: Any) -> None:
+        node.CopyFrom(node_updates.desired_status(node, NodeLiveness.LOST, 0))
+
+    async def set_taints(state: NodeLiveness) -> None:
+        await leader.world.change(
+            "nodes", "n1", lambda node: node.CopyFrom(node_updates.desired_taints(node, state, 0))
+        )
+
+    call, ports = await _listed_gateway(leader)
+    await leader.world.change("nodes", "n1", fall_silent, subresource="status")
+    await set_taints(NodeLiveness.LOST)
+    leader.term.put("source", [route("a", "web")])
+    await set_taints(NodeLiveness.PRESENT)
     assert not leader.term.gateways["n1"].listens_on(*ports, is_listed=False)
     update = await call.read()
     await call.write(GatewayReport(applied_sequence=update.sequence, listening_ports=ports))

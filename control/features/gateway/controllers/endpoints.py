@@ -79,7 +79,7 @@ class GatewayState:
     problem: str = ""
     """Why the gateway cannot serve, or cannot serve everything, or ""."""
     is_stale: bool = False
-    """Whether its table is from before it connected, or from before its node became Ready."""
+    """Whether its table is from before it connected, or from before its node returned."""
 
     def listens_on(self, port: int, *, is_listed: bool) -> bool:
         """Return whether the node belongs in a port's slice, given whether it is in it now."""

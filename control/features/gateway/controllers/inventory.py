@@ -81,6 +81,15 @@ def _lacks_only_agent(node: core.Node) -> bool:
     return is_silent and not (taints.is_dead(node) or is_leaving_for_reboot(node.metadata.labels))
 
 
+def has_returned(old: core.Node, new: core.Node) -> bool:
+    """Return whether a node has become Ready, or is no longer considered lost.
+
+    These are separate writes, and either one lets its gateway receive requests again.
+    """
+    became_ready = readiness.node_ready(new) and not readiness.node_ready(old)
+    return became_ready or (taints.is_dead(old) and not taints.is_dead(new))
+
+
 def is_gateway_node(entry: CacheEntry | None) -> bool:
     """Return whether a node exists and may run a gateway."""
     return entry is not None and entry.message.metadata.labels.get(GATEWAY_NODE_LABEL) == "true"
