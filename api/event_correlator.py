@@ -45,7 +45,7 @@ class RecordedEvent(NamedTuple):
 
     about: core.ObjectReference
     """The involved object."""
-    info: events.EventInfo
+    info: events.EventInfo | events.AnnotatedEventInfo
     source: events.EventSource
     """The reporting component."""
 
@@ -198,7 +198,7 @@ class EventCorrelator:
         _forget_oldest(self._similar, self._remembered_max)
         if message_count < SIMILAR_MAX:
             return key, recorded
-        combined = events.EventInfo(info.severity, info.reason, COMBINED + info.message)
+        combined = info._replace(message=COMBINED + info.message)
         return group, RecordedEvent(involved, combined, source)
 
     def _queue(self, recorded: RecordedEvent) -> OrderedDict[Key, _Pending]:

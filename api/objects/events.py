@@ -45,6 +45,16 @@ class EventInfo(NamedTuple):
     message: str
 
 
+class AnnotatedEventInfo(NamedTuple):
+    """Like `EventInfo`, for an Event that programs read too."""
+
+    severity: EventSeverity
+    reason: str
+    message: str
+    annotations: tuple[tuple[str, str], ...]
+    """The facts that the message states. Equal messages must have equal annotations."""
+
+
 def object_reference(kind: Kind, message: Any, field_path: str = "") -> core_pb2.ObjectReference:
     """Return a reference to an object, or to a part of it such as "spec.containers{web}"."""
     meta = message.metadata
@@ -61,7 +71,7 @@ def object_reference(kind: Kind, message: Any, field_path: str = "") -> core_pb2
 
 def build(
     involved: core_pb2.ObjectReference,
-    info: EventInfo,
+    info: EventInfo | AnnotatedEventInfo,
     source: EventSource,
     now: float,
     suffix: str,
@@ -81,6 +91,8 @@ def build(
     )
     event.metadata.name = event_name(involved.name, suffix)
     event.metadata.namespace = involved.namespace or "default"
+    if isinstance(info, AnnotatedEventInfo):
+        event.metadata.annotations.update(dict(info.annotations))
     event.source.component = source.component
     if source.node:
         event.source.host = source.node

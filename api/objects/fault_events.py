@@ -24,11 +24,11 @@ FILLING_REPEAT_S = 60.0
 DENIED_CLIENT = "denied-client"
 """The cache's index of Events by the result of `denied_client`."""
 
-_CLIENT = re.compile(r"Denied a connection from pod (\S+/\S+) to ")
-_RULE = re.compile(
-    r"(?:port (\d{1,5}))?: no (egress|ingress) rule of "
-    r"NetworkPolicy (.+?)(?: and \d+ more)? allows it"
-)
+_CLIENT = "holdfast.dev/denied-client"
+_SERVER = "holdfast.dev/denied-server"
+_PORT = "holdfast.dev/denied-port"
+_DIRECTION = "holdfast.dev/denied-direction"
+_POLICIES = "holdfast.dev/denied-by"
 
 
 class ReportedDenial(NamedTuple):
@@ -41,27 +41,51 @@ class ReportedDenial(NamedTuple):
     """The names of the first few policies that isolate the pod, without their namespace."""
 
 
+def denial_annotations(
+    denial: ReportedDenial, client: str, server: str
+) -> tuple[tuple[str, str], ...]:
+    """Return the annotations of the Event for a denied connection.
+
+    `client` and `server` are "namespace/name", or "" if the Event names no pod at that end.
+    """
+    values = {
+        _CLIENT: client,
+        _SERVER: server,
+        _PORT: str(denial.port or ""),
+        _DIRECTION: "Egress" if denial.is_egress else "Ingress",
+        _POLICIES: ",".join(denial.policies),
+    }
+    return tuple((key, value) for key, value in values.items() if value)
+
+
 def denied_client(event: core.Event) -> str:
     """Return the "namespace/name" of the pod whose connection an Event reports as denied, or ""."""
-    match = _CLIENT.search(event.message) if event.reason == DENIED else None
-    return match[1] if match else ""
+    client = _denial_annotation(event, _CLIENT)
+    return client if "/" in client else ""
 
 
 def reported_denial(event: core.Event) -> ReportedDenial:
     """Return the details of a denied connection. They are empty for any other Event."""
-    match = _RULE.search(event.message) if event.reason == DENIED else None
-    if match is None:
-        return ReportedDenial()
-    policies = tuple(name.rpartition("/")[2] for name in match[3].split(", "))
-    return ReportedDenial(int(match[1] or 0), match[2] == "egress", policies)
+    port, policies = _denial_annotation(event, _PORT), _denial_annotation(event, _POLICIES)
+    return ReportedDenial(
+        int(port) if re.fullmatch("[0-9]{1,5}", port) else 0,
+        _denial_annotation(event, _DIRECTION) == "Egress",
+        tuple(filter(None, policies.split(","))),
+    )
 
 
 def is_between_pods(event: core.Event) -> bool:
     """Return whether both ends of the connection that an Event reports as denied are pods."""
-    return bool(denied_client(event)) and " to pod " in event.message
+    return bool(denied_client(event) and _denial_annotation(event, _SERVER))
+
+
+def _denial_annotation(event: core.Event, key: str) -> str:
+    """Return an annotation or "". Users can create Events, so it may have any value."""
+    return event.metadata.annotations.get(key, "") if event.reason == DENIED else ""
 
 
 def full_claim(event: core.Event) -> str:
     """Return the name of the claim whose volume an Event reports as full, or ""."""
+    # Agents of every release name the claim in this form, and in no other field.
     match = re.search(r'\(claim "([^"]+)"\)', event.message)
     return match[1] if match else ""

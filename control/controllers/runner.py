@@ -25,7 +25,6 @@ from holdfast.api import identity, kinds
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.objects import template_namespaces
-from holdfast.api.objects.events import EventInfo
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     WRITES_MAX,
@@ -414,9 +413,8 @@ class ControllerRunner:
 
     def _record_event(self, event: RecordedEvent | None, placeholder: str, value: str) -> None:
         if event is not None:
-            about, (severity, reason, message), source = event
-            info = EventInfo(severity, reason, message.replace(placeholder, value))
-            self._recorder.record(RecordedEvent(about, info, source))
+            info = event.info._replace(message=event.info.message.replace(placeholder, value))
+            self._recorder.record(event._replace(info=info))
 
     def _timeout_s(self) -> float | None:
         """Return the time until the next key is due, or None if no key has a deadline."""

@@ -71,10 +71,11 @@ def denial_event(
     if not policies:
         return None
     pod, peers = isolated.pod, index.pods_at(remote)
-    peer = remote
+    own, peer = _full_name(pod), ""
     if len(peers) == 1 and (not denied.egress or peers[0].pod.namespace == pod.namespace):
-        peer = _describe(peers[0].pod)
-    ends = f"{_describe(pod)} to {peer}" if denied.egress else f"{peer} to {_describe(pod)}"
+        peer = _full_name(peers[0].pod)
+    client, server = (own, peer) if denied.egress else (peer, own)
+    ends = " to ".join(f"pod {name}" if name else remote for name in (client, server))
     port = f"{denied.protocol} port {denied.port}" if denied.port else f"protocol {denied.protocol}"
     shown = phrases.join_first(policies, POLICIES_SHOWN_MAX)
     message = (
@@ -84,7 +85,10 @@ def denial_event(
     involved_object = core.ObjectReference(
         apiVersion="v1", kind="Pod", namespace=pod.namespace, name=pod.name, uid=pod.uid
     )
-    info = events.EventInfo(events.EventSeverity.WARNING, REASON, message)
+    names = tuple(name.rpartition("/")[2] for name in policies[:POLICIES_SHOWN_MAX])
+    denial = fault_events.ReportedDenial(denied.port, denied.egress, names)
+    annotations = fault_events.denial_annotations(denial, client, server)
+    info = events.AnnotatedEventInfo(events.EventSeverity.WARNING, REASON, message, annotations)
     return RecordedEvent(involved_object, info, events.EventSource("netproxy", node))
 
 
@@ -95,5 +99,5 @@ def _isolates(index: PolicyIndex, name: str, *, egress: bool) -> bool:
     return policy.message.isolates_egress if egress else policy.message.isolates_ingress
 
 
-def _describe(pod: NetworkPod) -> str:
-    return f"pod {pod.namespace}/{pod.name}"
+def _full_name(pod: NetworkPod) -> str:
+    return f"{pod.namespace}/{pod.name}"

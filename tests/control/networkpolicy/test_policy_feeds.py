@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects import events, fault_events
 from holdfast.api.objects.network_policy import DOMAINS_ANNOTATION
 from holdfast.api.rpc.v1 import policies_pb2 as wire
 from holdfast.control.features.networkpolicy import denials
@@ -86,6 +89,21 @@ def test_events_for_denied_connections(node, source, destination, egress, expect
         f"Denied a connection from {expected_endpoints} on TCP port 80: "
         f"no {direction} rule of NetworkPolicy default/{name} allows it"
     )
+    stored = events.build(*event, now=0, suffix="a")
+    assert fault_events.reported_denial(stored) == (80, egress, (name,))
+    client, server = (
+        "".join(re.findall("^pod (.*)", end)) for end in expected_endpoints.split(" to ")
+    )
+    assert fault_events.denied_client(stored) == client
+    assert fault_events.is_between_pods(stored) == bool(client and server)
+
+
+def test_a_user_may_have_written_anything_into_a_denial():
+    event = core.Event(reason=fault_events.DENIED)
+    for key in ("client", "server", "port", "direction"):
+        event.metadata.annotations[f"holdfast.dev/denied-{key}"] = "\N{SUPERSCRIPT TWO}"
+    assert fault_events.reported_denial(event) == fault_events.ReportedDenial()
+    assert not fault_events.denied_client(event)
 
 
 def test_denied_connections_are_rate_limited():

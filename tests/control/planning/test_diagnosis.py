@@ -63,14 +63,21 @@ async def set_status(world: World, resource: str, name: str, status: dict[str, A
 
 
 async def report(
-    world: World, subject: Any, reason: str, message: str, container: str = "", age_s: float = 1
+    world: World,
+    subject: Any,
+    reason: str,
+    message: str,
+    container: str = "",
+    age_s: float = 1,
+    annotations: tuple[tuple[str, str], ...] = (),
 ) -> None:
     """Record a warning Event as a node agent or a controller would."""
     involved = {"namespace": "default", "name": subject.metadata.name, "uid": subject.metadata.uid}
     involved |= {"fieldPath": f"spec.containers{{{container}}}"} if container else {}
     event = {"involvedObject": involved, "reason": reason, "message": message, "type": "Warning"}
-    name = f"event-{world.cache.revision}"
-    await world.create("events", named_manifest(name, **event, lastTimestamp=ago(age_s)))
+    manifest = named_manifest(f"event-{world.cache.revision}", **event, lastTimestamp=ago(age_s))
+    manifest["metadata"]["annotations"] = dict(annotations)
+    await world.create("events", manifest)
 
 
 def terminated_state(code: int, age_s: float = 5, **extra: Any) -> dict[str, Any]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from holdfast.api.objects import network_policy
+from holdfast.api.objects.fault_events import DENIED, ReportedDenial, denial_annotations
 from holdfast.control.controllers.namespace import NamespaceController
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.controllers.gateway.gateway_api.cluster import terminating
@@ -83,11 +84,9 @@ async def test_denied_dns_is_listed_until_a_policy_allows_it() -> None:
     (client,), lab = world.all("pods"), OverviewLab(world)
     await world.create(network_policy.RESOURCE, named("closed", policyTypes=["Egress"]))
     assert await lab.causes() == {}, "a pod that looks up no name needs no DNS"
-    message = (
-        f"Denied a connection from pod default/{client.metadata.name} to 10.96.0.10 on UDP port "
-        "53: no egress rule of NetworkPolicy default/closed allows it"
-    )
-    await report(world, client, "NetworkPolicyDenied", message, age_s=0)
+    denial = ReportedDenial(53, is_egress=True, policies=("closed",))
+    facts = denial_annotations(denial, f"default/{client.metadata.name}", "")
+    await report(world, client, DENIED, "Denied a connection", age_s=0, annotations=facts)
     await world.create(network_policy.RESOURCE, named("unrelated"))
     cause = "it cannot resolve names: no egress rule of NetworkPolicy closed allows DNS"
     assert await lab.causes() == {"Deployment/web": cause}
@@ -102,8 +101,9 @@ async def test_a_denial_ends_with_the_deletion_of_its_policy() -> None:
         network_policy.RESOURCE, named("db", podSelector={"matchLabels": {"a": "b"}})
     )
     await world.create(network_policy.RESOURCE, named("closed"))
-    message = "Denied a connection: no ingress rule of NetworkPolicy default/closed allows it"
-    await report(world, world.all("pods")[0], "NetworkPolicyDenied", message, age_s=0)
+    (server,) = world.all("pods")
+    facts = denial_annotations(ReportedDenial(policies=("closed",)), "", "")
+    await report(world, server, DENIED, "Denied a connection", age_s=0, annotations=facts)
     assert "denied" in await why(world, DEPLOYMENTS, "web")
     await world.do(Intent(IntentVerb.DELETE, network_policy.RESOURCE, "default", "closed"))
     assert "no problems found" in await why(world, DEPLOYMENTS, "web")
