@@ -26,6 +26,7 @@ DENIED_CLIENT = "denied-client"
 
 _CLIENT = "holdfast.dev/denied-client"
 _SERVER = "holdfast.dev/denied-server"
+_PROTOCOL = "holdfast.dev/denied-protocol"
 _PORT = "holdfast.dev/denied-port"
 _DIRECTION = "holdfast.dev/denied-direction"
 _POLICIES = "holdfast.dev/denied-by"
@@ -41,21 +42,30 @@ class ReportedDenial(NamedTuple):
     """The names of the first few policies that isolate the pod, without their namespace."""
 
 
-def denial_annotations(
-    denial: ReportedDenial, client: str, server: str
-) -> tuple[tuple[str, str], ...]:
-    """Return the annotations of the Event for a denied connection.
+class DeniedEnds(NamedTuple):
+    """The ends of a denied connection. Each is a pod's "namespace/name", or else an address."""
 
-    `client` and `server` are "namespace/name", or "" if the Event names no pod at that end.
-    """
+    client: str
+    server: str
+    protocol: str = "TCP"
+
+
+def denial_annotations(denial: ReportedDenial, ends: DeniedEnds) -> tuple[tuple[str, str], ...]:
+    """Return the annotations of the Event for a denied connection."""
     values = {
-        _CLIENT: client,
-        _SERVER: server,
+        _CLIENT: ends.client,
+        _SERVER: ends.server,
+        _PROTOCOL: ends.protocol,
         _PORT: str(denial.port or ""),
         _DIRECTION: "Egress" if denial.is_egress else "Ingress",
         _POLICIES: ",".join(denial.policies),
     }
     return tuple((key, value) for key, value in values.items() if value)
+
+
+def denied_ends(event: core.Event) -> DeniedEnds:
+    """Return the ends of a denied connection. They are empty for any other Event."""
+    return DeniedEnds(*(_denial_annotation(event, key) for key in (_CLIENT, _SERVER, _PROTOCOL)))
 
 
 def denied_client(event: core.Event) -> str:
@@ -76,7 +86,7 @@ def reported_denial(event: core.Event) -> ReportedDenial:
 
 def is_between_pods(event: core.Event) -> bool:
     """Return whether both ends of the connection that an Event reports as denied are pods."""
-    return bool(denied_client(event) and _denial_annotation(event, _SERVER))
+    return bool(denied_client(event)) and "/" in _denial_annotation(event, _SERVER)
 
 
 def _denial_annotation(event: core.Event, key: str) -> str:

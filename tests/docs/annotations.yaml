@@ -107,7 +107,7 @@ sections:
       configuration-record: Workload | The copies of its configuration.
       copied-from: A Placement's record | The version from which it was copied.
       copy-of: ConfigMap, Secret | The source and the workload of a copy.
-      denied-client denied-server denied-port denied-direction denied-by: Event | The pods, port, direction and policies of a [denied connection](../guides/network-policy.md#denied-connections).
+      denied-client denied-server denied-protocol denied-port denied-direction denied-by: Event | The ends, protocol, port, direction and policies of a [denied connection](../guides/network-policy.md#denied-connections).
       dependency-status: Pod | What it waits for.
       directory size-limit grows-on-node: PersistentVolume | The state of its directory, size limit and expansion.
       gateway-annotations gateway-labels: Service | The keys that its Gateway asked for.

@@ -71,11 +71,11 @@ def denial_event(
     if not policies:
         return None
     pod, peers = isolated.pod, index.pods_at(remote)
-    own, peer = _full_name(pod), ""
+    own, peer = _full_name(pod), remote
     if len(peers) == 1 and (not denied.egress or peers[0].pod.namespace == pod.namespace):
         peer = _full_name(peers[0].pod)
     client, server = (own, peer) if denied.egress else (peer, own)
-    ends = " to ".join(f"pod {name}" if name else remote for name in (client, server))
+    ends = " to ".join(f"pod {end}" if "/" in end else end for end in (client, server))
     port = f"{denied.protocol} port {denied.port}" if denied.port else f"protocol {denied.protocol}"
     shown = phrases.join_first(policies, POLICIES_SHOWN_MAX)
     message = (
@@ -87,7 +87,8 @@ def denial_event(
     )
     names = tuple(name.rpartition("/")[2] for name in policies[:POLICIES_SHOWN_MAX])
     denial = fault_events.ReportedDenial(denied.port, denied.egress, names)
-    annotations = fault_events.denial_annotations(denial, client, server)
+    denied_ends = fault_events.DeniedEnds(client, server, denied.protocol)
+    annotations = fault_events.denial_annotations(denial, denied_ends)
     info = events.AnnotatedEventInfo(events.EventSeverity.WARNING, REASON, message, annotations)
     return RecordedEvent(involved_object, info, events.EventSource("netproxy", node))
 

@@ -14,10 +14,12 @@ from typing import TYPE_CHECKING
 from holdfast.api import selectors
 from holdfast.api.features.networkpolicy import connectivity
 from holdfast.api.features.networkpolicy.connectivity import (
+    DecisionBasis,
     PeerMatcher,
     PolicyConnection,
     PolicyEvaluator,
 )
+from holdfast.api.ip_families import parse_address
 from holdfast.api.network_defaults import CLUSTER_DNS_IP
 from holdfast.api.objects import fault_events, intorstring, network_policy, readiness
 from holdfast.api.objects.network_policy import EGRESS, INGRESS
@@ -45,6 +47,7 @@ Beyond that, the remaining peers are assumed to select something.
 """
 GATEWAYS_MAX = 8
 """The most gateway nodes whose connections to a pod are decided."""
+_ANY_GATEWAY = connectivity.ConnectionEnd(is_gateway=True)
 
 
 def register(rules: HealthRules) -> None:
@@ -307,6 +310,8 @@ def _read_denial(context: DiagnosisContext, entry: CacheEntry) -> HealthProblem 
     has_changed = any(policy.revision >= entry.revision for policy in policies)
     if not policies or has_changed or not {policy.key for policy in policies}.issuperset(origins):
         return None
+    if _is_allowed_now(context, event, policies):
+        return None
     if client := fault_events.denied_client(event):
         subject = Key("pods", *client.split("/", 1))
     is_lasting = event.count > 1 and fault_events.is_between_pods(event)
@@ -322,3 +327,47 @@ def _read_denial(context: DiagnosisContext, entry: CacheEntry) -> HealthProblem 
         subject=subject,
         origins=origins,
     )
+
+
+def _is_allowed_now(
+    context: DiagnosisContext, event: core.Event, policies: Sequence[CacheEntry]
+) -> bool:
+    """Return whether the isolated pod's policies allow the connection that an Event reports.
+
+    An Event can be newer than a change of the policies, because nodes and gateways take a moment to
+    follow that change.
+    """
+    denial, ends = fault_events.reported_denial(event), fault_events.denied_ends(event)
+    pod = context.cluster.get("pods", event.metadata.namespace, event.involvedObject.name)
+    source, destination = _end_of(context, ends.client), _end_of(context, ends.server)
+    if pod is None or source is None or destination is None:
+        return False
+    gateways = connectivity.GatewayPeers() if source.pod_name else context.once(gateway_peers)
+    evaluator = PolicyEvaluator((policy.message for policy in policies), gateways)
+    connection = PolicyConnection(source, destination, ends.protocol, denial.port)
+    decision = evaluator.decide(connection)
+    if (decision.egress if denial.is_egress else decision.ingress).basis is DecisionBasis.RULE:
+        return True
+    # A change can make a gateway connect from its other address. Outside clients can have a
+    # gateway's address too, and a client that is denied again is not following a change.
+    return (
+        event.count <= 1
+        and ends.client in gateways.addresses
+        and not masquerading_services(context, pod.message)
+        and evaluator.decide(connection._replace(source=_ANY_GATEWAY)).ingress.allowed
+    )
+
+
+def _end_of(context: DiagnosisContext, text: str) -> connectivity.ConnectionEnd | None:
+    """Return the end for an address or a pod's "namespace/name", or None if there is no such."""
+    if address := parse_address(text):
+        return connectivity.ConnectionEnd(address, is_gateway=text in context.once(_bridges))
+    namespace, _, name = text.partition("/")
+    pod = context.cluster.get("pods", namespace, name)
+    return connectivity.pod_end(pod.message, namespace_labels(context, namespace)) if pod else None
+
+
+def _bridges(context: DiagnosisContext) -> set[str]:
+    """Return the bridge addresses of all gateway nodes."""
+    nodes = (entry.message for entry in context.cluster.list("nodes"))
+    return set(chain.from_iterable(map(network_policy.gateway_bridge_addresses, nodes)))

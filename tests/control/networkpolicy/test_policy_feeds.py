@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-
 import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
@@ -91,11 +89,10 @@ def test_events_for_denied_connections(node, source, destination, egress, expect
     )
     stored = events.build(*event, now=0, suffix="a")
     assert fault_events.reported_denial(stored) == (80, egress, (name,))
-    client, server = (
-        "".join(re.findall("^pod (.*)", end)) for end in expected_endpoints.split(" to ")
-    )
-    assert fault_events.denied_client(stored) == client
-    assert fault_events.is_between_pods(stored) == bool(client and server)
+    client, server = expected_endpoints.replace("pod ", "").split(" to ")
+    assert fault_events.denied_ends(stored) == (client, server, "TCP")
+    assert fault_events.denied_client(stored) == ("" if client == source else client)
+    assert fault_events.is_between_pods(stored) == (expected_endpoints.count("pod ") == 2)
 
 
 def test_a_user_may_have_written_anything_into_a_denial():

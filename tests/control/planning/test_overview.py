@@ -12,7 +12,7 @@ import pytest
 from holdfast.api.errors import ApiError, Reason, not_leader
 from holdfast.api.features.objectives import slo
 from holdfast.api.identity import Identity
-from holdfast.api.objects.fault_events import DENIED, ReportedDenial, denial_annotations
+from holdfast.api.objects.fault_events import DENIED, DeniedEnds, ReportedDenial, denial_annotations
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.controllers.deployment import DeploymentController
 from holdfast.control.controllers.replicaset import ReplicaSetController
@@ -245,7 +245,7 @@ async def test_a_denied_connection_explains_its_client_until_the_policies_change
     client, policies = world.cache.list("pods")[0].key.name, "networkpolicies.networking.k8s.io"
     server = await world.create("pods", pod("db", nodeName="n1"))
     await world.create(policies, named_manifest("deny", spec={"podSelector": {}}))
-    facts = denial_annotations(ReportedDenial(5432), f"default/{client}", "default/db")
+    facts = denial_annotations(ReportedDenial(5432), DeniedEnds(f"default/{client}", "default/db"))
     await report(world, server, DENIED, "Denied a connection", age_s=0, annotations=facts)
     lab = OverviewLab(world)
     cause = (await lab.causes())["Deployment/web"]

@@ -5,11 +5,12 @@ from __future__ import annotations
 import pytest
 
 from holdfast.api.objects import network_policy
-from holdfast.api.objects.fault_events import DENIED, ReportedDenial, denial_annotations
+from holdfast.api.objects.fault_events import DENIED, DeniedEnds, ReportedDenial, denial_annotations
 from holdfast.control.controllers.namespace import NamespaceController
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.controllers.gateway.gateway_api.cluster import terminating
 from tests.control.controllers.gateway.ingress.cluster import ingress, key_pair
+from tests.control.controllers.world import pod
 from tests.control.planning.test_connections import named
 from tests.control.planning.test_diagnosis import (
     ago,
@@ -85,7 +86,9 @@ async def test_denied_dns_is_listed_until_a_policy_allows_it() -> None:
     await world.create(network_policy.RESOURCE, named("closed", policyTypes=["Egress"]))
     assert await lab.causes() == {}, "a pod that looks up no name needs no DNS"
     denial = ReportedDenial(53, is_egress=True, policies=("closed",))
-    facts = denial_annotations(denial, f"default/{client.metadata.name}", "")
+    facts = denial_annotations(
+        denial, DeniedEnds(f"default/{client.metadata.name}", "10.96.0.10", "UDP")
+    )
     await report(world, client, DENIED, "Denied a connection", age_s=0, annotations=facts)
     await world.create(network_policy.RESOURCE, named("unrelated"))
     cause = "it cannot resolve names: no egress rule of NetworkPolicy closed allows DNS"
@@ -102,11 +105,53 @@ async def test_a_denial_ends_with_the_deletion_of_its_policy() -> None:
     )
     await world.create(network_policy.RESOURCE, named("closed"))
     (server,) = world.all("pods")
-    facts = denial_annotations(ReportedDenial(policies=("closed",)), "", "")
+    ends = DeniedEnds("192.0.2.1", f"default/{server.metadata.name}")
+    facts = denial_annotations(ReportedDenial(80, policies=("closed",)), ends)
     await report(world, server, DENIED, "Denied a connection", age_s=0, annotations=facts)
     assert "denied" in await why(world, DEPLOYMENTS, "web")
     await world.do(Intent(IntentVerb.DELETE, network_policy.RESOURCE, "default", "closed"))
     assert "no problems found" in await why(world, DEPLOYMENTS, "web")
+
+
+def system_peer(namespace: str, name: str) -> dict[str, object]:
+    return {
+        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": namespace}},
+        "podSelector": {"matchLabels": {"app.kubernetes.io/name": name}},
+    }
+
+
+GATEWAY_IP = "192.0.2.12"
+NGINX = system_peer("ingress-nginx", "ingress-nginx")
+
+
+@pytest.mark.parametrize(
+    ("peer", "client", "port", "is_reported"),
+    [
+        ({"podSelector": {}}, "default/client", 80, False),
+        ({"podSelector": {}}, "default/client", 81, True),
+        ({"podSelector": {}}, "default/gone", 80, True),
+        ({"podSelector": {}}, GATEWAY_IP, 80, True),
+        ({"ipBlock": {"cidr": "198.51.100.0/24"}}, "198.51.100.1", 80, False),
+        (system_peer("kube-system", "holdfast-gateway"), GATEWAY_IP, 80, False),
+        (NGINX, GATEWAY_IP, 80, False),
+        (NGINX, "10.244.9.1", 80, False),
+        (NGINX, "198.51.100.1", 80, True),
+    ],
+)
+async def test_a_denial_that_trails_a_change_is_decided_again(peer, client, port, is_reported):
+    world = await with_web(HEALTHY, 1)
+    (server,) = world.all("pods")
+    await world.create("pods", pod("client", nodeName="n1"))
+    node = {"metadata": {"name": "edge", "labels": {"holdfast.dev/gateway": "true"}}}
+    addresses = [{"type": "InternalIP", "address": GATEWAY_IP}]
+    network = {"spec": {"podCIDR": "10.244.9.0/24"}, "status": {"addresses": addresses}}
+    await world.create("nodes", node | network)
+    rule = {"from": [peer], "ports": [{"port": 80}]}
+    await world.create(network_policy.RESOURCE, named("front", ingress=[rule]))
+    ends = DeniedEnds(client, f"default/{server.metadata.name}")
+    facts = denial_annotations(ReportedDenial(port, policies=("front",)), ends)
+    await report(world, server, DENIED, "Denied a connection", age_s=0, annotations=facts)
+    assert ("denied" in await why(world, DEPLOYMENTS, "web")) == is_reported
 
 
 async def test_a_failed_job_without_pods_refers_to_their_logs() -> None:
