@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Set
 
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError
+from holdfast.api.objects import readiness
 from holdfast.api.rpc.v1.planning_pb2 import UrlRequest
 from holdfast.cli.input import resource_args
 from holdfast.cli.output import diagnosis, problems
@@ -57,6 +58,14 @@ def workloads_run(user: NamespaceUser) -> None:
     }
     names = sorted(name.partition("-")[0] for name in states)
     assert names == WORKLOADS and all(states.values()), f"ready in {user.namespace}: {states}"
+
+
+def nodes_serve(team: YearTeam) -> None:
+    """Check that the team's nodes run commands in its pods, and that all nodes are Ready."""
+    for pod in {pod.spec.nodeName: pod for pod in team.objects("pods")}.values():
+        team.holdfast("exec", pod.metadata.name, "--", "true")
+    for node in team.admin.call(lambda client: client.list("nodes")).objects:
+        assert readiness.node_ready(node), f"{node.metadata.name} is not Ready"
 
 
 def requests_succeed(team: YearTeam) -> None:

@@ -280,6 +280,12 @@ def kill_program(program: str, team: YearTeam) -> None:
     _kill(lambda: team.lab.pids(program))
 
 
+def kill_on_nodes(program: str, team: YearTeam) -> None:
+    """Kill a program without which nodes are not Ready, and would rightly be refused a move."""
+    kill_program(program, team)
+    checkers.eventually(lambda: checkers.nodes_serve(team))
+
+
 def kill_haproxy(team: YearTeam) -> None:
     _kill(lambda: haproxy_pids(team.lab.data_dir))
 
@@ -367,9 +373,9 @@ OPERATIONS: dict[str, dict[str, OperationVariant]] = {
     "restart": {"cluster": OperationVariant(restart_cluster, _ALL_RESTART)},
     "kill": {
         "control": OperationVariant(partial(kill_program, "holdfast.control")),
-        "agents": OperationVariant(partial(kill_program, "holdfast.node")),
+        "agents": OperationVariant(partial(kill_on_nodes, "holdfast.node")),
         "gateways": OperationVariant(partial(kill_program, "holdfast.gateway")),
-        "containerd": OperationVariant(partial(kill_program, "containerd")),
+        "containerd": OperationVariant(partial(kill_on_nodes, "containerd")),
         # The proxies are also the DNS servers.
         "proxies": OperationVariant(partial(kill_program, "holdfast.netproxy"), _ALL_REQUESTS),
         "haproxy": OperationVariant(kill_haproxy, _ALL_REQUESTS),
