@@ -359,11 +359,14 @@ def _is_allowed_now(
 
 
 def _end_of(context: DiagnosisContext, text: str) -> connectivity.ConnectionEnd | None:
-    """Return the end for an address or a pod's "namespace/name", or None if there is no such."""
+    """Return the end for an address or a pod's "namespace/name", or None without a readable pod.
+
+    Users can create Events, and must not learn from one what another team's pod matches.
+    """
     if address := parse_address(text):
         return connectivity.ConnectionEnd(address, is_gateway=text in context.once(_bridges))
     namespace, _, name = text.partition("/")
-    pod = context.cluster.get("pods", namespace, name)
+    pod = context.get("pods", namespace, name)
     return connectivity.pod_end(pod.message, namespace_labels(context, namespace)) if pod else None
 
 

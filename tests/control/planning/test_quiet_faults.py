@@ -7,10 +7,12 @@ import pytest
 from holdfast.api.objects import network_policy
 from holdfast.api.objects.fault_events import DENIED, DeniedEnds, ReportedDenial, denial_annotations
 from holdfast.control.controllers.namespace import NamespaceController
+from holdfast.control.planning.diagnosis import signals
+from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.controllers.gateway.gateway_api.cluster import terminating
 from tests.control.controllers.gateway.ingress.cluster import ingress, key_pair
-from tests.control.controllers.world import pod
+from tests.control.controllers.world import START, pod
 from tests.control.planning.test_connections import named
 from tests.control.planning.test_diagnosis import (
     ago,
@@ -152,6 +154,24 @@ async def test_a_denial_that_trails_a_change_is_decided_again(peer, client, port
     facts = denial_annotations(ReportedDenial(port, policies=("front",)), ends)
     await report(world, server, DENIED, "Denied a connection", age_s=0, annotations=facts)
     assert ("denied" in await why(world, DEPLOYMENTS, "web")) == is_reported
+
+
+async def test_a_forged_denial_discloses_nothing_about_an_unreadable_pod() -> None:
+    world = await with_web(HEALTHY, 1)
+    (server,) = world.all("pods")
+    await world.create("pods", pod("secret", nodeName="n1"))
+    rule = {"from": [{"podSelector": {}}]}
+    await world.create(network_policy.RESOURCE, named("front", ingress=[rule]))
+    ends = DeniedEnds("default/secret", f"default/{server.metadata.name}")
+    facts = denial_annotations(ReportedDenial(80, policies=("front",)), ends)
+    await report(world, server, DENIED, "Denied a connection", age_s=0, annotations=facts)
+    (event,) = (entry for entry in world.cache.list("events") if entry.message.reason == DENIED)
+
+    def permits(_verb: str, _resource: str, _namespace: str, name: str) -> bool:
+        return name == server.metadata.name
+
+    assert signals.read(DiagnosisContext(world.cache, START), event) is None
+    assert signals.read(DiagnosisContext(world.cache, START, permits), event) is not None
 
 
 async def test_a_failed_job_without_pods_refers_to_their_logs() -> None:
