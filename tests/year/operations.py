@@ -281,7 +281,7 @@ def kill_program(program: str, team: YearTeam) -> None:
 
 
 def kill_on_nodes(program: str, team: YearTeam) -> None:
-    """Kill a program without which nodes are not Ready, and would rightly be refused a move."""
+    """Kill a program that nodes need, and wait for them, because a move requires Ready nodes."""
     kill_program(program, team)
     checkers.eventually(lambda: checkers.nodes_serve(team))
 
