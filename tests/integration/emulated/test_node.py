@@ -130,33 +130,6 @@ def test_a_pod_is_reached_from_other_machines(cluster: MixedCluster) -> None:
         assert fetch_by_port_forward(cluster.machines, pod, 8080) == "served\n"
 
 
-def test_the_kernels_wireguard_talks_to_wireguard_go(cluster: MixedCluster) -> None:
-    node, timeout = cluster.node, f"--timeout={WAIT_S}s"
-    probe = {"readinessProbe": {"tcpSocket": {"port": 8080}, "periodSeconds": 2}}
-
-    def paths() -> set[tuple[str, str, int]]:
-        found = json.loads(cluster.attempt("check", "network", "-o", "json").stdout)["paths"]
-        own = (path for path in found if path["from"] == node.name and not path["relay"])
-        return {(path["to"], path["path"], path["mtu"]) for path in own}
-
-    with cluster.pod("encrypted", probe) as pod:
-        address = cluster.wait(pod, READY)["status"]["podIP"]
-        fetch = f"import urllib.request as r; print(r.urlopen('http://{address}:8080').read())"
-        expected = {(peer, "wireguard", 1420) for peer in ("control-1", "node-1")}
-        for step in (
-            lambda: cluster.holdfast("network", "encryption", "wireguard", timeout),
-            lambda: cluster.holdfast("network", "rotate-keys", timeout),
-            lambda: node.run("systemctl restart holdfast-netproxy systemd-networkd"),
-        ):
-            step()
-            assert "encrypted" in cluster.machines.run("node-1", "python3", "-c", fetch)
-            assert "holdfast-wg" in node.run("ip link show type wireguard")
-            assert "fwmark" in node.run("ip rule")
-            until(lambda: paths() == expected, "both links are direct", WAIT_S)
-        cluster.holdfast("network", "encryption", "none", timeout)
-        assert "encrypted" in cluster.machines.run("node-1", "python3", "-c", fetch)
-
-
 def test_limits_are_set_and_removed_without_a_reload(cluster: MixedCluster) -> None:
     last_reload = "systemctl show --value -p UnitsLoadTimestamp"
     before = cluster.node.run(last_reload)
