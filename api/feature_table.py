@@ -40,6 +40,7 @@ FEATURES = (
     "alerts",
     "support",
     "network",
+    "storagepool",
 )
 """The features, in the order in which they register."""
 

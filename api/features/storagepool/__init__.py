@@ -1,0 +1,1 @@
+"""The StoragePool, which holds replicated volumes."""

@@ -1,0 +1,1 @@
+"""The commands that manage the pool of replicated volumes."""

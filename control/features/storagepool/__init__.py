@@ -1,0 +1,1 @@
+"""Keeps the StoragePool, and gives each node its part in it."""

@@ -1,0 +1,1 @@
+"""Has the storage daemon started once the cluster has a pool."""
