@@ -28,6 +28,17 @@ MACHINE_PACKAGES = (
 """What booted machines (tests/machines) need, in the format of `LongSuite.packages`."""
 PACKAGE_TOOLS = ("patchelf:patchelf", "readelf:binutils")
 """What building the Debian package needs."""
+CEPH_PACKAGES = (
+    "rbd:ceph-common",
+    "ceph-mon:ceph-mon",
+    "ceph-mgr:ceph-mgr",
+    "ceph-osd:ceph-osd",
+    "ceph-mds:ceph-mds",
+    "ceph-fuse:ceph-fuse",
+    "qemu-storage-daemon:qemu-system-common",
+    "/usr/share/doc/qemu-block-extra:qemu-block-extra",
+)
+"""What replicated volumes need on a host whose kernel has no Ceph clients."""
 E2E_GROUP = "python -m tests.clients.conformance --group"
 """The command that runs one group of Kubernetes' e2e tests. The group's name follows it."""
 _WIREGUARD = "tests/integration/netproxy/test_wireguard.py"
@@ -298,6 +309,13 @@ SUITES = (
         "backups, restores, snapshots, volume moves and a standby, with killed processes",
         tests=("tests/integration/data_protection",),
         packages=(*MACHINE_PACKAGES, "/usr/sbin/sshd:openssh-server"),
+    ),
+    LongSuite(
+        "replicated",
+        30,
+        "replicated volumes and their pool, with Ceph and real pods on three nodes",
+        tests=("tests/integration/replicated",),
+        packages=CEPH_PACKAGES,
     ),
     LongSuite(
         "credentials",

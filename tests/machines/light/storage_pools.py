@@ -1,0 +1,70 @@
+"""Run a local cluster with a pool for replicated volumes, whose disks are files."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from holdfast.api import storage_files
+from holdfast.api.features.storagepool import pools
+from holdfast.api.objects.storage import replicated
+from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
+from tests.machines.light.waiting import until
+
+DISK_SIZE = "2Gi"
+WAIT_S = 600.0
+POLL_S = 3.0
+
+
+@contextlib.contextmanager
+def cluster_with_pool(
+    logs: Path, nodes: int = pools.COPIES, disk_size: str = DISK_SIZE
+) -> Iterator[Cluster]:
+    """Yield a cluster with a healthy pool. When it ends, its logs are saved in `logs`."""
+    with cluster() as lab:
+        lab.run(HOLDFAST, "up", "--detach", "--nodes", str(nodes), timeout_s=WAIT_S)
+        try:
+            enable(lab, disk_size)
+            yield lab
+        finally:
+            shutil.copytree(lab.data_dir / "logs", logs, dirs_exist_ok=True)
+
+
+def enable(lab: Cluster, disk_size: str = DISK_SIZE) -> None:
+    """Create a pool with a disk on each of the first three nodes, and wait for its class."""
+    nodes = lab.holdfast("get", "nodes", "-o", "jsonpath={.items[*].metadata.name}").split()
+    disks = [{"name": node, "node": node, "size": disk_size} for node in nodes[: pools.COPIES]]
+    pool = {
+        "apiVersion": "holdfast.dev/v1",
+        "kind": "StoragePool",
+        "metadata": {"name": pools.NAME},
+        "spec": {"disks": disks},
+    }
+    lab.holdfast("apply", "-f", "-", stdin=json.dumps(pool))
+    wait_for_phase(lab, pools.PoolPhase.HEALTHY)
+    lab.holdfast("wait", "--for=create", f"storageclass/{replicated.CLASS}")
+
+
+def status(lab: Cluster) -> Any:
+    """Return the status of the pool, as JSON data."""
+    pool = json.loads(lab.holdfast("get", pools.RESOURCE, pools.NAME, "-o", "json"))
+    return pool.get("status", {})
+
+
+def wait_for_phase(lab: Cluster, phase: pools.PoolPhase) -> None:
+    """Wait until the pool is in a phase. A failure shows its status."""
+    try:
+        until(lambda: status(lab).get("phase") == phase, f"the pool is {phase}", WAIT_S, POLL_S)
+    except AssertionError as error:
+        error.add_note(json.dumps(status(lab), indent=2))
+        raise
+
+
+def ceph_config(lab: Cluster) -> Path:
+    """Return the file with which `ceph --conf` and `rbd --conf` act as Ceph's administrator."""
+    node: str = next(entry["node"] for entry in status(lab)["monitors"] if entry.get("inQuorum"))
+    return lab.data_dir / "nodes" / node / storage_files.CEPH_CONFIG
