@@ -97,6 +97,16 @@ SYSTEMD = OutsideProgram(
     on_control=True,
     paths=("/usr/bin/systemctl", "/bin/systemctl"),
 )
+CEPH = OutsideProgram(
+    "Ceph",
+    "ceph-common",
+    "replicated volumes",
+    "16.2",
+    "`osd blocklist`, and encrypted connections for the kernel's clients",
+    is_optional=True,
+    paths=("/usr/bin/rbd", "/usr/local/bin/rbd"),
+)
+"""It is not in `PROGRAMS`, because the storage daemon installs it once the cluster has a pool."""
 PROGRAMS = (
     CONTAINERD,
     OutsideProgram("runc", "runc", "pods", "1.0", "cgroup v2"),

@@ -12,7 +12,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import NamedTuple
 
-from holdfast.api import gateway_files
+from holdfast.api import gateway_files, storage_files
 
 
 class MachineRole(StrEnum):
@@ -58,6 +58,12 @@ GATEWAY = ProgramSpec(
     joined_marker=gateway_files.CERTIFICATE,
     on_demand=True,
 )
+STORAGED = ProgramSpec(
+    "storaged",
+    "Run the storage daemon, which serves replicated volumes with Ceph.",
+    joined_marker=storage_files.MARKER,
+    on_demand=True,
+)
 
 PROGRAMS: dict[str, ProgramSpec] = {
     program.name: program
@@ -70,6 +76,7 @@ PROGRAMS: dict[str, ProgramSpec] = {
             takes_network_flags=True,
         ),
         GATEWAY,
+        STORAGED,
     )
 }
 

@@ -197,6 +197,7 @@ async def _stop(settings: LocalClusterSettings, supervisor: ProcessSupervisor) -
     await teardown.stop_pods(settings, nodes)
     await supervisor.stop(RUNTIME, *names_with_role(MachineRole.CONTROL))
     await teardown.stop_gateways(settings)
+    await teardown.stop_storage(settings)
     await teardown.remove_network(settings)
 
 

@@ -15,7 +15,7 @@ import time
 from collections.abc import Iterable
 from pathlib import Path
 
-from holdfast.api import gateway_files, host_ipv6, podstop
+from holdfast.api import gateway_files, host_ipv6, podstop, storage_files
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli.cluster import conflicts, host_state, network, plan
 from holdfast.cli.cluster.console import StopReporter, print_line
@@ -24,7 +24,7 @@ from holdfast.cli.cluster.processes import run
 from holdfast.cli.cluster.settings import LocalClusterSettings
 from holdfast.cli.cluster.stop_order import StopSequence, all_waves
 from holdfast.cli.cluster.supervisor import ProcessSupervisor, command
-from holdfast.cli.program_table import GATEWAY, NODE, RUNTIME
+from holdfast.cli.program_table import GATEWAY, NODE, RUNTIME, STORAGED
 from holdfast.cli.programs import module_argv
 
 CGROUPS = Path("/sys/fs/cgroup")
@@ -140,6 +140,35 @@ async def stop_gateways(settings: LocalClusterSettings) -> None:
                 *("--cleanup", "--name", node, GATEWAY.dir_flag, str(directory)),
                 failure=f"{node}: its gateway was not stopped",
             )
+
+
+async def stop_storage(settings: LocalClusterSettings, *, erase: bool = False) -> None:
+    """Unmount the replicated volumes and stop Ceph, which outlives the storage daemons.
+
+    Call it after the pods and the storage daemons have stopped, and before `remove_network`.
+    With `erase`, the pool's disks are erased too. Raises ApiError.
+    """
+    nodes = [
+        node
+        for node in ([] if settings.hollow else settings.node_names)
+        if (settings.node_dir(node) / storage_files.DIRECTORY).is_dir()
+    ]
+    # A node flushes its volumes to the other nodes' disks, so all unmount before any stops Ceph.
+    # The second step tries again what the first one could not unmount.
+    for step in ("unmount", "erase" if erase else "stop"):
+        results = await asyncio.gather(*(_clean_storage(settings, node, step) for node in nodes))
+    for node, (code, output) in zip(nodes, results, strict=True):
+        if code:
+            message = f"{node}: its replicated volumes were not stopped: {output.strip()}"
+            raise ApiError(Reason.INTERNAL, message)
+
+
+async def _clean_storage(settings: LocalClusterSettings, node: str, step: str) -> tuple[int, str]:
+    flags = ("--cleanup", step, "--name", node, STORAGED.dir_flag, str(settings.node_dir(node)))
+    namespace = network.namespace_name(settings, node)
+    if not Path("/run/netns", namespace).exists():
+        namespace = ""
+    return await run(command(ProcessSpec(f"storaged-{node}", STORAGED.name, flags, namespace)))
 
 
 async def _run_program(module: str, *arguments: str, failure: str) -> None:

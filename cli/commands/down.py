@@ -72,6 +72,7 @@ async def _down(settings: LocalClusterSettings, purge: bool, grace_s: int | None
         ):
             await _stop_leftovers(settings)
         await teardown.stop_gateways(settings)
+        await teardown.stop_storage(settings, erase=purge)
         await teardown.remove_network(settings)
         click.echo("stopped")
         if purge:

@@ -20,12 +20,22 @@ optional program is missing or too old, only the features that need it are unava
 Ubuntu 22.04 has HAProxy 2.4 and restic 0.12, which are too old. The Debian package therefore
 includes {shipped}. Holdfast uses these copies only where the machine's own are missing or
 too old, even in a cluster that runs from a clone or a bundle, while the package is installed.
+
+Ceph is neither installed nor checked until you turn on replicated volumes. Each node then installs
+what it lacks with `apt-get`. If a machine cannot reach a mirror, install the packages yourself:
+
+| Nodes | Packages |
+|---|---|
+| All | `ceph-common`, `e2fsprogs`, `xfsprogs` |
+| With a disk | `ceph-osd` |
+| With a monitor (three of those with a disk) | `ceph-mon`, `ceph-mgr`, `ceph-mds` |
+| Without kernel clients | `ceph-fuse`, `qemu-block-extra`, `qemu-system-common`, `qemu-utils` |
 """
 
 
 def text() -> str:
     """Return the page as Markdown."""
-    programs = outside_programs.PROGRAMS
+    programs = (*outside_programs.PROGRAMS, outside_programs.CEPH)
     rows = (
         f"| {each.name} | `{each.package}` | {each.minimum or 'Any'} | {each.minimum_for}"
         f" | {each.needed_for} | {'Yes' if each.is_optional else 'No'}"

@@ -32,7 +32,7 @@ options:
     description: The program to run.
     type: str
     required: true
-    choices: [control, node, netproxy, gateway]
+    choices: [control, node, netproxy, gateway, storaged]
   unit:
     description: The text of its systemd unit.
     type: str
@@ -293,7 +293,7 @@ def main() -> None:
             "name": {
                 "type": "str",
                 "required": True,
-                "choices": ["control", "node", "netproxy", "gateway"],
+                "choices": ["control", "node", "netproxy", "gateway", "storaged"],
             },
             "unit": {"type": "str", "required": True},
             "path_unit": {"type": "str"},

@@ -6,16 +6,12 @@ itself, and `apt-get autoremove` must not take containerd away once Holdfast's p
 
 from __future__ import annotations
 
-import os
 import re
 import subprocess
 from collections.abc import Iterable, Mapping
 
-from holdfast.api import installed_programs, outside_programs
+from holdfast.api import apt, installed_programs, outside_programs
 from holdfast.api.package_files import ReleaseError, ReleaseManifest
-
-LOCK_S = 300
-"""How long to wait for dpkg's lock, which unattended upgrades may hold."""
 
 
 def ensure(manifest: ReleaseManifest) -> None:
@@ -24,16 +20,13 @@ def ensure(manifest: ReleaseManifest) -> None:
         return
     is_node = bool(installed_programs.find(outside_programs.CONTAINERD).path)
     if absent := missing(manifest.packages, _providers(), is_node=is_node):
-        apt = ("apt-get", "--quiet", "--yes", f"--option=DPkg::Lock::Timeout={LOCK_S}")
-        _run(*apt, "update")  # If this fails, the existing lists may still do.
-        options = ("--no-install-recommends", "--no-remove", "-oDpkg::Options::=--force-confold")
-        result = _run(*apt, *options, "satisfy", "--", *absent)
-        if result.returncode:
-            reason = result.stderr.strip().rpartition("\n")[2].removeprefix("E: ")
+        try:
+            apt.satisfy(absent)
+        except apt.AptError as error:
             raise ReleaseError(
                 f"the release {manifest.release} needs the packages {', '.join(absent)},"
-                f" which apt-get could not install: {reason}"
-            )
+                f" which apt-get could not install: {error}"
+            ) from None
     providers = _providers()
     names = _names(",".join(manifest.packages))
     _run("apt-mark", "manual", *(providers[name] for name in names if name in providers))
@@ -61,7 +54,4 @@ def _names(relations: str) -> list[str]:
 
 
 def _run(*command: str) -> subprocess.CompletedProcess[str]:
-    environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive", "NEEDRESTART_SUSPEND": "1"}
-    return subprocess.run(
-        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, env=environment
-    )
+    return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True)

@@ -30,6 +30,7 @@ def test_a_single_node_runs_directly_on_the_host() -> None:
         "node-1",
         "netproxy-node-1",
         "gateway-node-1",
+        "storaged-node-1",
     ]
     assert all(process.namespace == "" for process in plan.processes(settings))
 
@@ -43,13 +44,16 @@ def test_multiple_nodes_get_network_namespaces_and_a_host_proxy() -> None:
     assert "10.89.0.1" in by_name["control"].arguments
 
 
-def test_only_gateways_start_on_demand() -> None:
+def test_only_gateways_and_storage_daemons_start_on_demand() -> None:
     settings = LocalClusterSettings(DATA, nodes=2)
-    first, second = (process for process in plan.processes(settings) if process.is_on_demand)
+    first, storage, second, _ = (
+        process for process in plan.processes(settings) if process.is_on_demand
+    )
     assert (first.name, second.name) == ("gateway-node-1", "gateway-node-2")
     assert second.namespace == network.namespace_name(settings, "node-2")
     assert "netproxy-node-2" in second.after
     assert second.demand_marker == DATA / "nodes/node-2/gateway/credentials/tls.crt"
+    assert storage.demand_marker == DATA / "nodes/node-1/storage/enabled"
 
 
 def test_only_several_nodes_get_their_own_hostnames() -> None:

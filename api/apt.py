@@ -1,0 +1,49 @@
+"""Install Debian packages without asking questions, removing packages or restarting services.
+
+Upgrades and the storage daemon use it. The functions block.
+"""
+
+from __future__ import annotations
+
+import subprocess
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+
+LOCK_S = 300
+"""How long to wait for dpkg's lock, which unattended upgrades may hold."""
+_APT_GET = (
+    *("env", "DEBIAN_FRONTEND=noninteractive", "NEEDRESTART_SUSPEND=1"),
+    *("apt-get", "--quiet", "--yes", f"--option=DPkg::Lock::Timeout={LOCK_S}"),
+)
+_OPTIONS = ("--no-install-recommends", "--no-remove", "-oDpkg::Options::=--force-confold")
+
+
+class AptError(Exception):
+    """apt-get failed. The message is its last error."""
+
+
+def satisfy(relations: Sequence[str], *, in_own_unit: bool = False) -> None:
+    """Install the packages that these entries of a Depends field name. Raises AptError.
+
+    With `in_own_unit`, systemd runs apt-get, outside the caller's sandbox and network namespace.
+    """
+    _apt_get(("update",), in_own_unit)  # If this fails, the existing lists may still do.
+    if error := _apt_get((*_OPTIONS, "satisfy", "--", *relations), in_own_unit):
+        raise AptError(error)
+
+
+def _apt_get(arguments: Sequence[str], in_own_unit: bool) -> str:
+    """Run apt-get, and return why it failed, or "" if it succeeded."""
+    # With a pipe instead of a file, dpkg would break off if the caller is restarted.
+    with tempfile.NamedTemporaryFile("ab") as errors:
+        unit = (
+            *("systemd-run", "--quiet", "--collect", "--service-type=oneshot"),
+            f"--property=StandardError=append:{errors.name}",
+        )
+        command = [*(unit if in_own_unit else ()), *_APT_GET, *arguments]
+        quiet = subprocess.DEVNULL
+        code = subprocess.call(command, stdin=quiet, stdout=quiet, stderr=errors)
+        lines = Path(errors.name).read_text(errors="replace").strip().splitlines()
+    reasons = [line.removeprefix("E: ") for line in lines if line.startswith("E: ")] or lines
+    return [f"exit code {code}", *reasons][-1] if code else ""

@@ -1,0 +1,1 @@
+"""`holdfast storaged`: serves replicated volumes by driving the distribution's Ceph."""
