@@ -33,6 +33,8 @@ LIFECYCLE = 7
 signing key."""
 ANY_NETWORK = 8
 """The first format whose releases all know the encryption between nodes."""
+REPLICATED_VOLUMES = 9
+"""The first format whose releases all know the storage pool."""
 
 
 class RowLookup(Protocol):

@@ -189,6 +189,10 @@ STABLE: dict[str, dict[str, Any]] = {
     "servicelevelobjectives.holdfast.dev": {"spec": {"percent": 99.9, "selector": {"app": "web"}}},
     "horizontalpodautoscalers.autoscaling": {"spec": {"maxReplicas": 3, "behavior": {}}},
     "machines.holdfast.dev": {"spec": {"reboot": {"id": "a"}}},
+    "storagepools.holdfast.dev": {
+        "metadata": {"name": "replicated"},
+        "spec": {"disks": [{"name": name, "node": name, "size": "2Gi"} for name in "abc"]},
+    },
     "clusternetworks.holdfast.dev": {"metadata": {"name": "default"}, "spec": {}},
     "maintenancewindows.holdfast.dev": {"spec": {"start": "03:00"}},
     "poddisruptionbudgets.policy": {"spec": {"minAvailable": 1}},

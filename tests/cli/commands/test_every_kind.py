@@ -63,6 +63,7 @@ def test_the_samples_cover_the_table_of_kinds() -> None:
     expected = {*STORED, CUSTOM} - {"ExportedService", "FederationMember"}  # Not for users.
     expected -= {"PlacedObject", "PlacementReport"}
     expected.remove("ClusterNetwork")  # The only one exists already.
+    expected.remove("StoragePool")  # It needs three nodes with real disks.
     expected.remove("Placement")  # It needs a template namespace.
     assert set(SAMPLES) == expected, "add an object of the new kind to every_kind.yaml"
 

@@ -247,6 +247,7 @@ def test_every_supported_kind_is_covered() -> None:
     stored.remove("federationmembers.holdfast.dev")  # Users cannot create one.
     stored.remove("exportedservices.holdfast.dev")
     stored.remove("clusterupgrades.holdfast.dev")  # Only one at a time can be created.
+    stored.remove("storagepools.holdfast.dev")  # It needs three nodes.
     # A Placement needs a template namespace, and Holdfast writes the other two kinds.
     stored -= {placements.RESOURCE, placements.PLACED, placements.REPORTS}
     assert stored == set(BASES), "add a minimal valid object of the new kind to BASES in this file"
