@@ -128,6 +128,24 @@ def compute_constraints(
     return VolumeConstraints("", tuple(constraints), tuple(unbound))
 
 
+def constraints_after_preemption(
+    view: StorageView, shape: PodShape, claim_users: Mapping[ClaimKey, Mapping[PodKey, str]]
+) -> tuple[set[PodKey], VolumeConstraints]:
+    """Return the pods that use a pod's ReadWriteOncePod claims, and its constraints without them.
+
+    The constraints allow only those pods' nodes, because a preemption has its victims on one node.
+    """
+    remaining = dict(claim_users)
+    rivals: dict[PodKey, str] = {}
+    for key in shape.claims:
+        entry = view.get(claims.CLAIMS, *key)
+        if entry is not None and "ReadWriteOncePod" in entry.message.spec.accessModes:
+            rivals.update(remaining.pop(key, {}))
+    result = compute_constraints(view, shape, remaining)
+    their_nodes = NodeConstraint(_terms_for_nodes(rivals.values()), IN_USE)
+    return set(rivals), result._replace(constraints=(*result.constraints, their_nodes))
+
+
 def _colocation_constraints(
     view: StorageView, shape: PodShape, claim_users: Mapping[ClaimKey, Mapping[PodKey, str]]
 ) -> Iterable[NodeConstraint]:

@@ -15,7 +15,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
@@ -96,15 +96,17 @@ def find(
     lookup_victim: PreemptibleLookup,
     allowed: dict[BudgetKey, int],
     hints: Iterable[int] = (),
+    rivals: Set[PodKey] = frozenset(),
 ) -> list[PreemptionCandidate]:
     """Return candidates, on different nodes, for up to `pod_count` pods of the ranking's shape.
 
     Pass the pod's `traits` if inter-pod rules apply to it, which limits the result to one
     candidate. `lookup_victim` looks up a potential victim. `allowed` holds the disruptions allowed
     by each victim's budgets, and is decremented for the chosen victims. The slots in `hints` are
-    evaluated in addition to the shortlisted ones, if preemption can help there.
+    evaluated in addition to the shortlisted ones, if preemption can help there. The pods in
+    `rivals` must be among the victims.
     """
-    evaluator = _Evaluator(table, ranking, traits, lookup_victim, allowed)
+    evaluator = _Evaluator(table, ranking, traits, lookup_victim, allowed, rivals)
     # The priorities below that of the preempting pod, lowest first.
     levels = table.priority_usage.below(ranking.shape.priority)
     for level in levels:
@@ -187,6 +189,8 @@ class _Evaluator(NamedTuple):
     """Looks up a potential victim."""
     allowed: dict[BudgetKey, int]
     """The disruptions that each PodDisruptionBudget still allows."""
+    rivals: Set[PodKey]
+    """The pods that cannot be reprieved, because they use one of its ReadWriteOncePod claims."""
 
     def select_victims(self, slot: int) -> PreemptionCandidate | None:
         """Return a node's candidate, or None if removing all lower-priority pods is not enough."""
@@ -199,15 +203,19 @@ class _Evaluator(NamedTuple):
             for pod, pod_shape in table.on(name).items()
             if pod_shape.priority < shape.priority and (info := self.known(pod)) is not None
         ]
+        if self.rivals and not self.rivals <= {lower.pod for lower in lower_pods}:
+            return None
         lower_pods.sort(key=lambda lower: (-lower.shape.priority, lower.who.since))
         violating = _violating_budgets(lower_pods, self.allowed)
         # Reprieve first the pods that a budget protects, and last those that are already
         # terminating.
         lower_pods.sort(key=lambda lower: (lower.who.leaving, lower.pod not in violating))
         if self.traits is None:
-            victims = _victims_by_resources(table, shape, slot, lower_pods)
+            victims = _victims_by_resources(table, shape, slot, lower_pods, self.rivals)
         else:
-            victims = _victims_by_trial(table, self.ranking, self.traits, slot, lower_pods)
+            victims = _victims_by_trial(
+                table, self.ranking, self.traits, slot, lower_pods, self.rivals
+            )
         if victims is None:
             return None
         return PreemptionCandidate(
@@ -236,7 +244,11 @@ def _violating_budgets(
 
 
 def _victims_by_resources(
-    table: NodeTable, shape: PodShape, slot: int, lower_pods: list[_PotentialVictim]
+    table: NodeTable,
+    shape: PodShape,
+    slot: int,
+    lower_pods: list[_PotentialVictim],
+    rivals: Set[PodKey],
 ) -> list[_PotentialVictim] | None:
     """Return the victims if only resources and host ports matter, or None if none suffice."""
     spare = {}
@@ -246,9 +258,9 @@ def _victims_by_resources(
         spare[resource] = free + freed - amount
         if spare[resource] < 0:
             return None
-    clashing = set()
+    clashing = set(rivals)
     if shape.ports:
-        clashing = {
+        clashing |= {
             pod
             for pod, used_ports in table.ports.get(slot, {}).items()
             if any(port.clashes(other) for port in shape.ports for other in used_ports)
@@ -275,6 +287,7 @@ def _victims_by_trial(
     traits: PodTraits,
     slot: int,
     lower_pods: list[_PotentialVictim],
+    rivals: Set[PodKey],
 ) -> list[_PotentialVictim] | None:
     """Return the victims for a pod with inter-pod rules, or None if none suffice.
 
@@ -290,7 +303,7 @@ def _victims_by_trial(
             return None
         for lower, pod_traits in pods_with_traits:
             table.assume(lower.pod, node, lower.shape, pod_traits)
-            if not ranking.fits(slot, traits):
+            if lower.pod in rivals or not ranking.fits(slot, traits):
                 table.forget(lower.pod)
                 victims.append(lower)
     finally:

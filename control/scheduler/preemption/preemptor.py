@@ -19,7 +19,7 @@ from holdfast.api.objects.conditions import BY_PREEMPTION
 from holdfast.api.objects.pods import mirrors
 from holdfast.control.cache.indexes import NODE_AT
 from holdfast.control.registry.intents import Intent, IntentVerb
-from holdfast.control.scheduler import filters
+from holdfast.control.scheduler import filters, volumebinding
 from holdfast.control.scheduler.placement import PodBinding, assume_on, place_on
 from holdfast.control.scheduler.preemption import candidates
 from holdfast.control.scheduler.preemption.candidates import (
@@ -28,6 +28,7 @@ from holdfast.control.scheduler.preemption.candidates import (
     PreemptionCandidate,
 )
 from holdfast.control.scheduler.preemption.nominations import Nomination, Nominations
+from holdfast.control.scheduler.ranking import NodeRanking
 
 if TYPE_CHECKING:
     import numpy as np
@@ -134,6 +135,12 @@ class Preemptor:
         """
         table = self._view.table
         ranking = self._view.rankings.of(shape, rng)
+        rivals: set[PodKey] = set()
+        if ranking.volume_constraints.obstacle == volumebinding.IN_USE:
+            rivals, constraints = volumebinding.constraints_after_preemption(
+                self._objects, shape, table.claimed
+            )
+            ranking = NodeRanking(ranking.shape, table, rng, constraints)
         hints = [
             slot
             for pod, _ in group[:CANDIDATES_MAX]
@@ -141,7 +148,7 @@ class Preemptor:
         ]
         wanted = min(len(group), CANDIDATES_MAX)
         options = candidates.find(
-            table, ranking, shape.traits, wanted, self._preemptible, self._allowed, hints
+            table, ranking, shape.traits, wanted, self._preemptible, self._allowed, hints, rivals
         )
         if not options:
             result.failures.extend(group)

@@ -12,6 +12,8 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
+import pytest
+
 from holdfast.api.objects import readiness
 from holdfast.api.objects.pods import features
 from holdfast.api.objects.storage import claims, csi
@@ -26,8 +28,11 @@ from tests.control.controllers.persistentvolume.storage import (
 )
 from tests.control.controllers.world import World
 from tests.control.scheduler.test_loop import create_node, node_of, pod_requesting, run_scheduler
+from tests.control.scheduler.test_preemption import terminating_pods
 
 CLAIMS, VOLUMES, CLASSES = claims.CLAIMS, claims.VOLUMES, claims.CLASSES
+PRIORITIES = "priorityclasses.scheduling.k8s.io"
+SPREAD = {"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "ScheduleAnyway"}
 
 
 async def _world(*nodes: str) -> World:
@@ -157,6 +162,32 @@ async def test_read_write_once_pod_claim_admits_one_pod() -> None:
         )
         await world.delete("pods", first, grace_period_s=0)
         await until(world, lambda: node_of(world, second))
+
+
+@pytest.mark.parametrize("spec", [{}, {"topologySpreadConstraints": [SPREAD]}])
+async def test_a_pod_preempts_the_user_of_its_read_write_once_pod_claim(spec: Any) -> None:
+    world = await _world("n1")
+    await world.create(PRIORITIES, {"metadata": {"name": "high"}, "value": 1000})
+    await world.create(CLAIMS, claim(accessModes=["ReadWriteOncePod"]))
+    urgent = {"priorityClassName": "high", **mounting("data"), **spec}
+    async with run_scheduler(world):
+        await world.create("pods", pod_requesting("user", "100m", **mounting("data")))
+        await world.create("pods", pod_requesting("bystander", "100m"))
+        await until(world, lambda: node_of(world, "user") and node_of(world, "bystander"))
+        await world.create("pods", pod_requesting("too-large", "3", **urgent))
+        await until(world, lambda: scheduling_message(world, "too-large"))
+        assert not terminating_pods(world)
+
+        await world.create("pods", pod_requesting("urgent", "100m", **urgent))
+        await until(world, lambda: terminating_pods(world))
+        assert terminating_pods(world) == ["user"]
+        assert not node_of(world, "urgent")
+        await world.delete("pods", "user", grace_period_s=0)
+        await until(world, lambda: node_of(world, "urgent"))
+
+        await world.create("pods", pod_requesting("equal", "100m", **urgent))
+        await until(world, lambda: "already in-use" in scheduling_message(world, "equal"))
+        assert not terminating_pods(world)
 
 
 async def test_pod_deleted_during_volume_binding_releases_its_resources() -> None:
