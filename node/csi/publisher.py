@@ -109,6 +109,8 @@ class CsiPublisher:
             if record and (record.driver, record.handle) != (source.driver, source.volumeHandle):
                 name = volume.metadata.name
                 raise VolumeError(f'the pod has another CSI volume named "{name}"')
+            if record is None and "ReadWriteOncePod" in volume.spec.accessModes:
+                await self._check_unused(folder, source)
             if not await asyncio.to_thread(records.is_published, folder, record):
                 driver = self._driver(source.driver)
                 csi_driver = await self._objects.storage_driver(source.driver)
@@ -119,6 +121,14 @@ class CsiPublisher:
                 except CsiRpcError as error:
                     raise VolumeError(f'the driver "{source.driver}": {error}') from None
         return records.target(folder)
+
+    async def _check_unused(self, folder: Path, source: core.CSIPersistentVolumeSource) -> None:
+        """Raise VolumeError if another pod has the volume, which the scheduler may not know."""
+        wanted = CsiVolumeRecord(source.driver, source.volumeHandle)
+        if await asyncio.to_thread(any, records.other_users(self._data, folder, wanted)):
+            raise VolumeError(
+                "volume uses the ReadWriteOncePod access mode and is already in use by another pod"
+            )
 
     async def _publish(
         self,

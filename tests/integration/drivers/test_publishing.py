@@ -83,6 +83,30 @@ async def call_driver(publisher: CsiPublisher, request: Any) -> wire.DriverReply
     return await controller_proxy.forward_call(publisher, driver_request)
 
 
+async def create_volume(publisher: CsiPublisher, access_mode: str) -> core.PersistentVolume:
+    response = await call_driver(
+        publisher, csi.CreateVolumeRequest(name="v", volume_capabilities=[MOUNT_CAPABILITY])
+    )
+    volume = core.PersistentVolume()
+    volume.metadata.name = "pvc-1"
+    volume.spec.accessModes.append(access_mode)
+    source = volume.spec.persistentVolumeSource.csi
+    source.driver, source.fsType = NAME, "ext4"
+    source.volumeHandle = csi.CreateVolumeResponse.FromString(response.message).volume.volume_id
+    return volume
+
+
+async def test_a_read_write_once_pod_volume_waits_for_its_last_pod(publisher: CsiPublisher) -> None:
+    volume = await create_volume(publisher, "ReadWriteOncePod")
+    first, second = core.Pod(), core.Pod()
+    first.metadata.uid, second.metadata.uid = "first", "u"
+    await publisher.publish(first, volume, readonly=False)
+    with pytest.raises(VolumeError, match="ReadWriteOncePod access mode and is already in use"):
+        await publisher.publish(second, volume, readonly=False)
+    await publisher.release("first")
+    assert (await publisher.publish(second, volume, readonly=False)).is_dir()
+
+
 @pytest.mark.parametrize(
     ("mode", "owned"),
     [("ReadWriteOnce", True), ("ReadWriteOncePod", True), ("ReadWriteMany", False)],
@@ -90,16 +114,8 @@ async def call_driver(publisher: CsiPublisher, request: Any) -> wire.DriverReply
 async def test_fs_group_applies_only_to_single_node_access_modes(
     publisher: CsiPublisher, mode: str, owned: bool
 ) -> None:
-    response = await call_driver(
-        publisher, csi.CreateVolumeRequest(name="v", volume_capabilities=[MOUNT_CAPABILITY])
-    )
-    volume, pod = core.PersistentVolume(), core.Pod()
-    volume.metadata.name, pod.metadata.uid = "pvc-1", "u"
-    volume.spec.accessModes.append(mode)
-    source = volume.spec.persistentVolumeSource.csi
-    source.driver, source.fsType = NAME, "ext4"
-    source.volumeHandle = csi.CreateVolumeResponse.FromString(response.message).volume.volume_id
-    pod.spec.securityContext.fsGroup = 2000
+    volume, pod = await create_volume(publisher, mode), core.Pod()
+    pod.metadata.uid, pod.spec.securityContext.fsGroup = "u", 2000
     path = await publisher.publish(pod, volume, readonly=False)
     assert (path.stat().st_gid == 2000) == owned
 
