@@ -168,6 +168,10 @@ def _on_controller_expanded(
     if claim is None or volume is None:
         return NOTHING
 
+    def allocate(copy: Any) -> None:
+        size = requests.format_size(requested_bytes)
+        copy.status.allocatedResources.get_or_create(matching.STORAGE).string = size
+
     def grow(copy: Any) -> None:
         size = requests.format_size(max(requested_bytes, reply.capacity_bytes))
         copy.spec.capacity.get_or_create(matching.STORAGE).string = size
@@ -179,7 +183,7 @@ def _on_controller_expanded(
     # claim when it was uninstalled in the middle of a resize.
     if not decision.actions:
         return updates.update_object(claim, _clear_resize_status, "status")
-    return decision
+    return Decision([*updates.update_object(claim, allocate, "status").actions, *decision.actions])
 
 
 def _on_node_expanded(

@@ -178,6 +178,7 @@ async def test_volume_is_expanded_by_the_controller_and_then_on_the_node() -> No
     assert [size for _, size in disks.volumes.values()] == [2 << 30]
     capacity = lambda: world.get(CLAIMS, "data").status.capacity.get("storage").string  # noqa: E731
     assert capacity() == "1Gi", "the file system has not been expanded yet"
+    assert world.get(CLAIMS, "data").status.allocatedResources.get("storage").string == "2Gi"
     await world.create("pods", pod("db", **mounting("data", nodeName="n2")))
     await settle_storage(world)
     set_running = lambda pod: setattr(pod.status, "phase", "Running")  # noqa: E731
