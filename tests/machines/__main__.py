@@ -45,11 +45,19 @@ def main() -> None:
     help="Number of subnets. With 2, the machines alternate between two routed networks.",
 )
 @click.option("--prepared", is_flag=True, help="Preinstall the dependencies of Holdfast's package.")
+@click.option("--storage", is_flag=True, help="Add loop devices and, with --prepared, Ceph.")
 def up(
-    directory: Path, control: int, nodes: int, same: bool, suite: str, networks: int, prepared: bool
+    directory: Path,
+    control: int,
+    nodes: int,
+    same: bool,
+    suite: str,
+    networks: int,
+    prepared: bool,
+    storage: bool,
 ) -> None:
     """Boot new machines and write DIR/inventory.yaml. DIR must be new or empty."""
-    machines = sets.up(directory, control, nodes, same, suite, networks, prepared)
+    machines = sets.up(directory, control, nodes, same, suite, networks, prepared, storage)
     click.echo(machines.inventory)
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import select
 import signal
 import socket
@@ -68,6 +69,12 @@ _SYSTEM_CALLS = "@keyring bpf @mount @privileged"
 """The system calls that runc needs beyond the default of systemd-nspawn."""
 _ENVIRONMENT = {"SYSTEMD_NSPAWN_API_VFS_WRITABLE": "network"}
 """A machine may set its own net.* sysctls. All others belong to the host."""
+_FUSE_MOUNT = re.compile(r"^\d+ \d+ 0:(\d+) .* - fuse[. ]", re.MULTILINE)
+"""Finds the number of a FUSE connection in a line of mountinfo."""
+_ABORT_FUSE = """
+mount -t fusectl none /sys/fs/fuse/connections
+for number; do echo 1 >"/sys/fs/fuse/connections/$number/abort"; done
+"""
 
 
 class Boot:
@@ -115,6 +122,7 @@ class Boot:
     def kill(self) -> None:
         """Kill all processes, wait for them, and remove the cgroups."""
         deadline = time.monotonic() + END_S
+        self._abort_fuse_connections()
         self.pause(False)
         while self._cgroup_dirs():
             for pid in self._pids():
@@ -147,6 +155,24 @@ class Boot:
                 if nspid_line.split()[2:] == ["1"]:
                     return [*self._joining_cpu_share(), "nsenter", "--all", f"--target={pid}"]
         raise RuntimeError(f"{self._group} is off")
+
+    def _abort_fuse_connections(self) -> None:
+        """Fail all requests to the FUSE servers that run on this machine.
+
+        A killed server may be the last user of a file system on a loop device that it serves
+        itself. It would then wait forever for its own reply.
+        """
+        connections: set[str] = set()
+        for pid in self._pids():
+            with contextlib.suppress(OSError):
+                is_inside = re.search(r"NSpid:\t\d+\t", Path(f"/proc/{pid}/status").read_text())
+                if is_inside:  # The supervisor sees the host's mounts.
+                    mounts = Path(f"/proc/{pid}/mountinfo").read_text()
+                    connections.update(_FUSE_MOUNT.findall(mounts))
+        connections -= set(_FUSE_MOUNT.findall(Path("/proc/self/mountinfo").read_text()))
+        if connections:
+            command = ["unshare", "--mount", "sh", "-c", _ABORT_FUSE, "sh", *connections]
+            subprocess.run(command, capture_output=True, check=False)
 
     def _joining_cpu_share(self) -> list[str]:
         """Return the prefix that gives a command the machine's CPU share instead of its caller's.

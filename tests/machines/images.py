@@ -20,6 +20,10 @@ _RECIPE = Path(__file__).with_name("image.sh")
 _EMULATED_RECIPE = Path(__file__).with_name("emulated.sh")
 _PREPARED_RECIPE = Path(__file__).with_name("prepared.sh")
 _PACKAGES = Path(__file__).parents[2] / "bin/packages"
+_STORAGE_PACKAGES = (
+    *("ceph-mon", "ceph-osd", "ceph-mgr", "ceph-mds", "ceph-fuse"),
+    *("qemu-system-common", "qemu-block-extra", "xfsprogs"),
+)
 
 
 def image(suite: str = "bookworm") -> Path:
@@ -27,13 +31,16 @@ def image(suite: str = "bookworm") -> Path:
     return _cached_image(suite, _RECIPE)
 
 
-def prepared_image(suite: str) -> Path:
-    """Like `image`, with the dependencies of Holdfast's package, which then installs faster."""
+def prepared_image(suite: str, storage: bool = False) -> Path:
+    """Like `image`, with the dependencies of Holdfast's package, which then installs faster.
+
+    With `storage`, the image also has the packages that replicated volumes need.
+    """
     from tests.machines import packages  # imported late, so that power-off starts quickly
 
     base = image(suite)
     base.touch()  # It must not be deleted to make room for its copy.
-    repository = packages.dependencies(base)
+    repository = packages.dependencies(base, _STORAGE_PACKAGES if storage else ())
     inputs = (_RECIPE, repository / "Packages")
     return _cached_image(suite, _PREPARED_RECIPE, *inputs, arguments=(base, repository))
 

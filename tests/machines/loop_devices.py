@@ -17,22 +17,27 @@ from pathlib import Path
 
 FIRST_NUMBER = 4096
 """Far above the host's own devices, because the host takes the free one with the lowest number."""
+HOST_DEVICES = 64
+"""How many the host gets first. If all of its own were in use, it would take a machine's."""
 REMOVE_S = 30.0
 _CONTROL = Path("/dev/loop-control")
 _ADD, _REMOVE = 0x4C80, 0x4C81  # LOOP_CTL_ADD and LOOP_CTL_REMOVE of linux/loop.h
 
 
-def create(record: Path) -> list[str]:
-    """Create a device, and add it to `record`. Return the command that adds it to a machine."""
+def create(record: Path) -> str:
+    """Create a device, and add it to `record`. Return its line for a machine's tmpfiles.d."""
     with _CONTROL.open("wb") as control:
+        for number in range(HOST_DEVICES):
+            with contextlib.suppress(FileExistsError):
+                fcntl.ioctl(control, _ADD, number)
         for number in itertools.count(FIRST_NUMBER):
             with contextlib.suppress(FileExistsError):
                 fcntl.ioctl(control, _ADD, number)
                 break
     with record.open("a") as file:
         file.write(f"{number}\n")
-    major, minor = Path(f"/sys/block/loop{number}/dev").read_text().strip().split(":")
-    return ["mknod", "--mode=0660", f"/dev/loop{number}", "b", major, minor]
+    major_minor = Path(f"/sys/block/loop{number}/dev").read_text().strip()
+    return f"b /dev/loop{number} 0660 - - - {major_minor}\n"
 
 
 def remove_all(record: Path) -> None:

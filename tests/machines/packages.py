@@ -87,11 +87,14 @@ def install(machines: Machines, names: Sequence[str], package: Path | None = Non
         list(pool.map(install_on, names))
 
 
-def dependencies(image: Path) -> Path:
-    """Return an apt repository with what the package depends on or recommends and `image` lacks."""
+def dependencies(image: Path, extra: Sequence[str] = ()) -> Path:
+    """Return an apt repository with what the package depends on or recommends and `image` lacks.
+
+    `extra` names further packages for the repository.
+    """
     status = (image / "var/lib/dpkg/status").read_text()
     present = set(re.findall(r"^Package: (.*)", status, re.MULTILINE))
-    relations = [relation.split() for relation in (*deb.depends(), "haproxy")]
+    relations = [relation.split() for relation in (*deb.depends(), "haproxy", *extra)]
     wanted = [words[0] for words in relations if present.isdisjoint(words)]
     repository = layers.CACHE / f"repository-{layers.digest(status, *wanted)}"
     layers.CACHE.mkdir(parents=True, exist_ok=True)

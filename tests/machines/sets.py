@@ -34,6 +34,10 @@ PACKAGES = {
     "ip": "iproute2",
 }
 """The required programs, and the Debian packages that provide them."""
+STORAGE_LOOP_DEVICES = 8
+_DEVICES = "etc/tmpfiles.d/devices.conf"
+"""The device files that a machine creates at each boot."""
+_FUSE = "c /dev/fuse 0666 - - - 10:229\n"
 
 
 class Machines:
@@ -87,8 +91,8 @@ class Machines:
 
     def add_loop_devices(self, name: str, count: int) -> None:
         """Give a running machine `count` loop devices, which last until it loses power."""
-        for _ in range(count):
-            self.run(name, *loop_devices.create(self._loop_record(name)))
+        self._declare_loop_devices(name, count)
+        self.run(name, "systemd-tmpfiles", "--create", f"/{_DEVICES}")
 
     def power_off(self, *names: str) -> None:
         """Cut the power, which silences the network and loses unsynced writes."""
@@ -184,6 +188,10 @@ class Machines:
     def _loop_record(self, name: str) -> Path:
         return self._machines_dir / name / "loop-devices"
 
+    def _declare_loop_devices(self, name: str, count: int) -> None:
+        with (self.root(name) / _DEVICES).open("a") as file:
+            file.writelines(loop_devices.create(self._loop_record(name)) for _ in range(count))
+
     def _processes_of(self, name: str) -> Boot:
         return Boot(f"{self.lan.name}/{name}")
 
@@ -199,6 +207,9 @@ class Machines:
         """Boot machines with attached disks in parallel, and wait for them."""
         with contextlib.ExitStack() as stack:
             for member in members:
+                (self.root(member.name) / _DEVICES).write_text(_FUSE)
+                if json.loads(self._file.read_text()).get("storage"):
+                    self._declare_loop_devices(member.name, STORAGE_LOOP_DEVICES)
                 self.lan.plug(member.name, member.address)
                 disk, boot = self._disk(member.name), self._processes_of(member.name)
                 console = self._machines_dir / member.name / "console"
@@ -251,13 +262,15 @@ def up(
     suite: str = "bookworm",
     networks: int = 1,
     prepared: bool = False,
+    storage: bool = False,
 ) -> Machines:
     """Create and boot a set in a directory, which must be new or empty.
 
     `control` and `nodes` are the numbers of control nodes and worker nodes. With `colocated`, the
     control nodes also run pods. `suite` is the Debian release. With two `networks`, the machines
     alternate between two subnets that a router connects. `prepared` machines already have the
-    dependencies of Holdfast's package.
+    dependencies of Holdfast's package. For replicated volumes, `storage` gives them loop devices,
+    and also Ceph if they are `prepared`.
     """
     directory = directory.resolve()
     if os.geteuid():
@@ -269,8 +282,8 @@ def up(
     directory.mkdir(parents=True, exist_ok=True)
     if any(directory.iterdir()):
         raise RuntimeError(f"{directory} is not empty: `down` removes machines, `add` boots more")
-    image = images.prepared_image(suite) if prepared else images.image(suite)
-    content = {"image": str(image), "members": [], "networks": networks}
+    image = images.prepared_image(suite, storage) if prepared else images.image(suite)
+    content = {"image": str(image), "members": [], "networks": networks, "storage": storage}
     inventories.replace(directory / "set.json", json.dumps(content))
     machines = Machines(directory)
     try:
@@ -293,6 +306,7 @@ def booted(
     networks: int = 1,
     suite: str = "bookworm",
     prepared: bool = False,
+    storage: bool = False,
 ) -> Iterator[Machines]:
     """Boot a temporary set for a test, and check that it leaves nothing behind.
 
@@ -301,7 +315,7 @@ def booted(
     from tests.machines import claims, leftovers  # imported late, so that power-off starts quickly
 
     with claims.claim() as directory:
-        machines = up(directory / "set", control, nodes, same, suite, networks, prepared)
+        machines = up(directory / "set", control, nodes, same, suite, networks, prepared, storage)
         try:
             yield machines
         finally:
