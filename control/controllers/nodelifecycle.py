@@ -2,7 +2,7 @@
 
 `sessions` decides whether a node is reachable, and writes Ready=Unknown and the `unreachable`
 taints. This controller adds the taints of a node that is not ready, under pressure or cordoned, and
-evicts pods as `tainteviction` decides.
+evicts pods as `tainteviction` and `failover` decide.
 
 On an unreachable node it first takes only steps that can be undone. It marks pods as not Ready,
 unless other nodes still reach them, and asks ReplicaSets for replacements. When the node returns,
@@ -25,8 +25,10 @@ from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import events, readiness, taints, unreachable
 from holdfast.api.objects.conditions import BY_TAINT, remove_conditions
+from holdfast.api.objects.storage import csi
 from holdfast.control.cache.indexes import NODE_AT
 from holdfast.control.controllers import tainteviction
+from holdfast.control.controllers.failover import NodeFailover
 from holdfast.control.controllers.reconcile import (
     WRITES_MAX,
     ClusterView,
@@ -49,7 +51,10 @@ QUARANTINE_S = 40.0
 """A pod younger than this waits for its node to appear (Kubernetes' quarantine)."""
 NEW_TERM_S = 30.0
 """A new leader evicts no pod from an unreachable node for an expired toleration during this time.
-The taint may date from before a control-plane outage, and the node needs time to reconnect."""
+The taint may date from before a control-plane outage, and the node needs time to reconnect.
+A failover waits for this only if an earlier leader added the taint."""
+FAILOVER_POLL_S = 5.0
+"""How often a waiting failover is reconsidered, because it also depends on the other nodes."""
 PRESSURE_COOLDOWN_S = 60
 """How long a pressure taint remains after the pressure has ended."""
 MANAGED_TAINTS = (
@@ -73,9 +78,11 @@ class NodeLifecycleController:
         self._evicts_from: float | None = None  # Unix seconds; set by the first reconcile
         self._was_ready: dict[str, bool] = {}  # whether each node was Ready at its last reconcile
         self._returning: set[str] = set()  # nodes that are back but have not reported every pod
+        self._seen_alive: set[str] = set()  # nodes that have not been lost for this whole term
         self.event_handlers: Mapping[str, EventHandler] = {
             RESOURCE: _node_changed,
             "pods": self._pod_changed,
+            csi.ATTACHMENTS: _attachment_changed,
         }
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
@@ -87,13 +94,16 @@ class NodeLifecycleController:
         self._returning.discard(key.name)
         if entry is None:
             self._was_ready.pop(key.name, None)
+            self._seen_alive.discard(key.name)
             return _delete_orphaned_pods(pods, now)
         node: core.Node = entry.message
         pending_events = self._readiness_events(entry)
         if (taint_write := _update_taints(entry, now)) is not None:
             return Decision([taint_write], now, pending_events)
-        actions: list[WriteAction] = []
-        requeue_times = list(_lingering_taints(node, now).values())
+        actions, requeue_times = self._fail_over(view, node, now)
+        failing_over = {(action.intent.namespace, action.intent.name) for action in actions}
+        pods = [pod for pod in pods if (pod.key.namespace, pod.key.name) not in failing_over]
+        requeue_times += _lingering_taints(node, now).values()
         evicts = bool(tainteviction.no_execute_taints(node)) or taints.is_out_of_service(node)
         for pod in pods:
             if len(actions) >= WRITES_MAX:
@@ -106,6 +116,22 @@ class NodeLifecycleController:
             if requeue_at is not None:
                 requeue_times.append(requeue_at)
         return Decision(actions, min(requeue_times, default=None), pending_events)
+
+    def _fail_over(
+        self, view: ClusterView, node: core.Node, now: float
+    ) -> tuple[list[WriteAction], list[float]]:
+        """Return the next steps of the failovers from a node, and when to reconcile again."""
+        assert self._evicts_from is not None
+        if not tainteviction.is_dead(node) or _ready(node) == "True":
+            self._seen_alive.add(node.metadata.name)
+            return [], []
+        failover = NodeFailover(view, node, self._defaults)
+        if not failover.users:
+            return [], []
+        if now < self._evicts_from and node.metadata.name not in self._seen_alive:
+            return [], [self._evicts_from]
+        times = [user.keeps_until for user in failover.users.values() if user.keeps_until > now]
+        return list(_failover_steps(failover, now))[:WRITES_MAX], [*times, now + FAILOVER_POLL_S]
 
     def _evict(
         self, view: ClusterView, entry: CacheEntry, node: core.Node, now: float
@@ -196,6 +222,37 @@ def _node_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[Reconcile
         if unchanged and old.message.spec == new.message.spec:
             return ()
     return (ReconcileKey("", update.entry.key.name),)
+
+
+def _attachment_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+    """Reconcile an unreachable node when one of its attachments changes."""
+    node = view.get(RESOURCE, "", update.entry.message.spec.nodeName)
+    if node is None or not tainteviction.is_dead(node.message):
+        return ()
+    return (ReconcileKey("", node.key.name),)
+
+
+def _failover_steps(failover: NodeFailover, now: float) -> Iterable[WriteAction]:
+    for attachment in failover.to_detach(now):
+        yield WriteAction(Intent.deletion_of(attachment)._replace(drop_finalizer=csi.ON_NODE))
+    for user in failover.users.values():
+        if not user.fails_over or failover.last_to_leave(user).keeps_until > now:
+            continue
+        entry = user.entry
+        if not entry.is_deleting:
+            yield _failover_eviction(entry)
+        elif entry.message.metadata.deletionGracePeriodSeconds and not failover.attachments_of(
+            user
+        ):
+            text = "is unreachable and can no longer write to the pod's replicated volumes"
+            yield _eviction(entry, text, forced=True)
+
+
+def _failover_eviction(entry: CacheEntry) -> WriteAction:
+    """Return an eviction that leaves the pod terminating, even if its own grace period is 0."""
+    action = _eviction(entry, "is unreachable and the pod's replicated volumes can move")
+    grace_s = max(1, entry.message.spec.terminationGracePeriodSeconds)
+    return WriteAction(action.intent._replace(grace_period_s=grace_s), action.success_event)
 
 
 def _ready(node: core.Node) -> str:

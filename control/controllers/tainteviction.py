@@ -3,31 +3,40 @@
 As in Kubernetes, a pod that does not tolerate such a taint is evicted at once, and one that
 tolerates it for `tolerationSeconds` is evicted after that time. A pod without a toleration of
 `not-ready` or `unreachable` tolerates each for a default time. That default does not apply to a
-stateful pod on an unreachable node: it is not evicted, because it may still be running there. The
-node lifecycle controller acts on these decisions.
+stateful pod on an unreachable node: it is not evicted, because it may still be running there. If
+its volumes are replicated, the module `failover` decides instead. The node lifecycle controller
+acts on these decisions.
 
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import owners, readiness, taints, unreachable
 from holdfast.api.objects.storage import claims, fencing
 from holdfast.api.objects.storage.fencing import ClaimedVolume
 
 if TYPE_CHECKING:
-    from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.control.controllers.reconcile import ClusterView
 
 DEFAULT_TOLERATION_S = float(unreachable.TOLERATION_S)
+FAILOVER_S = 65.0
+"""How long a pod without a toleration keeps its replicated volumes on an unreachable node.
+
+An outage of under a minute must delete no pod. A taint's `timeAdded` is rounded down to a second,
+and the node needs time to reconnect.
+"""
 REPLICA_OWNERS = frozenset({("apps/v1", "ReplicaSet"), ("v1", "ReplicationController")})
 """The controllers that create a replacement while the original still exists."""
 is_dead = taints.is_dead
 """Returns whether a node has been declared lost: it has the `unreachable` NoExecute taint."""
+_UNREACHABLE = core.Taint(key=taints.UNREACHABLE, effect=taints.NO_EXECUTE)
 
 
 class DefaultTolerations(NamedTuple):
@@ -55,6 +64,8 @@ class UnreachableFate(StrEnum):
 
     It is deleted when the node's fencing lease has certainly expired.
     """
+    FAILED_OVER = "failed-over"
+    """It is replaced once the storage pool has shut its node out of its volumes."""
     KEPT = "kept"
     """It is kept until its toleration time, or the default one, has expired, and then evicted."""
     PINNED = "pinned"
@@ -64,23 +75,37 @@ class UnreachableFate(StrEnum):
 def unreachable_fate(view: ClusterView, pod: core.Pod, node: core.Node) -> UnreachableFate:
     """Return what happens to the pod if its node is unreachable."""
     owner = owners.controller_of(pod.metadata)
-    if owner is None or owner.kind == "Node" or taints.tolerates_unreachable(pod):
+    if owner is None or owner.kind == "Node":
         return UnreachableFate.KEPT
-    claimed_volumes = list(_claimed_volumes(view, pod))
+    volumes = list(claimed_volumes(view, pod))
+    if _fails_over(pod, volumes):
+        return UnreachableFate.FAILED_OVER
+    if taints.tolerates_unreachable(pod):
+        return UnreachableFate.KEPT
     is_replica = (owner.apiVersion, owner.kind) in REPLICA_OWNERS
-    if fencing.is_node_bound(claimed_volumes):
+    if fencing.is_node_bound(volumes):
         # No other node could run a replacement, so an eviction would only stop the pod.
         is_pinned = is_replica or owner.kind == "StatefulSet"
         return UnreachableFate.PINNED if is_pinned else UnreachableFate.KEPT
     if fencing.asks_for_fencing(pod):
         can_fence = fencing.FEATURE in node.status.declaredFeatures
         return UnreachableFate.SELF_FENCED if can_fence else UnreachableFate.PINNED
-    if fencing.must_not_run_twice(pod, claimed_volumes):
+    if fencing.must_not_run_twice(pod, volumes):
         return UnreachableFate.PINNED
     return UnreachableFate.REPLACED if is_replica else UnreachableFate.KEPT
 
 
-def _claimed_volumes(view: ClusterView, pod: core.Pod) -> Iterable[ClaimedVolume]:
+def _fails_over(pod: core.Pod, volumes: list[ClaimedVolume]) -> bool:
+    return (
+        fencing.is_fenced_by_storage(pod, volumes)
+        and fencing.must_not_run_twice(pod, volumes)
+        and not fencing.asks_for_fencing(pod)
+        and _own_toleration_s(pod, _UNREACHABLE) != math.inf
+    )
+
+
+def claimed_volumes(view: ClusterView, pod: core.Pod) -> Iterable[ClaimedVolume]:
+    """Yield the pod's existing claims, with their volumes."""
     for name in claims.used_by(pod):
         claim = view.get(claims.CLAIMS, pod.metadata.namespace, name)
         if claim is not None:
@@ -101,6 +126,16 @@ def due_at(
     return due
 
 
+def failover_at(pod: core.Pod, node: core.Node) -> float:
+    """Return from when the pod's tolerations allow taking its replicated volumes from its node.
+
+    The node must be unreachable. The time is in Unix seconds, and infinite for never.
+    """
+    taint = next(taint for taint in no_execute_taints(node) if taint.key == taints.UNREACHABLE)
+    own_s = _own_toleration_s(pod, taint)
+    return _tainted_at(taint, node) + (FAILOVER_S if own_s is None else own_s)
+
+
 def forced_at(pod: core.Pod, node: core.Node, fate: UnreachableFate) -> float | None:
     """Return when the pod may be removed without its node's confirmation that it has stopped.
 
@@ -108,7 +143,8 @@ def forced_at(pod: core.Pod, node: core.Node, fate: UnreachableFate) -> float | 
     """
     terminating = pod.metadata.HasField("deletionTimestamp")
     if taints.is_out_of_service(node):
-        is_tolerated = taints.tolerates_unreachable(pod) and due_at(pod, node, fate) is None
+        is_kept = fate is UnreachableFate.KEPT and taints.tolerates_unreachable(pod)
+        is_tolerated = is_kept and due_at(pod, node, fate) is None
         return None if is_tolerated and not terminating else 0.0
     if not is_dead(node):
         return None
@@ -123,16 +159,24 @@ def _toleration_s(
     pod: core.Pod, taint: core.Taint, fate: UnreachableFate, defaults: DefaultTolerations
 ) -> float | None:
     """Return the pod's shortest toleration of a taint in seconds, or None if it has no limit."""
-    matching = [
-        toleration for toleration in pod.spec.tolerations if taints.tolerates(toleration, taint)
-    ]
-    if matching:
-        limits = [float(t.tolerationSeconds) for t in matching if t.HasField("tolerationSeconds")]
-        return max(0.0, min(limits)) if limits else None
+    if taint.key == taints.UNREACHABLE and fate is UnreachableFate.FAILED_OVER:
+        return None  # The module `failover` decides.
+    if (own_s := _own_toleration_s(pod, taint)) is not None:
+        return None if own_s == math.inf else own_s
     if taint.key == taints.UNREACHABLE:
         stays = fate in (UnreachableFate.SELF_FENCED, UnreachableFate.PINNED)
         return None if stays else defaults.unreachable_s
     return defaults.not_ready_s if taint.key == taints.NOT_READY else 0.0
+
+
+def _own_toleration_s(pod: core.Pod, taint: core.Taint) -> float | None:
+    """Return how long the spec tolerates a taint, which may be infinite, or None if it does not."""
+    limits = (
+        max(0.0, float(t.tolerationSeconds)) if t.HasField("tolerationSeconds") else math.inf
+        for t in pod.spec.tolerations
+        if taints.tolerates(t, taint)
+    )
+    return min(limits, default=None)
 
 
 def _tainted_at(taint: core.Taint, node: core.Node) -> float:

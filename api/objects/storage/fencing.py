@@ -2,22 +2,23 @@
 
 A StatefulSet's pod, or a pod with data that only one node at a time may write, must have stopped
 before another pod replaces it. If its node is unreachable, the replacement by default waits for the
-node to return. A pod can opt in to self-fencing instead. Its node then holds a lease, which the
-control plane's leader renews. If the lease expires, the node stops the pod, and the leader replaces
-it afterwards. A node cannot distinguish a partition from a control-plane outage, so such a pod
-stops in both.
+node to return, unless the storage pool can shut that node out of the pod's data.
+
+A pod can opt in to self-fencing instead. Its node then holds a lease, which the control plane's
+leader renews. If the lease expires, the node stops the pod, and the leader replaces it afterwards.
+A node cannot distinguish a partition from a control-plane outage, so such a pod stops in both.
 
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.objects import owners, taints
-from holdfast.api.objects.storage import inline_volumes
+from holdfast.api.objects.storage import inline_volumes, replicated
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -63,9 +64,19 @@ def must_not_run_twice(pod: core.Pod, volumes: Iterable[ClaimedVolume]) -> bool:
     owner, all_volumes = owners.controller_of(pod.metadata), list(volumes)
     if owner is None or owner.kind == "Node" or is_node_bound(all_volumes):
         return False
-    modes = [volume.claim.spec.accessModes for volume in all_volumes]
+    return owner.kind == "StatefulSet" or _has_exclusive_volume(pod, all_volumes)
+
+
+def is_fenced_by_storage(pod: core.Pod, volumes: Sequence[ClaimedVolume]) -> bool:
+    """Return whether the pod has a replicated volume, and no other that only one node may use."""
+    others = [v for v in volumes if v.volume is None or not replicated.is_replicated(v.volume)]
+    return len(others) < len(volumes) and not _has_exclusive_volume(pod, others)
+
+
+def _has_exclusive_volume(pod: core.Pod, volumes: Iterable[ClaimedVolume]) -> bool:
+    modes = [volume.claim.spec.accessModes for volume in volumes]
     modes += [disk.spec.accessModes for disk in inline_volumes.cloud_disks(pod)]
-    return owner.kind == "StatefulSet" or any(map(_SHARED.isdisjoint, modes))
+    return any(map(_SHARED.isdisjoint, modes))
 
 
 def asks_for_fencing(pod: core.Pod) -> bool:

@@ -4,7 +4,8 @@ A VolumeAttachment records that a volume should be on a node, and whether it is.
 PersistentVolume, or contains an inline spec if a pod uses a cloud disk without a claim. The node
 agent keeps a finalizer (`csi.ON_NODE`) on the attachment while the volume may be mounted, so a
 volume is never detached from under a pod. This controller removes that finalizer only if the node
-is gone or its pods have certainly stopped. A driver that does not attach volumes is never called.
+is gone or its pods have certainly stopped; a `failover` also takes replicated volumes from an
+unreachable node. A driver that does not attach volumes is never called.
 
 A second finalizer is added before the driver is asked to attach, and removed after detaching. It
 has the same name as the external-attacher's, so either can detach what the other attached.
@@ -22,7 +23,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.csi.v1 import csi_pb2 as wire
 from holdfast.api.objects import readiness, taints
-from holdfast.api.objects.storage import claims, csi, csi_migration, inline_volumes
+from holdfast.api.objects.storage import claims, csi, csi_migration, inline_volumes, replicated
 from holdfast.api.objects.storage.sidecars import Sidecar, sanitize_driver_name
 from holdfast.api.storage.v1 import storage_pb2 as storage
 from holdfast.control.cache.indexes import CLAIM, CLAIMS_AT, NODE_AT
@@ -93,7 +94,7 @@ class CsiAttacher:
         node, name = key.namespace, key.name
         entry = _find_attachment(view, node, name)
         volume = _resolve_volume(view, node, name, entry)
-        wanted = volume is not None and _is_used(view, node, name)
+        wanted = volume is not None and any(_users(view, node, name))
         if entry is None:
             return _create_attachment(view, key, volume, now) if wanted and volume else NOTHING
         if entry.message.metadata.HasField("deletionTimestamp"):
@@ -184,6 +185,10 @@ def _create_attachment(
     driver = csi.find_node_driver(csi_node.message, source.driver) if csi_node else None
     if driver is None or not csi.requires_attach(csi_driver.message if csi_driver else None):
         return NOTHING
+    if source.driver == replicated.DRIVER and all(
+        pod.is_deleting for pod in _users(view, node, key.name)
+    ):
+        return NOTHING  # A failover has taken the volume from these pods.
     if not SHARED.intersection(volume.message.spec.accessModes):
         for entry in view.list(ATTACHMENTS):
             other = entry.message.spec.nodeName
@@ -378,12 +383,11 @@ def _record_error(entry: CacheEntry, message: str, now: float) -> Decision:
     )
 
 
-def _is_used(view: ClusterView, node: str, volume: str) -> bool:
-    """Return whether an unfinished pod on the node uses the volume."""
+def _users(view: ClusterView, node: str, volume: str) -> Iterator[CacheEntry]:
+    """Yield the unfinished pods on the node that use the volume."""
     for pod in view.by_index("pods", "spec.nodeName", node):
         if not readiness.pod_finished(pod.message) and volume in _pod_volume_names(view, pod):
-            return True
-    return False
+            yield pod
 
 
 def _pod_volume_names(view: ClusterView, pod: CacheEntry) -> Iterator[str]:

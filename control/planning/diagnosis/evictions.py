@@ -8,12 +8,14 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import math
 from typing import TYPE_CHECKING
 
 from holdfast.api.kinds.cells import duration
 from holdfast.api.objects import readiness, taints, unreachable
 from holdfast.api.objects.storage import fencing
 from holdfast.control.controllers import tainteviction
+from holdfast.control.controllers.failover import NodeFailover
 from holdfast.control.controllers.tainteviction import UnreachableFate
 from holdfast.control.planning.diagnosis import storage
 
@@ -89,6 +91,8 @@ def _add_unreachable_outlook(
             f"it fences itself ({fencing.ANNOTATION}), and will be replaced "
             f"{_when(context, tainted_at + fencing.FENCED_AFTER_S)}, when it has certainly stopped",
         )
+    elif fate is UnreachableFate.FAILED_OVER:
+        _add_failover_outlook(context, pod, node, diagnosis)
     elif pod.metadata.HasField("deletionTimestamp"):
         diagnosis.note(
             "WaitingForNode", "it stays Terminating until the node confirms that it has stopped"
@@ -118,6 +122,47 @@ def _add_unreachable_outlook(
         diagnosis.note(
             "WaitingForNode",
             f"it stays there without a time limit, because it tolerates {taints.UNREACHABLE}",
+        )
+
+
+def _add_failover_outlook(
+    context: DiagnosisContext, pod: core.Pod, node: core.Node, diagnosis: Diagnosis
+) -> None:
+    """Add the next step of the failover of a pod with replicated volumes, or what delays it."""
+    failover = NodeFailover(context.cluster, node, context.tolerations)
+    user = failover.users.get(pod.metadata.uid)
+    if user is None:
+        return
+    last = failover.last_to_leave(user)
+    never = last.keeps_until == math.inf
+    if last is not user and last.keeps_until > context.now:
+        leaves = "stays there" if never else f"leaves {_when(context, last.keeps_until)}"
+        diagnosis.note(
+            "FailoverBlocked",
+            f"its failover waits for pod {last.entry.key.name}, which shares a replicated volume "
+            f"on that node and {leaves}",
+        )
+        _suggest_out_of_service(context, node, diagnosis)
+    elif never:
+        diagnosis.note(
+            "FailoverBlocked",
+            "it does not fail over, because no other node is Ready, can mount replicated volumes, "
+            "and matches its node selector, node affinity and tolerations",
+        )
+        diagnosis.suggest("bring the node back, or add or uncordon a node that can run the pod")
+    elif user.entry.is_deleting and last.keeps_until <= context.now:
+        errors = (a.message.status.detachError.message for a in failover.attachments_of(user))
+        error = next(filter(None, errors), "")
+        diagnosis.note(
+            "Fencing",
+            "it is replaced as soon as the storage pool has shut that node out of its volumes"
+            + (f"; the last attempt failed: {error}" if error else ""),
+        )
+    else:
+        diagnosis.note(
+            "FailoverScheduled",
+            f"it will fail over {_when(context, last.keeps_until)}, unless the node returns first: "
+            "the node is shut out of its replicated volumes, and then the pod is replaced",
         )
 
 

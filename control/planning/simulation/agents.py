@@ -7,6 +7,7 @@ unreachable, and its pods disappear only if the real cluster would force-delete 
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
@@ -15,6 +16,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import readiness, taints
 from holdfast.control.cache.indexes import NODE_AT
 from holdfast.control.controllers import tainteviction
+from holdfast.control.controllers.failover import NodeFailover
 from holdfast.control.informer import Informer
 from holdfast.control.registry.intents import Intent, IntentVerb
 
@@ -71,6 +73,10 @@ class SimulatedAgents:
         if node is not None and taints.is_dead(node.message):
             fate = tainteviction.unreachable_fate(self._cache, pod, node.message)
             forced = tainteviction.forced_at(pod, node.message, fate) is not None
+            if not forced and fate is tainteviction.UnreachableFate.FAILED_OVER:
+                failover = NodeFailover(self._cache, node.message)
+                user = failover.users.get(pod.metadata.uid)
+                forced = user is not None and failover.last_to_leave(user).keeps_until < math.inf
             return (
                 forced
                 and pod.metadata.HasField("deletionTimestamp")
