@@ -11,7 +11,6 @@ import http.client
 import json
 import socket
 import ssl
-import struct
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -21,6 +20,7 @@ from tests.integration.gateway.haproxy.harness import certificate
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.machines.light import public_images
 from tests.machines.light.waiting import until
+from tests.postgres import PostgresSession
 from tests.year.load import ANSWER_S, WRITE_EVERY, SteadyLoad
 
 HOST = "web.example"
@@ -90,20 +90,8 @@ class ApplicationUsers(SteadyLoad):
 
     def query(self, statement: str) -> list[bytes]:
         """Run a statement over PostgreSQL's protocol, and return its single column."""
-        startup = struct.pack("!HH", 3, 0) + b"user\0postgres\0\0"
-        rows = []
-        with self._connect(self._addresses, DATABASE_PORT) as server, server.makefile("rb") as file:
-            for kind, body in ((b"", startup), (b"Q", f"{statement}\0".encode())):
-                server.sendall(kind + struct.pack("!I", len(body) + 4) + body)
-                reply = b""
-                while reply != b"Z":  # ReadyForQuery
-                    header = file.read(5)
-                    assert len(header) == 5, "PostgreSQL closed the connection"
-                    reply, size = struct.unpack("!cI", header)
-                    content = file.read(size - 4)
-                    assert reply != b"E", content
-                    rows += [content[6:]] if reply == b"D" else []
-        return rows
+        with self._connect(self._addresses, DATABASE_PORT) as server:
+            return PostgresSession(server).query(statement)
 
     def _connect(self, addresses: list[str], port: int) -> socket.socket:
         for address in addresses:
