@@ -41,6 +41,14 @@
   gather_facts: false
   vars: *connection
   tasks:
+    - name: Check that replicated volumes need none of the machines
+      ansible.builtin.include_role:
+        name: holdfast.cluster.storaged
+        tasks_from: removable
+      loop: "{{ holdfast_remove | split(',') }}"
+      loop_control:
+        loop_var: holdfast_leaving
+
     - name: Check whether each machine is alive
       ansible.builtin.include_role:
         name: holdfast.cluster.holdfast

@@ -24,5 +24,10 @@
     ansible_pipelining: true
     ansible_remote_tmp: /var/tmp
   tasks:
+    # A pod cannot end while it waits for disks that another machine has already erased.
+    - name: Stop the pods and unmount their replicated volumes
+      holdfast.cluster.purge:
+        only: mounts
+
     - name: Remove Holdfast and its data
       holdfast.cluster.purge:

@@ -62,6 +62,11 @@
         name: holdfast.cluster.holdfast
         tasks_from: fit
 
+    - name: Remove the storage daemon before a rollback to a release that has none
+      when: "'nodes' in group_names and holdfast_machine.node and not holdfast_release_has_storaged"
+      holdfast.cluster.purge:
+        only: storaged
+
     # Only the release that is still current can stop its HAProxy.
     - name: Remove the gateway before a rollback to a release that has none
       when: "'nodes' in group_names and holdfast_machine.node and not holdfast_release_has_gateway"
@@ -208,6 +213,18 @@
       ansible.builtin.import_role:
         name: holdfast.cluster.gateway
 
+# Ceph and the mounts outlive the storage daemon, so this runs in parallel too.
+- name: Set up the storage daemons
+  hosts: "nodes:&{{ groups | holdfast.cluster.cluster_group(holdfast_cluster | default('')) }}"
+  become: true
+  gather_facts: false
+  vars: *connection
+  tasks:
+    - name: Set up the storage daemon
+      when: holdfast_installed is defined and holdfast_release_has_storaged
+      ansible.builtin.import_role:
+        name: holdfast.cluster.storaged
+
 - name: Let the cluster upgrade and reboot its machines
   hosts: "control:nodes:&{{ groups | holdfast.cluster.cluster_group(holdfast_cluster | default('')) }}"
   become: true
@@ -248,3 +265,15 @@
       ansible.builtin.import_role:
         name: holdfast.cluster.holdfast
         tasks_from: kubeconfig
+
+- name: Turn on replicated volumes
+  hosts: "control:&{{ groups | holdfast.cluster.cluster_group(holdfast_cluster | default('')) }}"
+  become: true
+  gather_facts: false
+  vars: *connection
+  tasks:
+    - name: Create or extend the pool
+      when: inventory_hostname == holdfast_speaker
+      ansible.builtin.import_role:
+        name: holdfast.cluster.storaged
+        tasks_from: pool

@@ -38,6 +38,34 @@ def test_a_valid_inventory_is_accepted(control):
 
 
 @pytest.mark.parametrize(
+    ("host", "disks", "expected"),
+    [
+        ("node-1", "/dev/sdb", "must list devices or sizes"),
+        ("node-1", ["sdb"], "must list devices or sizes"),
+        ("node-1", [50], "must list devices or sizes"),
+        ("node-1", None, "must list devices or sizes"),
+        ("node-1", ["/dev/sdb", "/dev/sdc", "50Gi"], "at least three nodes"),
+        ("control-1", ["50Gi"], 'only for machines in the group "nodes"'),
+    ],
+)
+def test_wrong_storage_disks_are_refused(host, disks, expected):
+    inventory = _inventory(**{host: {"holdfast_storage_disks": disks}})
+    assert expected in inventories.inventory_mistake(*inventory)
+
+
+def test_storage_disks_go_by_the_names_of_their_nodes():
+    inventory = _inventory(
+        nodes=4,
+        node_1={"holdfast_storage_disks": ["/dev/disk/by-path/pci-0:1.0"], "holdfast_name": "a"},
+        node_2={"holdfast_storage_disks": ["/dev/sdb", "1.5Ti"]},
+        node_4={"holdfast_storage_disks": ["50G"]},
+    )
+    assert inventories.inventory_mistake(*inventory) == ""
+    expected = ["a=/dev/disk/by-path/pci-0:1.0", "node-2=/dev/sdb", "node-2=1.5Ti", "node-4=50G"]
+    assert inventories.storage_disks(*inventory) == expected
+
+
+@pytest.mark.parametrize(
     ("ports", "is_valid"),
     [
         (None, True),

@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 from ansible.errors import AnsibleError
 
-from holdfast.api import gateway_files
+from holdfast.api import gateway_files, storage_files
+from holdfast.cli.features.machines import firewall
 from holdfast.runtime import runtime_config
 from tests.ansible.plugins import ANSIBLE, load
 
@@ -44,6 +45,16 @@ def test_the_gateways_units_agree_with_its_files():
     directory = command[command.index("--dir") + 1]
     trigger = (templates / "holdfast-gateway.path.j2").read_text()
     assert f"PathExists={directory}/{gateway_files.CERTIFICATE}\n" in trigger
+
+
+def test_the_storage_daemons_units_agree_with_its_files_and_ports():
+    templates = ANSIBLE / "roles/storaged/templates"
+    unit = (templates / "holdfast-storaged.service.j2").read_text()
+    command = purge.cleaning(unit)
+    marker = f"{command[command.index('--dir') + 1]}/{storage_files.MARKER}"
+    assert f"PathExists={marker}\n" in (templates / "holdfast-storaged.path.j2").read_text()
+    assert str(purge.STORAGE_MARKER) == marker
+    assert f"ufw allow {firewall.STORAGE_RULE}\n" in unit
 
 
 def test_innermost_mounts_are_unmounted_first():

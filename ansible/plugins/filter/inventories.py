@@ -21,6 +21,8 @@ HOST = re.compile(r"[][*:.A-Za-z0-9-]+")
 DIRECTORY = re.compile(r"(/[A-Za-z0-9_][A-Za-z0-9_.-]*)+/?")
 HIDDEN = re.compile(r"/(home|root|tmp|var/tmp|run/user)(/.*)?")
 """The directories that the control node's systemd unit hides."""
+DISK = re.compile(r"/dev/[\w/:.+@-]+|\d+(\.\d+)?[MGTP]i?")
+STORAGE_NODES_MIN = 3
 SHARED = (
     "holdfast_port",
     "holdfast_pod_cidr",
@@ -74,6 +76,7 @@ def inventory_mistake(groups: Groups, hostvars: Hostvars) -> str:
         or _wrong_network_setting(groups, hostvars)
         or _wrong_host_ports(hostvars[hosts[0]])
         or _wrong_backup_directories(hosts, hostvars)
+        or _wrong_storage_disks(groups, hostvars)
     )
 
 
@@ -249,6 +252,30 @@ def _wrong_backup_directories(hosts: Sequence[str], hostvars: Hostvars) -> str:
     return ""
 
 
+def _wrong_storage_disks(groups: Groups, hostvars: Hostvars) -> str:
+    """Check the form of the disks. `holdfast storage enable` checks the rest."""
+    setting, count = "holdfast_storage_disks", 0
+    for host in machines(groups):
+        disks = hostvars[host].get(setting, [])
+        if not isinstance(disks, list) or not all(DISK.fullmatch(str(disk)) for disk in disks):
+            return f"{host}: {setting} must list devices or sizes, like [/dev/sdb] or [50Gi]"
+        if disks and host not in groups.get("nodes", []):
+            return f'{host}: {setting} is only for machines in the group "nodes"'
+        count += bool(disks)
+    if 0 < count < STORAGE_NODES_MIN:
+        return f"{setting} must be set for at least three nodes, one for each copy, not {count}"
+    return ""
+
+
+def storage_disks(groups: Groups, hostvars: Hostvars) -> list[str]:
+    """Return the disks for replicated volumes, as arguments of `holdfast storage enable`."""
+    return [
+        f"{name(host, hostvars)}={disk}"
+        for host in groups.get("nodes", [])
+        for disk in hostvars[host].get("holdfast_storage_disks", [])
+    ]
+
+
 def system_mistake(groups: Groups, hostvars: Hostvars) -> str:
     """Return an error for the first machine with an unsupported OS, or "" if there is none."""
     for host in machines(groups):
@@ -327,6 +354,6 @@ class FilterModule:
         """Return the filters by name."""
         functions = (
             address, cluster_mistake, dns_address, inventory_mistake, needs_checkout, node_ips,
-            may_be_older_than, speaker, system_mistake,
+            may_be_older_than, speaker, storage_disks, system_mistake,
         )  # fmt: skip
         return {function.__name__: function for function in functions}

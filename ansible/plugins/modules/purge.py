@@ -2,9 +2,9 @@
 """Remove Holdfast from a machine: pods, network, programs and data.
 
 The steps are idempotent and run in this order. The programs are stopped. Their --cleanup option,
-run with the settings from their units, removes the pods, the pod network and the gateway's HAProxy.
-Then the units, data, releases and settings are deleted. containerd, other containers and Debian
-packages stay.
+run with the settings from their units, removes the pods, the pod network and the gateway's HAProxy,
+and erases the disks of replicated volumes. Then the units, data, releases and settings are deleted.
+containerd, other containers and Debian packages stay.
 
 `holdfast leave` imports this file through a link, so only `main` may import Ansible.
 """
@@ -24,9 +24,12 @@ description:
     containers that Holdfast did not create are left in place.
 options:
   only:
-    description: Remove only this program's units and state, and leave the rest of Holdfast running.
+    description:
+      - Remove only this program's units and state, and leave the rest of Holdfast running.
+        V(storaged) fails while the cluster has a pool.
+      - V(mounts) only stops the pods of a node with replicated volumes, and unmounts those.
     type: str
-    choices: [gateway, machine]
+    choices: [gateway, storaged, machine, mounts]
 author: The Holdfast maintainers (@holdfast)
 """
 
@@ -44,12 +47,14 @@ removed:
 """
 
 UNITS = Path("/etc/systemd/system")
-NAMES = ("gateway", "netproxy", "node", "control")
+NAMES = ("gateway", "netproxy", "node", "storaged", "control")
 """Holdfast's programs. Each has a systemd unit named holdfast-NAME.service."""
 EXECUTOR = "machine"
 """The one-shot unit that upgrades and reboots the machine."""
-CLEANED = ("gateway", "node", "netproxy")
+CLEANED = ("gateway", "node", "storaged", "netproxy")
 """The programs that leave processes, or state in containerd or the kernel, in cleanup order."""
+STORAGE_MARKER = Path("/var/lib/holdfast/node/storage/enabled")
+"""It exists while the cluster has a pool for replicated volumes."""
 LINK = Path("/usr/local/bin/holdfast")
 RELEASES = Path("/opt/holdfast")
 FOLDERS = (Path("/var/lib/holdfast"), RELEASES, Path("/etc/holdfast"))
@@ -117,19 +122,33 @@ def path_units(units: dict[str, Path]) -> list[Path]:
     return [path for path in candidates if path.exists()]
 
 
+def stop_programs(units: dict[str, Path]) -> None:
+    """Stop the programs, and keep them from starting again. Raises PurgeError."""
+    for files in (path_units(units), list(units.values())):  # A path unit starts its service.
+        if files:
+            run("systemctl", "disable", "--quiet", "--now", *(path.name for path in files))
+
+
+def unmount_volumes() -> None:
+    """Remove the pods, and unmount their replicated volumes. Raises PurgeError or OSError."""
+    for name, arguments in (("node", ()), ("storaged", ("unmount",))):
+        if units := installed_units(name):
+            stop_programs(units)
+            run(*cleaning(units[name].read_text("utf-8")), *arguments)
+
+
 def remove_programs(units: dict[str, Path], cleaned: tuple[str, ...] = CLEANED) -> None:
     """Stop the programs, clean up and delete their units. Raises PurgeError or OSError.
 
     `units` has the path of each installed service's unit file, by program name.
     """
-    triggers = path_units(units)
-    for files in (triggers, list(units.values())):  # A path unit would start its service again.
-        if files:
-            run("systemctl", "disable", "--quiet", "--now", *(path.name for path in files))
+    stop_programs(units)
     for name in cleaned:
-        if name in units:
+        if name in units and name != "storaged":
             run(*cleaning(units[name].read_text("utf-8")))
-    for path in (*triggers, *units.values()):
+        elif name in units and STORAGE_MARKER.parent.exists():
+            run(*cleaning(units[name].read_text("utf-8")), "erase")
+    for path in (*path_units(units), *units.values()):
         path.unlink()
     run("systemctl", "daemon-reload")
 
@@ -150,10 +169,15 @@ def main() -> None:
     from ansible.module_utils.basic import AnsibleModule
 
     module = AnsibleModule(
-        argument_spec={"only": {"type": "str", "choices": ["gateway", EXECUTOR]}},
+        argument_spec={
+            "only": {"type": "str", "choices": ["gateway", "storaged", EXECUTOR, "mounts"]}
+        },
         supports_check_mode=True,
     )
     only = module.params["only"]
+    has_pool = STORAGE_MARKER.exists()
+    if only == "storaged" and has_pool:
+        module.fail_json(msg="the cluster has replicated volumes, which need the storage daemon")
     units = installed_units(only)
     existing = [*path_units(units), *units.values()]
     if not only:
@@ -161,10 +185,14 @@ def main() -> None:
         existing += [path for folder in FOLDERS for path in contents(folder)]
     removed = [str(path) for path in existing]
     diff = {"before": "".join(f"{path}\n" for path in removed), "after": ""}
-    result = {"changed": bool(existing), "removed": removed, "diff": diff}
-    if existing and not module.check_mode:
+    unmounts = only == "mounts" and has_pool
+    result = {"changed": bool(existing) or unmounts, "removed": removed, "diff": diff}
+    if result["changed"] and not module.check_mode:
         try:
-            remove_programs(units)
+            if unmounts:
+                unmount_volumes()
+            else:
+                remove_programs(units)
             if not only:
                 remove_files()
         except (PurgeError, OSError) as error:

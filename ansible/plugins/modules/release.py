@@ -57,6 +57,10 @@ has_gateway:
   description: Whether the release has the gateway. Null if the release was not installed yet.
   returned: always
   type: bool
+has_storaged:
+  description: Whether the release has the storage daemon.
+  returned: if the release is installed
+  type: bool
 packages:
   description: The packages that were missing.
   returned: always
@@ -146,9 +150,9 @@ def systemctl_succeeds(*arguments: str) -> bool:
     return subprocess.run(["systemctl", *arguments], capture_output=True).returncode == 0
 
 
-def has_gateway(release: str) -> bool:
-    """Return whether an installed release has the program `holdfast gateway`."""
-    return any((ROOT / release).glob("lib/*/site-packages/holdfast/gateway/__main__.py"))
+def has_program(release: str, name: str) -> bool:
+    """Return whether an installed release has the program `holdfast NAME`."""
+    return any((ROOT / release).glob(f"lib/*/site-packages/holdfast/{name}/__main__.py"))
 
 
 def find_python() -> str:
@@ -257,7 +261,7 @@ def main() -> None:
         "changed": bool(missing or release_is_missing),
         "packages": missing,
         "release": release,
-        "has_gateway": None if release_is_missing else has_gateway(release),
+        "has_gateway": None if release_is_missing else has_program(release, "gateway"),
     }
     to_install = [
         *(f"package {name}" for name in missing),
@@ -282,6 +286,7 @@ def main() -> None:
             module.fail_json(msg=str(error), **result)
     if (ROOT / release / MANIFEST).exists() and (ROOT / release / "bin/python3").exists():
         check_versions(module, release)
+        result["has_storaged"] = has_program(release, "storaged")
     module.exit_json(**result)
 
 

@@ -7,12 +7,16 @@ import json
 import shutil
 from pathlib import Path
 
+from holdfast.api import storage_files
 from holdfast.api.errors import ApiError
+from holdfast.api.features.storagepool.pools import DAEMON_PORTS, MONITOR_PORT
 from holdfast.api.objects.node_network import WIREGUARD_PORT
 from holdfast.cli.checks.results import CheckResult, failure, ok, warning
-from holdfast.cli.features.machines import systemd
+from holdfast.cli.features.machines import layout, systemd
 from holdfast.cli.features.machines.settings import MachineSettings
 
+STORAGE_RULE = f"{MONITOR_PORT},{DAEMON_PORTS[0]}:{DAEMON_PORTS[1]}/tcp"
+"""The ports of replicated volumes. The storage daemon's unit opens them when it first starts."""
 _UFW_SETTINGS = Path("/etc/ufw/ufw.conf")
 
 
@@ -36,6 +40,8 @@ def open_ports(settings: MachineSettings) -> None:
 def check(settings: MachineSettings) -> CheckResult:
     """Report a firewall that would, or might, block the cluster. It needs root."""
     rules = openings(settings)
+    if (layout.NODE_DIR / storage_files.MARKER).exists():
+        rules.append(STORAGE_RULE)
     if _is_ufw_enabled():
         added = _output("ufw", "show", "added")
         missing = [rule for rule in rules if f"ufw allow {rule}" not in added]

@@ -69,7 +69,7 @@ def command(**flags: Any) -> None:
     if flags["write_units"]:
         machine = settings.load()
         firewall.open_ports(machine)  # This release may use ports that the previous one did not.
-        units.write(machine)
+        units.upgrade(machine)
         return
     given = install_flags.given_settings(flags)
     options = PreflightOptions(flags["check"], flags["ignore_check"])

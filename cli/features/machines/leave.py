@@ -11,7 +11,7 @@ from typing import Any
 
 import click
 
-from holdfast.api import kubeconfig
+from holdfast.api import kubeconfig, storage_files
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.enrollment import removal
@@ -145,6 +145,7 @@ def _leave_as_control(request: LeaveRequest, *, delete_cluster: bool) -> None:
 def _check_local_data(*, may_delete: bool, has_store: bool) -> None:
     held = [layout.CONTROL_DIR] if has_store else []
     held += (layout.NODE_DIR / "volumes").glob("[!.]*")
+    held += (layout.NODE_DIR / storage_files.DISKS).glob("*/block")
     if held and not may_delete:
         message = f"{held[0]} may be the only copy of its data: add --delete-data to destroy it"
         raise ApiError(Reason.CONFLICT, message)

@@ -28,9 +28,9 @@ from holdfast.api.package_files import ReleaseError
 from holdfast.cli.features.machines import releases
 
 GUARD = "holdfast-switch-guard.service"
-_GATEWAY = "holdfast-gateway.service"
+_ON_DEMAND = ("holdfast-gateway.service", "holdfast-storaged.service")
 _NETPROXY = "holdfast-netproxy.service"
-PROGRAMS = ("holdfast-control.service", "holdfast-node.service", _NETPROXY, _GATEWAY)
+PROGRAMS = ("holdfast-control.service", "holdfast-node.service", _NETPROXY, *_ON_DEMAND)
 """The units to restart, in order."""
 _GUARD_TEXT = """\
 [Unit]
@@ -263,7 +263,7 @@ class ReleaseSwitcher(NamedTuple):
             states = self._states()
             for unit, invocation in started.items():
                 state = states[unit]["ActiveState"]
-                if (unit, state) == (_GATEWAY, "inactive"):
+                if unit in _ON_DEMAND and state == "inactive":
                     continue  # It exits normally when it has nothing to serve.
                 if (state, states[unit].get("InvocationID")) != ("active", invocation):
                     raise ReleaseError(f"{unit} did not stay up: {self._last_line(unit, since)}")

@@ -60,6 +60,16 @@ def write(settings: MachineSettings) -> None:
     systemd.systemctl("daemon-reload")
 
 
+def upgrade(settings: MachineSettings) -> None:
+    """Like `write`, and also enable the path units that the previous release did not have."""
+    triggers = [name for name in render(settings) if name.endswith(".path")]
+    added = [name for name in triggers if not (layout.UNITS / name).exists()]
+    write(settings)
+    if added:
+        systemd.systemctl("enable", "--quiet", "--now", *added)
+        atomic_files.sync(layout.UNITS / "multi-user.target.wants")
+
+
 def enable(settings: MachineSettings) -> None:
     """Have the units start at boot, and start the path units now. Raises ApiError."""
     names = [name for name, text in render(settings).items() if "\n[Install]\n" in text]

@@ -39,7 +39,9 @@ _CLUSTER_COMMANDS = {
 }
 _MACHINE_COMMANDS = {
     "system": "cat /etc/os-release /proc/version /proc/uptime /proc/loadavg /proc/meminfo",
-    "disks": "df --local --human-readable --output -x overlay -x tmpfs",
+    # df would wait for the mounts of replicated volumes while the pool is unavailable.
+    "disks": "df --local --human-readable --output -x overlay -x tmpfs -x fuse -x fuse.ceph-fuse",
+    "block-devices": "lsblk --output=NAME,TYPE,SIZE,RO,MOUNTPOINT",
     "processes": "ps -eo pid,ppid,user,stat,etime,time,rss,comm",
     "addresses": "ip address",
     "routes": "ip route show table all",

@@ -7,6 +7,7 @@ a restored backup can contain requests. The parameters are listed in the leader'
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import random
 import time
 from collections.abc import Awaitable, Callable
@@ -24,7 +25,7 @@ from holdfast.api.package_files import ReleaseError
 from holdfast.api.tls import credentials
 from holdfast.cli import quorum
 from holdfast.cli.features.backups import download
-from holdfast.cli.features.machines import layout, releases, settings, systemd
+from holdfast.cli.features.machines import layout, purge, releases, settings, systemd
 from holdfast.cli.features.machines.executor import ActionAttempt, ActionError
 from holdfast.cli.features.machines.switch import ReleaseSwitcher
 from holdfast.cli.features.upgrades import packages
@@ -106,7 +107,14 @@ class _MachineTasks:
             self._in_cluster(self._require_other_control_nodes)
             self._attempt.progress(f"switching to {self._release}")
             switcher.switch(self._release, probe=lambda: asyncio.run(self._why_unhealthy()))
+        self._remove_unknown_units()
         return f"the machine runs {self._release}"
+
+    def _remove_unknown_units(self) -> None:
+        """Remove the storage daemon's units after a rollback to a release that has none."""
+        if not any((releases.ROOT / self._release).glob("lib/*/site-packages/holdfast/storaged")):
+            with contextlib.suppress(purge.PurgeError):  # That release never starts them.
+                purge.remove_programs(purge.installed_units("storaged"), ())
 
     def _endpoint(self) -> Endpoint:
         if self._machine.is_control:

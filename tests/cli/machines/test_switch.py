@@ -15,7 +15,7 @@ from holdfast.cli.features.machines import releases
 from holdfast.cli.features.machines.switch import GUARD, PROGRAMS, ReleaseSwitcher, SwitchError
 
 OLD, NEW = "0.3.0+old", "0.3.0+new"
-CONTROL, NODE, NETPROXY, _ = PROGRAMS
+CONTROL, NODE, NETPROXY, *_ = PROGRAMS
 
 
 class Death(BaseException):

@@ -41,6 +41,11 @@ holdfast_registries: {}
 # group "gateway", only its nodes may. Nothing runs until the first Ingress or Gateway is created.
 holdfast_gateway: true
 
+# The node's disks for replicated volumes: empty block devices or sizes of files, such as [/dev/sdb]
+# or [50Gi]. Set it for at least three nodes. Deleting an entry does not take its disk out of the
+# pool. See docs/guides/replicated-volumes.md.
+holdfast_storage_disks: []
+
 # Open the cluster's ports in ufw, if the machine uses it. docs/guides/install.md lists them.
 holdfast_open_ports: false
 
@@ -110,6 +115,8 @@ holdfast_store: raft
 # The directories that are or contain backup repositories, such as [/mnt/backups]. Each must be the
 # same shared file system on all control nodes, which can write to no other directory.
 holdfast_backup_directories: []
+# The options of `holdfast storage enable`, which waits until the pool is healthy, such as --no-wait.
+holdfast_storage_flags: [--timeout=30m]
 
 # Whether to drain a node before changing it, and with which flags. A node is drained only if
 # another node can take its pods. Pods survive agent restarts, so draining is only a precaution. See

@@ -48,3 +48,4 @@
 - name: Install the release
   when: holdfast_installed.diff.after != ''
   holdfast.cluster.release: *release
+  register: holdfast_unpacked

@@ -44,6 +44,10 @@ holdfast_release_has_gateway: >-
   {{ 'haproxy' in holdfast_manifest.packages if holdfast_installed.has_gateway is none
      else holdfast_installed.has_gateway }}
 
+# Whether the release has the storage daemon. It is valid once install.yml has run.
+holdfast_release_has_storaged: >-
+  {{ holdfast_unpacked.has_storaged | default(holdfast_installed.has_storaged) | default(true) }}
+
 # The ufw rules. Control nodes accept API and peer traffic. Nodes accept NodePort traffic, the vxlan
 # tunnel (8472, which netproxy limits to other nodes), netproxy's probes between nodes (8473), scrapes
 # on the kubelet port, WireGuard (51871), and connections from pods.
