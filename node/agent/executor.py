@@ -355,7 +355,11 @@ class InstructionExecutor:
         except ContainerRuntimeError as failure:
             log.warning("could not stop a sandbox", id=instruction.id, why=failure.message)
             stop_failure = events.SandboxStopFailed()
-        await self._try_cleanup("release volumes", self._deps.drivers.release(machine.uid))
+        try:
+            await self._deps.drivers.release(machine.uid)
+        except OSError as error:
+            log.warning("could not release a finished pod's volumes", why=str(error))
+            stop_failure = events.SandboxStopFailed()
         return stop_failure
 
     async def _remove_sandbox(self, _: PodMachine, instruction: instructions.RemoveSandbox) -> None:

@@ -18,6 +18,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.rpc.v1.sessions_pb2 import PolicyStatus
 from holdfast.node import directories
 from holdfast.node.agent import containers, sandboxes
+from holdfast.node.csi import layout, records
 from holdfast.node.machine import events
 from holdfast.node.machine.instructions import StartContainer
 from holdfast.node.machine.state import SandboxState
@@ -360,6 +361,17 @@ async def test_cgroup_of_an_interrupted_start_is_removed(tmp_path):
             (group / name).mkdir(parents=True)
         await stage.pleg.relist()
         assert {path.name for path in group.iterdir()} == used
+
+
+async def test_releasing_the_volumes_of_a_finished_pod_is_retried(tmp_path):
+    async with AgentHarness(tmp_path) as stage:
+        stage.pods.upsert(pod(policy="Never"))
+        await stage.until(running(stage), "running")
+        folder = layout.publish_directory(tmp_path / "data", "uid-1") / "pvc-1"
+        records.write(folder, records.CsiVolumeRecord("restarting.example.com", "volume-1"))
+        stage.runtime.out_of_memory(stage.container().containerID.removeprefix("containerd://"))
+        retry = stage.pods.machines["uid-1"].close_retry
+        await stage.until(lambda: retry.at > 0, "waiting to retry")
 
 
 async def test_container_cgroups_of_a_finished_pod_are_removed(tmp_path):
