@@ -230,6 +230,14 @@ SUITES = (
         needs_go=True,
     ),
     LongSuite(
+        "external-storage",
+        40,
+        "Kubernetes' tests of storage drivers, on replicated volumes",
+        commands=("python -m tests.clients.external_storage",),
+        packages=CEPH_PACKAGES,
+        needs_go=True,
+    ),
+    LongSuite(
         "gateway-api",
         5,
         "Gateway API's conformance tests for HTTP, gRPC, TLS, TCP and UDP",

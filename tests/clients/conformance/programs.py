@@ -11,6 +11,7 @@ import json
 import os
 import subprocess
 import tempfile
+import zlib
 from pathlib import Path
 
 import yaml
@@ -25,12 +26,10 @@ _NO_OPTIMIZATION = "-gcflags=all=-N -l -dwarf=false"
 
 def suite() -> Path:
     """Return the test binary: HOLDFAST_CONFORMANCE, or the cached build."""
-    override = os.environ.get("HOLDFAST_CONFORMANCE")
-    return (
-        Path(override)
-        if override
-        else _build_program(f"{_NAME}.test", ".", "test", "-c", "-vet=off")
-    )
+    if override := os.environ.get("HOLDFAST_CONFORMANCE"):
+        return Path(override)
+    checksum = zlib.crc32((MODULE / "suite_test.go").read_bytes())
+    return _build_program(f"{_NAME}-{checksum:08x}.test", ".", "test", "-c", "-vet=off")
 
 
 def tool(package: str) -> Path:

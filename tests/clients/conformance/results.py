@@ -33,6 +33,16 @@ def outcomes(report: Any) -> dict[str, str]:
     return by_name
 
 
+def skips(report: Any) -> dict[str, str]:
+    """Map each skipped test of a report to its message, or to "" if it was not selected."""
+    specs = (spec for suite in report for spec in suite["SpecReports"] or ())
+    return {
+        _name(spec): spec.get("Failure", {}).get("Message", "")
+        for spec in specs
+        if spec["LeafNodeType"] == "It" and spec["State"] in SKIPPED
+    }
+
+
 def names(report: Any) -> list[str]:
     """Return the names of all tests in a report, including those that were skipped."""
     specs = (spec for suite in report for spec in suite["SpecReports"] or ())

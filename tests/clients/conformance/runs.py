@@ -7,7 +7,7 @@ import json
 import os
 import re
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -50,12 +50,8 @@ class Runner:
             return {name: failure for by_name in results for name, failure in by_name.items()}
 
     def _on_cluster(self, batches: Sequence[Batch], folder: Path) -> dict[str, str]:
-        folder.mkdir(parents=True)
-        (folder / "registries").write_text(json.dumps(dict.fromkeys(_REGISTRIES, registry.HOST)))
         reports = [folder / f"batch-{number}.json" for number in range(len(batches))]
-        with self._new_cluster(folder / "logs") as cluster, contextlib.ExitStack() as stack:
-            for node in cluster.nodes:
-                stack.enter_context(registry.serving(node, self._archives))
+        with self.cluster(folder) as cluster, contextlib.ExitStack() as stack:
             for batch, report in zip(batches, reports, strict=True):
                 stack.enter_context(self._start_batch(cluster, batch, report))  # waited for on exit
         results = {name: "the test did not run" for batch in batches for name in batch.names}
@@ -63,17 +59,39 @@ class Runner:
             results |= outcomes(json.loads(report.read_bytes()))
         return results
 
+    @contextlib.contextmanager
+    def cluster(self, folder: Path) -> Iterator[ClusterUnderTest]:
+        """Yield a new cluster whose nodes can pull the images. Its logs go into `folder`."""
+        folder.mkdir(parents=True, exist_ok=True)
+        (folder / "registries").write_text(json.dumps(dict.fromkeys(_REGISTRIES, registry.HOST)))
+        with self._new_cluster(folder / "logs") as cluster, contextlib.ExitStack() as stack:
+            for node in cluster.nodes:
+                stack.enter_context(registry.serving(node, self._archives))
+            yield cluster
+
     def _start_batch(
         self, cluster: ClusterUnderTest, batch: Batch, report: Path
     ) -> subprocess.Popen[bytes]:
-        folder = report.parent
         focus = "|".join(_REGEX_SPECIAL.sub(r"\\\g<0>", name) + "$" for name in batch.names)
-        entering = cluster.entering_outside if batch.outside else cluster.entering
+        if batch.outside:
+            cluster = cluster._replace(entering=cluster.entering_outside)
+        ginkgo_flags = [f"--procs={batch.processes}", f"--focus={focus}"]
+        return self.start(cluster, report, ginkgo_flags, [f"--limit={batch.limit_s}s"])
+
+    def start(
+        self,
+        cluster: ClusterUnderTest,
+        report: Path,
+        ginkgo_flags: Sequence[str],
+        suite_flags: Sequence[str],
+    ) -> subprocess.Popen[bytes]:
+        """Start the suite. `report` must be in the folder that was passed to `cluster`."""
+        folder = report.parent
         command = [
-            *entering, str(self._ginkgo), f"--procs={batch.processes}", "--seed=1",
-            "--no-color", "--silence-skips", f"--focus={focus}",
+            *cluster.entering, str(self._ginkgo), *ginkgo_flags, "--seed=1",
+            "--no-color", "--silence-skips",
             f"--output-dir={folder}", f"--json-report={report.name}", str(self._suite), "--",
-            "--provider=skeleton", f"--limit={batch.limit_s}s", f"--kubectl-path={self._kubectl}",
+            "--provider=skeleton", f"--kubectl-path={self._kubectl}", *suite_flags,
             # Only the first process counts the nodes. The others would skip tests that need two.
             f"--num-nodes={len(cluster.nodes)}",
         ]  # fmt: skip
@@ -81,6 +99,7 @@ class Runner:
             **os.environ,
             "KUBECONFIG": str(cluster.kubeconfig),
             "KUBE_TEST_REPO_LIST": str(folder / "registries"),
+            "KUBE_SSH_KEY_PATH": os.devnull,  # Tests that need SSH would use the key in ~/.ssh.
             "KUBECACHEDIR": str(folder / "kubectl"),
             "TMPDIR": str(folder),  # Some tests leave temporary files behind.
             "GOGC": "400",

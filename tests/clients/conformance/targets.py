@@ -67,7 +67,7 @@ def by_up(group: E2eGroup, nodes: int, flags: Sequence[str]) -> ClusterFactory:
             outside = stack.enter_context(_outside_client(instance)) if group.outside else home
             try:
                 yield ClusterUnderTest(
-                    home.entering, outside.entering, kubeconfig, _node_namespaces(instance)
+                    home.entering, outside.entering, kubeconfig, node_namespaces(instance)
                 )
             finally:
                 shutil.copytree(instance.data_dir / "logs", logs)
@@ -148,7 +148,7 @@ def _outside_client(instance: Cluster) -> Iterator[Namespace]:
         client.ip("address", "add", OUTSIDE_ADDRESS, "dev", "eth0")
         client.ip("link", "set", "eth0", "up")
         client.ip("route", "add", f"{network.LAN}.0/24", "dev", "eth0")
-        for node in _node_namespaces(instance) if loaded.multi_node else ():
+        for node in node_namespaces(instance) if loaded.multi_node else ():
             node.ip("route", "add", OUTSIDE_ADDRESS, "dev", "eth0")
         yield client
     finally:
@@ -161,7 +161,8 @@ def _label_zones(instance: Cluster) -> None:
         instance.holdfast("label", node, f"topology.kubernetes.io/zone=zone-{index % ZONES}")
 
 
-def _node_namespaces(instance: Cluster) -> list[Namespace]:
+def node_namespaces(instance: Cluster) -> list[Namespace]:
+    """Return the network namespaces of a local cluster's nodes."""
     loaded = settings.load(instance.data_dir)
     assert loaded
     if not loaded.multi_node:

@@ -30,6 +30,7 @@ import (
 	_ "k8s.io/kubernetes/test/e2e/node"
 	_ "k8s.io/kubernetes/test/e2e/scheduling"
 	_ "k8s.io/kubernetes/test/e2e/storage"
+	_ "k8s.io/kubernetes/test/e2e/storage/external"
 
 	// After a test: the events and pods of one that failed, and whether the nodes are still ready.
 	_ "k8s.io/kubernetes/test/e2e/framework/debug/init"
