@@ -28,6 +28,7 @@ from holdfast.netproxy.routes import kernel, rtnetlink, sysctls, tunnel
 from holdfast.netproxy.routes.desired import is_ipv6, router_address
 from holdfast.netproxy.routes.paths import IPV6_MTU_MIN
 from holdfast.netproxy.routes.rtnetlink import LinkAddress, RouteEntry, RouteSocket
+from holdfast.netproxy.wireguard import receive_buffers
 from holdfast.netproxy.wireguard.links import DevicePeer
 from holdfast.netproxy.wireguard.peers import LINK_RANGE, link_address, link_id
 from holdfast.netproxy.wireguard.rules import MARK_BIT
@@ -103,6 +104,12 @@ async def listen(name: str) -> None:
         await wg("set", name, "listen-port", str(WIREGUARD_PORT))
     except OSError as error:
         raise OSError(f"cannot listen on UDP port {WIREGUARD_PORT}: {error}") from None
+
+
+async def enlarge_buffers(name: str) -> None:
+    """Enlarge wireguard-go's receive buffers. It opens new sockets whenever its device comes up."""
+    if _socket_of(name).exists():
+        await asyncio.to_thread(receive_buffers.enlarge, _socket_of(name))
 
 
 async def change_peers(name: str, changes: Mapping[str, DevicePeer | None]) -> None:

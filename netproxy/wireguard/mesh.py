@@ -251,6 +251,7 @@ class WireGuardMesh:
             self._settings = settings
         if state.port != WIREGUARD_PORT:
             await device.listen(name)
+        await device.enlarge_buffers(name)
         await self._rotate()
         key = await self._keys.load(self._plan.own.rotation)
         if state.public_key != key.public:

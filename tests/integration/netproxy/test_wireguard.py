@@ -13,7 +13,7 @@ import pytest
 
 from holdfast.api.objects.node_network import NAT_ADDRESS, STAGE, WIREGUARD_PORT, EncryptionStage
 from holdfast.netproxy.config import ProxyMode
-from holdfast.netproxy.wireguard import device
+from holdfast.netproxy.wireguard import device, receive_buffers
 from tests.integration.netproxy.mesh_lab import MARKER, NODE_PORT, PORT, SERVICE, MeshLab
 from tests.machines.light.waiting import until
 from tests.machines.namespaces import command
@@ -126,6 +126,10 @@ def test_it_fails_closed_and_recovers_without_the_control_plane() -> None:
                 connections[0].exchange()
                 damage()
                 assert [it.exchange() for it in connections] == ["10.244.1.2", "fd44:1::2"]
+            if device.implementation(name) == "wireguard-go":
+                size = f"rb{2 * receive_buffers.SIZE_BYTES},"  # The kernel doubles it.
+                sockets = ("ss", "-uam", "sport", str(WIREGUARD_PORT))
+                until(lambda: one.host.run(*sockets).count(size) == 2, "the buffers are large")
             one.host.run("nft", "flush", "ruleset")
             connections[0].exchange()
             until(lambda: "wireguard" in one.host.run("nft", "list", "tables"), "the rules return")
