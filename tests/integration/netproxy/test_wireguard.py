@@ -170,11 +170,16 @@ def test_machines_behind_nat_connect_directly_or_through_a_relay() -> None:
         lab.connect(
             home.pod, lab.machines[2].pod, network.machines[1].address, NODE_PORT
         ).exchange()
-        connections.append(lab.connect(server.host, home.host, network.machines[3].address))
+        public, private = network.machines[0].address, network.machines[3].address
+        until(
+            lambda: lab.connect(server.host, home.host, private).exchange() == public,
+            "the server knows that the home accepts its InternalIP",
+        )
+        connections.append(lab.connect(server.host, home.host, private))
 
         def exchange() -> None:
             sources = [connection.exchange() for connection in connections]
-            assert sources == [f"10.244.{end}" for end in ("1.2", "2.2", "2.2", "4.2", "1.0")]
+            assert sources == [f"10.244.{end}" for end in ("1.2", "2.2", "2.2", "4.2")] + [public]
 
         with lab.capturing(1, finds_marker=False):
             exchange()
