@@ -1,8 +1,8 @@
 """Drain a node: cordon it, select the pods to remove, and evict them within disruption budgets.
 
 Call `set_unschedulable`, `pods_to_evict` and `evict_pods` in that order, so that no pod is
-scheduled to the node after the pods were listed. The module prints nothing, so any client of the
-API can use it.
+scheduled to the node after the pods were listed. Evict inside `gated` if the node is to stop. The
+module prints nothing, so any client of the API can use it.
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ import asyncio
 import contextlib
 import json
 import time
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from holdfast.api import kinds
 from holdfast.api.bulk import deletions
@@ -22,6 +22,7 @@ from holdfast.api.bulk.deletions import BulkDeleteOptions, DeleteTarget
 from holdfast.api.bulk.object_watch import RETRY_S, TRANSIENT_REASONS
 from holdfast.api.client.events import EventType
 from holdfast.api.errors import ApiError, CauseReason, Reason, tolerating
+from holdfast.api.feature_table import register_features
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -30,6 +31,7 @@ SKIP = "skip"
 """The result of `blocking_reason` for a pod that stays on the node without blocking the drain."""
 _DRAIN = "/holdfast.api.rpc.v1.Planning/Drain"
 
+GATE_POLL_S = 1.0
 RETRY_MAX_S = 5.0
 """The longest wait between attempts.
 
@@ -50,7 +52,7 @@ class DrainOptions:
     grace_period_s: int | None = None
     """None gives each pod its own grace period."""
     disable_eviction: bool = False
-    """Delete the pods without regard to disruption budgets."""
+    """Delete the pods without regard to disruption budgets or gates."""
 
 
 class DrainObserver(Protocol):
@@ -64,6 +66,55 @@ class DrainObserver(Protocol):
 
     def pod_deleted(self, remaining: int) -> None:
         """Report that a pod no longer exists, and how many still do."""
+
+
+class DrainGate(NamedTuple):
+    """What a feature needs of a node besides its pods. It adds one in its module `drain`."""
+
+    obstacle: Callable[[Client, str], Awaitable[str]]
+    """Returns why the node may not stop yet, or ""."""
+    warnings: Callable[[Client, Sequence[str]], Awaitable[list[str]]]
+    """Returns what to know before these nodes stop."""
+
+
+def _gates(options: DrainOptions) -> list[DrainGate]:
+    is_exempt = options.disable_eviction or options.pod_selector
+    return [] if is_exempt else register_features("api", "drain", [])
+
+
+async def gate_warnings(client: Client, nodes: Sequence[str], options: DrainOptions) -> list[str]:
+    """Return what a drain of these nodes would wait for, and the gates' other warnings."""
+    warnings = []
+    for gate in _gates(options):
+        warnings += [await gate.obstacle(client, node) for node in nodes]
+        warnings += await gate.warnings(client, nodes)
+    return [*filter(None, warnings)]
+
+
+@contextlib.asynccontextmanager
+async def gated(
+    client: Client, node: str, options: DrainOptions, report: Callable[[str], None]
+) -> AsyncIterator[None]:
+    """Wait until the cluster can spare a node, before the body and again after it.
+
+    `report` gets each new obstacle. Raises ApiError.
+    """
+
+    async def wait(gate: DrainGate) -> None:
+        reported = ""
+        while True:
+            with tolerating(*TRANSIENT_REASONS):
+                if not (obstacle := await gate.obstacle(client, node)):
+                    return
+                if obstacle != reported:
+                    report(reported := obstacle)
+            await asyncio.sleep(GATE_POLL_S)
+
+    for gate in (gates := _gates(options)):
+        await wait(gate)
+    yield
+    for gate in gates:
+        await wait(gate)
 
 
 async def set_unschedulable(client: Client, node: Any, unschedulable: bool) -> bool:

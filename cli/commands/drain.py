@@ -48,7 +48,8 @@ if TYPE_CHECKING:
 @click.option(
     "--disable-eviction",
     is_flag=True,
-    help="Delete pods instead of evicting them, which bypasses PodDisruptionBudgets.",
+    help="Delete pods instead of evicting them, which bypasses PodDisruptionBudgets and does not"
+    " wait for the storage pool.",
 )
 @duration_option(
     "--timeout", default="0s", help="How long to wait before giving up. 0s means no limit."
@@ -65,7 +66,8 @@ def command(target: ClusterTarget, names: tuple[str, ...], **opts: Any) -> None:
 
     Each node is cordoned, and its pods are evicted as fast as their disruption budgets allow. The
     command first warns about pods that no other node can take, and waits until all pods are
-    deleted. A Deployment that has no ready pod elsewhere first starts on another node.
+    deleted. A Deployment that has no ready pod elsewhere first starts on another node. The drain
+    also waits until replicated volumes would keep working without the node.
     """
     NodeDrainer(opts).run(target, names)
 
@@ -89,10 +91,13 @@ class NodeDrainer:
 
         async def work(client: Client) -> None:
             nodes = await node_args.resolve_nodes(client, names, self._opts["selector"])
+            chosen = [node.metadata.name for node in nodes]
+            for text in await drain.gate_warnings(client, chosen, self.options):
+                session.warn(text)
             if self._opts["dry_run"] == "none":
                 await self.drain_all(client, nodes)
             else:
-                await self._dry_run(client, [node.metadata.name for node in nodes])
+                await self._dry_run(client, chosen)
 
         session.run(target, work, "kubectl-drain")
 
@@ -101,9 +106,10 @@ class NodeDrainer:
         for node in nodes:
             name, timeout_s = node.metadata.name, self._opts["timeout"]
             await cordon.set_unschedulable(client, node, True)
-            pods = await drain.pods_to_evict(client, name, self.options)
+            gates = drain.gated(client, name, self.options, lambda t: click.echo(f"waiting: {t}"))
             try:
-                async with asyncio.timeout(timeout_s or None):
+                async with asyncio.timeout(timeout_s or None), gates:
+                    pods = await drain.pods_to_evict(client, name, self.options)
                     await self.evict(client, name, pods)
             except TimeoutError:
                 message = f"node/{name} was not drained within {timeout_s:g} s"

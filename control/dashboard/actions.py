@@ -86,7 +86,8 @@ async def _drain(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
     )
     node = await client.get("nodes", name)
     pods = await drain.pods_to_evict(client, name, options)
-    for warning in await drain.capacity_warnings(client, [name], pods):
+    warnings = await drain.gate_warnings(client, [name], options)
+    for warning in (*warnings, *await drain.capacity_warnings(client, [name], pods)):
         await send({"line": f"Warning: {warning}", "warning": warning})
     if fields.flag("dryRun"):
         for pod in pods:
@@ -98,8 +99,13 @@ async def _drain(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
     if await drain.set_unschedulable(client, node, True):
         await send({"line": f"node/{name} cordoned"})
     progress = _DrainProgress()
-    pods = await drain.pods_to_evict(client, name, options)
-    eviction = asyncio.create_task(drain.evict_pods(client, pods, options, progress))
+
+    async def evict() -> None:
+        async with drain.gated(client, name, options, progress.eviction_blocked):
+            pods = await drain.pods_to_evict(client, name, options)
+            await drain.evict_pods(client, pods, options, progress)
+
+    eviction = asyncio.create_task(evict())
     eviction.add_done_callback(lambda _: progress.lines.put_nowait(""))
     try:
         while line := await progress.lines.get():

@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 import holdfast.control.registry.metadata as metadata
+import holdfast.control.registry.plugins as plugins
 import holdfast.control.registry.strategies as strategies
 import holdfast.control.registry.templates as templates
 from holdfast.api.errors import ApiError, Reason
@@ -43,6 +44,8 @@ def delete(target: WriteTarget, intent: Intent, kind: Kind, context: RequestCont
         message = f"the grace period must not be negative, not {intent.grace_period_s} s"
         raise ApiError(Reason.BAD_REQUEST, message, kind.kind, target.key.name)
     strategy.check_delete(target.old, context)
+    for plugin in plugins.for_resource(kind.resource):
+        plugin.check_delete(target.old, context)
     budget_writes: list[StoreWrite] = []
     if intent.uses_disruption_budget:
         budget_writes = strategy.charge_budgets(target.old, context)

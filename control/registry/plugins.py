@@ -52,6 +52,8 @@ class AdmissionPlugin:
     maintains annotations, and returns whether it has changed any."""
     validate_status: Callable[[Any, Any], Sequence[Cause]] = lambda *_: ()
     """Takes `new` and `old`, and returns the field errors of a built-in kind's status update."""
+    check_delete: Callable[[Any, RequestContext], None] = lambda *_: None
+    """Takes `old` and `context`, and checks that the object may be deleted."""
     warnings: Callable[[Any], tuple[str, ...]] = lambda _: ()
     """Takes `new`, and returns the warnings that every writer of it gets."""
     mistakes: Callable[[Any], Iterable[str]] = lambda _: ()

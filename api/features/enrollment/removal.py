@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import drain, identity
 from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.features.storagepool import disruption
+from holdfast.api.features.storagepool.client import find_pool
 from holdfast.api.objects.storage import claims
 from holdfast.api.phrases import join_first
 from holdfast.api.rpc.v1 import cluster_pb2
@@ -30,6 +32,14 @@ async def claims_on(client: Client, node: str) -> str:
     return join_first([f"{claim.namespace}/{claim.name}" for claim in references], _SHOWN_MAX)
 
 
+async def check_pool(client: Client, name: str, request: LeaveRequest) -> None:
+    """Refuse a node that the storage pool still uses, unless `request` gives up its copies."""
+    if request.delete_data:
+        return
+    if obstacle := disruption.leave_obstacle(await find_pool(client), name):
+        raise ApiError(Reason.CONFLICT, f"{obstacle}, or give up its copies with --delete-data")
+
+
 async def drain_node(client: Client, name: str, request: LeaveRequest) -> None:
     """Evict a node's pods. Nothing changes if `request` does not allow all that would be lost."""
     if not request.delete_data and (held := await claims_on(client, name)):
@@ -38,6 +48,7 @@ async def drain_node(client: Client, name: str, request: LeaveRequest) -> None:
             f"{name} holds the data of the claims {held}: move it with `holdfast drain {name}"
             " --move-volumes --ignore-daemonsets`, or destroy it with --delete-data",
         )
+    await check_pool(client, name, request)
     options = drain.DrainOptions(
         force=request.force, delete_emptydir_data=True, ignore_daemonsets=True
     )
@@ -45,8 +56,9 @@ async def drain_node(client: Client, name: str, request: LeaveRequest) -> None:
     with tolerating(Reason.NOT_FOUND):
         await drain.set_unschedulable(client, await client.get("nodes", name), True)
     obstacle, timeout_s = _DrainObstacle(), min(request.timeout_s, DRAIN_S_MAX)
+    gates = drain.gated(client, name, options, obstacle.eviction_blocked)
     try:
-        async with asyncio.timeout(timeout_s):
+        async with asyncio.timeout(timeout_s), gates:
             pods = await drain.pods_to_evict(client, name, options)
             await drain.evict_pods(client, pods, options, obstacle)
     except TimeoutError:

@@ -24,6 +24,7 @@ class BlockerReason(StrEnum):
     MACHINE_DOWN = "MachineDown"
     QUORUM = "Quorum"
     """There are two control nodes. Waiting does not help, so a user may accept the outage."""
+    STORAGE_POOL = "StoragePool"
 
 
 class DisruptionBlocker(NamedTuple):

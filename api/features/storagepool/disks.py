@@ -15,6 +15,7 @@ from holdfast.api import phrases, quantity
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups.backups import size_text
 from holdfast.api.features.storagepool import rules
+from holdfast.api.features.storagepool.disruption import FAILED
 from holdfast.api.features.storagepool.pools import COPIES, PoolDiskState
 from holdfast.api.messages import remove_where
 from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDisk, StoragePool
@@ -84,6 +85,12 @@ def lacking(pool: StoragePool, wanted: Iterable[PoolDisk]) -> list[PoolDisk]:
     return [disk for disk in wanted if _key(disk) not in present]
 
 
+def unformatted(pool: StoragePool, wanted: Iterable[PoolDisk]) -> list[str]:
+    """Return the names of the wanted disks that are in the spec, but have never been used."""
+    keys, used = set(map(_key, wanted)), {i.disk.name for i in pool.status.disks if i.formatted}
+    return [disk.name for disk in pool.spec.disks if _key(disk) in keys and disk.name not in used]
+
+
 def remove(pool: StoragePool, name: str) -> None:
     """Remove a disk, or all disks of a node."""
     names = {disk.name for disk in select(pool, name)}
@@ -98,22 +105,37 @@ def remove(pool: StoragePool, name: str) -> None:
 
 def replace(pool: StoragePool, name: str, new: Sequence[PoolDisk]) -> None:
     """Replace a disk, or all disks of a node. By default, the new ones are like the old ones."""
-    old = [disk for disk in select(pool, name) if disk in pool.spec.disks]
+    chosen = select(pool, name)
+    old = [disk for disk in chosen if disk in pool.spec.disks]
+    leaving = [disk for disk in chosen if disk not in old]
+    failed = {item.disk.name for item in pool.status.disks if item.state in FAILED}
+    if leaving and not lacking(pool, new or leaving) and failed.isdisjoint(d.name for d in old):
+        return  # The command is repeated while the old disks are being removed.
     working = {item.disk.name for item in pool.status.disks if item.state == PoolDiskState.UP}
     for disk in old:
         if disk.device and disk.name in working and _key(disk) in map(_key, new or old):
             message = f"{title(disk)} is working, so it cannot replace itself: name another disk"
             raise ApiError(Reason.CONFLICT, message)
-    if not old:
-        return  # The command is repeated while the disks are being removed.
     names = [disk.name for disk in old]
-    for disk in new or old:
+    for disk in new or old or leaving:
         _append(pool, disk)
     remove_where(pool.spec.disks, lambda disk: disk.name in names)
 
 
 def check_room(pool: StoragePool) -> None:
-    """Check that the data fits on the disks of the spec, unless a new device's size is unknown."""
+    """Check that the data fits on the disks of the spec."""
+    if shortage := room_shortage(pool):
+        message = f"{shortage}: first add a disk or delete data, or use --force"
+        raise ApiError(Reason.CONFLICT, message)
+
+
+def room_shortage(pool: StoragePool) -> str:
+    """Say why the spec's disks cannot take the data of the working disks that have left it.
+
+    The result is "" if they can, or if the size of a new device is still unknown.
+    """
+    if all(i.disk in pool.spec.disks for i in pool.status.disks if i.state == PoolDiskState.UP):
+        return ""
     statuses = {item.disk.name: item for item in pool.status.disks}
     by_node: Counter[str] = Counter()
     for disk in pool.spec.disks:
@@ -122,15 +144,14 @@ def check_room(pool: StoragePool) -> None:
             continue
         size_bytes = (item and item.capacityBytes) or quantity.to_int(disk.size or "0")
         if not size_bytes:
-            return
+            return ""
         by_node[disk.node] += size_bytes
     room_bytes = usable_bytes(by_node.values()) * (100 - pool.spec.reservePercent) // 100
-    if (used_bytes := pool.status.data.usedBytes) > room_bytes:
-        message = (
-            f"the pool holds {size_text(used_bytes)}, but would have room for {COPIES} copies of "
-            f"only {size_text(room_bytes)}: first add a disk or delete data, or use --force"
-        )
-        raise ApiError(Reason.CONFLICT, message)
+    if (used_bytes := pool.status.data.usedBytes) <= room_bytes:
+        return ""
+    return (
+        f"the pool holds {size_text(used_bytes)}, but would have room for {size_text(room_bytes)}"
+    )
 
 
 def usable_bytes(node_bytes: Iterable[int]) -> int:

@@ -26,6 +26,8 @@ from holdfast.api.features.machines.disruption import (
     disruption_blocker,
 )
 from holdfast.api.features.machines.machines import MachineRequestPhase, RebootPhase
+from holdfast.api.features.storagepool import pools
+from holdfast.api.features.storagepool.disruption import stop_obstacle
 from holdfast.api.machines.v1.machines_pb2 import Machine, MachineRequest, RebootSpec
 from holdfast.api.objects import readiness
 from holdfast.api.objects.labels import EXCLUDED_FOR_REBOOT, EXCLUDED_FROM_LOAD_BALANCERS
@@ -113,6 +115,7 @@ class RebootPlanner:
         return (
             self._awaits_window(machine),
             not machines.is_ready(machine),
+            bool(self._pool_blocker(entry.key.name)),  # Another reboot may repair the pool.
             *machines.reboot_order(machine, self._facts.leader),
         )
 
@@ -281,7 +284,13 @@ class RebootPlanner:
             return DisruptionBlocker(BlockerReason.OTHER_DISRUPTION, message)
         stored = [entry.message for entry in self._entries]
         needs_quorum = facts.replicated and not machine.spec.reboot.force
-        return disruption_blocker(name, stored, self._nodes, replicated=needs_quorum)
+        blocker = disruption_blocker(name, stored, self._nodes, replicated=needs_quorum)
+        return blocker or self._pool_blocker(name)
+
+    def _pool_blocker(self, name: str) -> DisruptionBlocker | None:
+        pool = self._view.get(*pools.KEY)
+        obstacle = stop_obstacle(pool.message, name, self._nodes) if pool else ""
+        return DisruptionBlocker(BlockerReason.STORAGE_POOL, obstacle) if obstacle else None
 
     def _loss(self, machine: Machine) -> DisruptionBlocker | None:
         """Return the pods that the reboot would destroy for good, unless it is forced."""

@@ -6,6 +6,7 @@ is a new status and some machines' requests, which must be written atomically. T
 - No machine switches before all have staged the release, and each control node has a backup.
 - A switch starts only when no other is open, and, on the way up, all machines are ready.
 - On the way up, the control nodes precede the nodes. On the way back, they follow them.
+- The members of the storage pool switch one at a time.
 - After a failure, nothing starts until the administrator begins another round. A round is one value
   of the spec's action and attempt, and only the results of its own requests count.
 
@@ -25,6 +26,7 @@ from holdfast.api.features.machines.machines import (
     is_ready,
     is_rebooting,
 )
+from holdfast.api.features.storagepool import disruption as pool_disruption
 from holdfast.api.features.upgrades import plan, upgrades
 from holdfast.api.features.upgrades.upgrades import UpgradeAction, UpgradePhase, UpgradeTask
 from holdfast.api.machines.v1.machines_pb2 import Machine, MachineRequest
@@ -33,6 +35,7 @@ from holdfast.api.phrases import join_first
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Node
+    from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool
     from holdfast.api.upgrades.v1.upgrades_pb2 import ClusterUpgrade, ClusterUpgradeStatus
 
 STAGING_MAX = 20
@@ -65,9 +68,11 @@ class UpgradeStep(NamedTuple):
     """By machine, its new request, or None to withdraw the one that it has."""
 
 
-def next_step(upgrade: ClusterUpgrade, facts: UpgradeFacts) -> UpgradeStep:
+def next_step(
+    upgrade: ClusterUpgrade, facts: UpgradeFacts, pool: StoragePool | None = None
+) -> UpgradeStep:
     """Return the next step of the latest upgrade."""
-    decision = _StepDecision(upgrade, facts)
+    decision = _StepDecision(upgrade, facts, pool)
     if not upgrades.is_closed(upgrade):
         decision.decide()
     status = decision.status
@@ -97,10 +102,13 @@ def _names(machines: Sequence[Machine]) -> list[str]:
 class _StepDecision:
     """Builds one step in `status` and `requests`."""
 
-    def __init__(self, upgrade: ClusterUpgrade, facts: UpgradeFacts) -> None:
+    def __init__(
+        self, upgrade: ClusterUpgrade, facts: UpgradeFacts, pool: StoragePool | None
+    ) -> None:
         self.status = copy_of(upgrade.status)
         self.requests: dict[str, MachineRequest | None] = {}
         self._upgrade, self._spec, self._facts = upgrade, upgrade.spec, facts
+        self._pool = pool
         self._round = f"{upgrade.metadata.uid}/{upgrade.spec.action}/{upgrade.spec.attempt}"
         self._is_rollback = upgrade.spec.action == UpgradeAction.ROLL_BACK
         self._machines = plan.in_order(upgrade.spec, facts.machines, facts.leader)
@@ -263,6 +271,17 @@ class _StepDecision:
             return
         workers = [each for each in pending if not plan.is_control(each)]
         batch = [first] if plan.is_control(first) else workers[: self._spec.parallelism]
+        members = pool_disruption.members(self._pool)
+        storing = [name for name in _names(batch) if name in members]
+        batch = [each for each in batch if each.metadata.name not in storing[1:]]
+        # A switch leaves the disks running, so it may go on where waiting could last for ever.
+        is_gated = storing and not self._is_rollback and members.isdisjoint(skipped)
+        if is_gated and (
+            obstacle := pool_disruption.stop_obstacle(self._pool, storing[0], self._facts.nodes)
+        ):
+            reason = BlockerReason.STORAGE_POOL
+            self._set(self._phase_of(task), f"waiting, because {obstacle}", reason)
+            return
         for machine in batch:
             self._request(machine, task)
         self._report_work(task, batch)

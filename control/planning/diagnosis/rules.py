@@ -20,6 +20,7 @@ from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.planning_pb2 import WhyReply
     from holdfast.control.cache import CacheEntry
+    from holdfast.control.store.commands import Key
 
 PodFinder = Callable[[DiagnosisContext, "CacheEntry"], Iterable["CacheEntry | None"]]
 """Yields the pods whose problems are also an object's problems.
@@ -91,6 +92,8 @@ class HealthRules:
         """Their problems are listed for the callers who may list nodes."""
         self.maintenance: list[Callable[[DiagnosisContext, str], bool]] = []
         """Each returns whether the named machine is drained or down as planned, and not overdue."""
+        self.stand_ins: dict[Key, Callable[[DiagnosisContext], HealthProblem | None]] = {}
+        """By origin, its problem as the alert of a team that may not read it says it."""
         self.deletion_limits_s: dict[str, float] = {}
         """By resource, how long a deletion may take, if that is longer than usual."""
         self._conditions: dict[str, str | None] = {}

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects import fault_events, readiness
-from holdfast.api.objects.storage import claims, matching
+from holdfast.api.objects.storage import claims, matching, replicated
 from holdfast.control.cache.indexes import CLAIM
 from holdfast.control.controllers.persistentvolume import local_provisioner
 from holdfast.control.planning import event_history, pod_problems
@@ -237,6 +237,13 @@ def _explain_unbound(context: DiagnosisContext, entry: CacheEntry, diagnosis: Di
             "NoStorageClass",
             f"it has no storage class, and no existing volume offers {_format_request(claim)}",
             f"create the claim again with a storageClassName{_available_classes_text(context)}",
+        )
+    elif storage_class is None and class_name == replicated.CLASS:
+        diagnosis.report(
+            "StorageClassNotFound",
+            f'its storage class "{class_name}" does not exist until replicated volumes are on',
+            "an administrator can turn them on, with an empty disk or a file on three nodes",
+            "holdfast storage enable --size 50Gi",
         )
     elif storage_class is None:
         diagnosis.report(

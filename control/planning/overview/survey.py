@@ -103,7 +103,7 @@ class ProblemSurveyor:
         scope = OverviewScope(self._cache, tracker, context, namespace)
         with tracker.watch(namespace):
             groups = await applications.examine_pods(scope)
-            roots = await problems.find_problems(scope, groups, stand_in=_absent_node)
+            roots = await problems.find_problems(scope, groups, stand_in=_stand_in)
         roots = [root for root in roots if not root.problem.is_quiet]
         effects = {key for root in roots for key in root.effects}
         unsettled = effects | {root.key for root in roots}
@@ -135,8 +135,10 @@ def _is_planned(context: DiagnosisContext, key: ProblemKey) -> bool:
     return key.subject.resource == "nodes" and nodes.is_in_maintenance(context, key.subject.name)
 
 
-def _absent_node(context: DiagnosisContext, key: Key) -> HealthProblem | None:
-    """Return what a team's own pods disclose about a node that takes no pods."""
+def _stand_in(context: DiagnosisContext, key: Key) -> HealthProblem | None:
+    """Return what a team's own pods disclose about an origin, such as a node that takes no pods."""
+    if describe := context.rules.stand_ins.get(key):
+        return describe(context)
     if key not in context.once(nodes.absent_nodes):
         return None
     step = DiagnosisHint("ask an administrator to bring the node back")

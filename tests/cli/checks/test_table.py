@@ -10,6 +10,8 @@ import pytest
 from holdfast.api.core.v1.core_pb2 import Node
 from holdfast.api.release import BASE_VERSION
 from holdfast.api.rpc.v1.overview_pb2 import ObjectProblem
+from holdfast.api.rpc.v1.planning_pb2 import ProblemDetail
+from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors import sources
 from holdfast.cli.checks.collectors.cluster import _node
@@ -26,6 +28,7 @@ from holdfast.cli.features.federation.checks import (
     PlacementsFact,
     SharedServicesFact,
 )
+from holdfast.cli.features.storagepool.checks import StoragePoolFact
 from holdfast.cli.features.volumes.checks import VolumeMovesFact
 
 CHECKS = check_registry().checks
@@ -81,6 +84,7 @@ HEALTHY: dict[type, Any] = {
         PeerNodesFact(2),
         facts.TokensFact((TOKEN,)),
         VolumeMovesFact((("a", "data", ""),)),
+        StoragePoolFact(StoragePool(), ()),
         BackupFact(DAY_S, 90 * DAY_S),
         facts.PodsFact(
             (
@@ -295,6 +299,13 @@ PROBLEMS = [
     ),
     Problem(
         "control nodes", replace(CLUSTER, members=MEMBERS[:2]), WARNING, "no more", "member add"
+    ),
+    Problem(
+        "storage pool",
+        StoragePoolFact(StoragePool(), [ProblemDetail(reason="PoolFull", cause="it is full")]),
+        FAILURE,
+        "full",
+        "storage status",
     ),
     Problem("volume moves", VolumeMovesFact((("a", "b", "waiting"),)), WARNING, "a/b", "why"),
     Problem("nodes", replace(CLUSTER, nodes=()), WARNING, "no pod can run", "token create"),

@@ -17,6 +17,7 @@ from holdfast.api.features.upgrades.upgrades import UpgradeAction, UpgradePhase,
 from holdfast.api.machines.v1.machines_pb2 import Machine, MachineRequest, MachineStatus
 from holdfast.api.messages import copy_of
 from holdfast.api.objects.conditions import set_condition
+from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool
 from holdfast.api.upgrades.v1.upgrades_pb2 import ClusterUpgrade
 from holdfast.control.features.upgrades.steps import UpgradeFacts, next_step
 
@@ -70,6 +71,7 @@ class UpgradeSimulation:
 
     def __init__(self, seed: int, controls: int = 3, nodes: int = 4) -> None:
         self.rng = random.Random(seed)
+        self.pool: StoragePool | None = None
         self.hosts: dict[str, SimulatedHost] = {}
         self.controls = [f"control-{number}" for number in range(controls)]
         for name in (*self.controls, *(f"a-node-{number}" for number in range(nodes))):
@@ -97,7 +99,7 @@ class UpgradeSimulation:
             self.upgrade.metadata.generation += 1
 
     def lead(self) -> None:
-        step = next_step(self.upgrade, self.facts)
+        step = next_step(self.upgrade, self.facts, self.pool)
         for name, request in step.requests.items():
             if request is not None:
                 self.check(name, request)

@@ -28,6 +28,7 @@ export const MEMBERS = "federationmembers.holdfast.dev";
 export const PLACEMENTS = "placements.holdfast.dev";
 export const SERVICE_IMPORTS = "serviceimports.multicluster.x-k8s.io";
 export const MACHINES = "machines.holdfast.dev";
+export const STORAGE_POOLS = "storagepools.holdfast.dev";
 export const UPGRADES = "clusterupgrades.holdfast.dev";
 export const WINDOWS = "maintenancewindows.holdfast.dev";
 

@@ -24,6 +24,7 @@ const PAGES = {
   object: async () => (await import("./object.js")).ObjectPage,
   overview: async () => (await import("./overview.js")).OverviewPage,
   resources: async () => (await import("./kinds.js")).KindsPage,
+  storage: async () => (await import("./storage.js")).StoragePage,
   upgrades: async () => (await import("./upgrades.js")).UpgradesPage,
   users: async () => (await import("./users.js")).UsersPage,
 };

@@ -8,6 +8,7 @@ import {
   PLACEMENTS,
   SCHEDULES,
   SERVICE_IMPORTS,
+  STORAGE_POOLS,
   UPGRADES,
   WINDOWS,
   WORKLOADS,
@@ -57,6 +58,12 @@ export function mainSections() {
     { title: "Nodes", icon: "nodes", path: ["nodes"], key: "n", shown: may("list", "nodes") },
     { title: "Logs", icon: "logs", path: ["logs"], key: "l", shown: mayReadLogs },
     { title: "Changes", icon: "history", path: ["changes"], key: "c", shown: true },
+    {
+      title: "Storage",
+      icon: "persistentvolumes",
+      path: ["storage"],
+      shown: may("list", STORAGE_POOLS),
+    },
     {
       title: "Backups",
       icon: "backups",

@@ -1,0 +1,80 @@
+"""The output of `describe` and of `storage status` for the StoragePool.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from holdfast.api.describe import parts
+from holdfast.api.describe.layout import DescribeTable, Fields
+from holdfast.api.features.backups.backups import size_text
+from holdfast.api.features.storagepool import disks, pools, progress
+from holdfast.api.kinds import cells
+
+if TYPE_CHECKING:
+    from holdfast.api.describe.hooks import Describers
+    from holdfast.api.describe.related import RelatedObjects
+    from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDiskStatus, StoragePool
+
+_SPACE: dict[str, str] = {
+    pools.PoolSpace.NEARLY_FULL: " (nearly full)",
+    pools.PoolSpace.FULL: " (full)",
+}
+
+
+def space_text(pool: StoragePool) -> str:
+    """Return a phrase such as "1.0Gi used, 41.5Gi available"."""
+    data = pool.status.data
+    text = f"{size_text(data.usedBytes)} used, {size_text(data.availableBytes)} available"
+    return text + _SPACE.get(data.space, "") if pool.status.HasField("data") else cells.UNKNOWN
+
+
+def state_fields(pool: StoragePool, now: float) -> Fields:
+    """Describe the pool's data, monitors and disks."""
+    status = pool.status
+    monitors = (
+        monitor.node + (" (moving)" if monitor.removing else "" if monitor.inQuorum else " (down)")
+        for monitor in status.monitors
+    )
+    header = ("Name", "Node", "Source", "State", "For", "Size", "Used")
+    return [
+        ("Phase", status.phase or pools.PoolPhase.CREATING),
+        ("Data", progress.data_state(pool)),
+        ("Space", space_text(pool)),
+        ("Reserve", f"{pool.spec.reservePercent}% of each disk"),
+        ("Monitors", ", ".join(monitors) or cells.NONE),
+        ("Disks", DescribeTable(header, [_row(item, now) for item in status.disks])),
+    ]
+
+
+def _row(item: PoolDiskStatus, now: float) -> list[str]:
+    used, size = item.usedBytes, item.capacityBytes
+    return [
+        item.disk.name,
+        item.disk.node,
+        disks.source(item.disk),
+        item.state + (",Removing" if item.removing else ""),
+        cells.age(item.stateTime, now),
+        size_text(size) if size else "-",
+        f"{size_text(used)} ({used / size:.0%})" if size else "-",
+    ]
+
+
+def _describe(pool: StoragePool, related: RelatedObjects, now: float) -> Fields:
+    status = pool.status
+    messages = [progress.disk_state(item) for item in status.disks if item.message]
+    messages += (f"{node.name}: {node.problem}" for node in status.nodes if node.problem)
+    messages += (f"{warning.code}: {warning.message}" for warning in status.data.warnings)
+    return [
+        *parts.metadata_fields(pool),
+        *state_fields(pool, now),
+        ("Messages", messages),
+        ("Events", parts.events_table(related.events, now)),
+    ]
+
+
+def register(describers: Describers) -> None:
+    """Add the pool's page."""
+    describers.pages[pools.RESOURCE] = _describe

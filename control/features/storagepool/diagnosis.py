@@ -1,0 +1,288 @@
+"""The health rule of the StoragePool.
+
+Only what stops volumes has no topic, so only that explains the problems of claims and pods. Failed
+disks and monitors share one topic, and therefore one alert.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from holdfast.api.features.storagepool import describe, disruption, pools, progress
+from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase, PoolSpace
+from holdfast.api.objects import readiness
+from holdfast.control.features.storagepool import engine_warnings
+from holdfast.control.planning.diagnosis import nodes
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
+from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
+from holdfast.control.store.commands import Key
+
+if TYPE_CHECKING:
+    from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDiskStatus, StoragePool
+    from holdfast.control.cache import CacheEntry
+
+POOL = Key(*pools.KEY)
+UNAVAILABLE, FULL, FILE_SERVER_DOWN = "PoolUnavailable", "PoolFull", "FileServerDown"
+RESTART_S = 30.0
+"""How long a disk or a monitor may take to restart."""
+SETTLING_S = 120.0
+"""How long the pool may take to recover once a machine is back."""
+PREPARING_S = 600.0
+"""How long a new disk may take, which includes the installation of Ceph."""
+SHOWN_MAX = 5
+"""The most disks, and the most nodes, that are reported with one reason."""
+_LOG = "journalctl -u holdfast-storaged"
+_STATUS = "holdfast storage status"
+_PORTS = "TCP ports {} and {} to {}".format(pools.MONITOR_PORT, *pools.DAEMON_PORTS)
+
+
+def diagnose(
+    context: DiagnosisContext, entry: CacheEntry[StoragePool], _pods: object = ()
+) -> Diagnosis:
+    """Report the pool's problems, the most serious first."""
+    if entry.is_deleting:
+        diagnosis = Diagnosis()
+        hint = "if a node is gone for good, remove it"
+        cause = progress.of_deletion(entry.message)
+        diagnosis.note("PoolErasing", cause, hint, "holdfast leave --dead NODE")
+        return diagnosis
+    return _PoolExamination(context, entry.message).run()
+
+
+class _PoolExamination:
+    """Builds one diagnosis."""
+
+    def __init__(self, context: DiagnosisContext, pool: StoragePool) -> None:
+        self._context, self._pool, self._status = context, pool, pool.status
+        self._copies = progress.data_state(pool)
+        self._result = Diagnosis(summary=f"{self._copies}; {describe.space_text(pool)}")
+        self._failed = [
+            item
+            for item in pool.status.disks
+            if item.state in disruption.FAILED and not item.removing
+        ]
+        self._is_settling = any(map(self._is_restarting, disruption.members(pool)))
+
+    def run(self) -> Diagnosis:
+        if self._status.phase in disruption.IN_SERVICE:
+            self._check_availability()
+            self._check_space()
+            for item in self._failed[:SHOWN_MAX]:
+                self._report_failed_disk(item)
+            self._check_monitors()
+            self._check_copies()
+            self._check_new_disks()
+            self._check_daemons()
+            self._check_warnings()
+        else:
+            self._check_creation()
+        if self._status.observedGeneration < self._pool.metadata.generation:
+            self._result.await_controller()
+        return self._result
+
+    def _check_creation(self) -> None:
+        if rejected := progress.rejected(self._pool):
+            for item in rejected[:SHOWN_MAX]:
+                self._result.report(*self._rejection(item), state=ProblemState.FAILED)
+            return
+        since = self._pool.metadata.creationTimestamp.seconds
+        self._result.report(
+            "PoolCreating",
+            f"it is being created: {format_names(dict.fromkeys(progress.of_creation(self._pool)))}",
+            f"if that takes long, allow {_PORTS} between the nodes, and read their logs",
+            _LOG,
+            state=self._lasting_after(since, PREPARING_S),
+            since=since,
+            label="Creating",
+        )
+
+    def _check_availability(self) -> None:
+        status, since = self._status, self._status.phaseTime.seconds
+        if status.phase == PoolPhase.UNAVAILABLE:
+            down = {item.disk.node for item in self._failed}
+            down.update(node.name for node in status.nodes if not node.bootID)
+            hint = f"bring {format_names(sorted(down))} back with the same disks"
+            self._result.report(
+                UNAVAILABLE,
+                f"reads and writes of replicated volumes wait, because {self._copies}",
+                hint if down else f"check that the nodes reach each other on {_PORTS}",
+                state=self._lasting_after(since, RESTART_S if self._is_settling else 0),
+                since=since,
+                label="Unavailable",
+            )
+        elif not status.data.sharedVolumesAvailable and status.data.space != PoolSpace.FULL:
+            self._result.report(
+                FILE_SERVER_DOWN,
+                "ReadWriteMany volumes wait, because their file server is not running",
+                "read the log on the nodes that have a monitor",
+                _LOG,
+                state=self._unless_settling(),
+            )
+
+    def _check_space(self) -> None:
+        space, reserve = self._status.data.space, self._pool.spec.reservePercent
+        if space == PoolSpace.FULL:
+            hint, command = self._more_room()
+            if reserve > pools.RESERVE_PERCENT_MIN:
+                lower = max(pools.RESERVE_PERCENT_MIN, (reserve + 1) // 2)
+                hint = f"get room to delete files with `holdfast storage reserve {lower}`, {hint}"
+            cause = "it is full, so writes to replicated volumes wait; no data is lost"
+            self._result.report(FULL, cause, hint, command, label="Full")
+        elif space == PoolSpace.NEARLY_FULL:
+            cause = f"writes will wait once it is full: {describe.space_text(self._pool)}"
+            self._warn("space", "PoolNearlyFull", cause, *self._more_room(), label="Nearly full")
+        elif reserve < pools.RESERVE_PERCENT_DEFAULT:
+            self._result.note(
+                "ReserveLow",
+                f"its reserve is only {reserve}%, which leaves little room to recover a full pool",
+                "raise it when you have cleaned up",
+                f"holdfast storage reserve {pools.RESERVE_PERCENT_DEFAULT}",
+            )
+
+    def _more_room(self) -> tuple[str, str]:
+        """With as many nodes as copies, another disk on only one of them adds no room."""
+        names = sorted({disk.node for disk in self._pool.spec.disks})
+        added = " ".join(f"{n}=DISK" for n in (names if len(names) == pools.COPIES else ["NODE"]))
+        return "delete a claim or a snapshot, or add disks", f"holdfast storage add {added}"
+
+    def _report_failed_disk(self, item: PoolDiskStatus) -> None:
+        name, node = item.disk.name, item.disk.node
+        fields = self._fault_on(node, item.stateTime.seconds)
+        command = f"holdfast storage replace {name}"
+        if not self._is_ready(node):
+            hint = f"bring {node} back or, if it is gone for good, rebuild its copies elsewhere"
+            command = disruption.freeing_command(self._pool, node)
+        elif item.state == PoolDiskState.LOST:
+            hint = "attach the disk again, or rebuild its copies on an empty one"
+            fields["state"] = ProblemState.LASTING
+        else:
+            hint = f"read `{_LOG}` on {node}; if the disk is broken, swap it and rebuild its copies"
+        if self._status.phase == PoolPhase.UNAVAILABLE:
+            hint, command = "do not erase it, because it may have the newest copy of some data", ""
+        cause = progress.disk_state(item)
+        if item is self._failed[0] and self._status.phase != PoolPhase.UNAVAILABLE:
+            cause += f"; {self._copies}"
+        self._warn("copies", f"Disk{item.state}", cause, hint, command, label="Degraded", **fields)
+
+    def _check_monitors(self) -> None:
+        monitors, reported = self._status.monitors, {item.disk.node for item in self._failed}
+        if not any(monitor.inQuorum for monitor in monitors):
+            return
+        reported.update(i.disk.node for i in self._status.disks if not i.formatted)
+        for monitor in monitors:
+            is_leaving = monitor.removing or not disruption.has_disk(self._pool, monitor.node)
+            if not (monitor.inQuorum or is_leaving or monitor.node in reported):
+                self._warn(
+                    "copies",
+                    "MonitorDown",
+                    f"the monitor on {monitor.node} is down, and volumes stop if another one fails",
+                    f"check that {monitor.node} is up, has free space and accepts {_PORTS}",
+                    label="Degraded",
+                    **self._fault_on(monitor.node, self._status.phaseTime.seconds),
+                )
+
+    def _check_copies(self) -> None:
+        data, cause = self._status.data, self._copies
+        if self._status.phase == PoolPhase.UNAVAILABLE:
+            return
+        if data.rebuildNeedsSpace:
+            self._warn("space", "RebuildNeedsSpace", cause, *self._more_room(), origins=(POOL,))
+        elif self._failed:
+            return
+        elif data.degradedPercent and data.rebuilding:
+            hint = "keep the other nodes running until that has finished"
+            self._warn("copies", "Rebuilding", cause, hint, is_quiet=True)
+        elif data.degradedPercent:
+            hint = f"make sure that {pools.COPIES} nodes have a disk that is up"
+            self._warn("copies", "Degraded", cause, hint, _STATUS, state=self._unless_settling())
+        elif waits := format_names(progress.of_removals(self._pool)):
+            self._result.note("DataMoving", waits)
+
+    def _check_new_disks(self) -> None:
+        for item in progress.rejected(self._pool)[:SHOWN_MAX]:
+            self._warn("setup", *self._rejection(item), since=item.stateTime.seconds)
+        new = [item for item in self._status.disks if item.state == PoolDiskState.PREPARING]
+        for item in new[:SHOWN_MAX]:
+            hint = f"if that takes long, read the log on {item.disk.node}"
+            fields = self._fault_on(item.disk.node, item.stateTime.seconds, PREPARING_S)
+            self._warn("setup", "DiskPreparing", progress.disk_state(item), hint, _LOG, **fields)
+
+    def _rejection(self, item: PoolDiskStatus) -> tuple[str, str, str, str]:
+        command = disruption.freeing_command(self._pool, item.disk.name)
+        return "DiskRejected", progress.disk_state(item), progress.REJECTION_HINT, command
+
+    def _check_daemons(self) -> None:
+        failed = {item.disk.node for item in self._failed}
+        working = {item.disk.node for item in self._status.disks if item.state == PoolDiskState.UP}
+        troubled = [
+            node
+            for node in self._status.nodes
+            if node.problem or (not node.bootID and node.name in working)
+        ]
+        for node in troubled[:SHOWN_MAX]:
+            state = f"reports: {node.problem}" if node.problem else "does not report"
+            self._warn(
+                "copies" if node.name in failed else "setup",
+                "StorageDaemonFailing",
+                f"the storage daemon on {node.name} {state}",
+                f"read its log on {node.name}",
+                _LOG,
+                **self._fault_on(node.name, 0),
+            )
+
+    def _check_warnings(self) -> None:
+        for warning in self._status.data.warnings:
+            topic, *texts = engine_warnings.translate(warning)
+            # A failed disk or a full pool makes the engine warn about much else.
+            is_effect = topic != engine_warnings.DAMAGE and bool(
+                self._failed or self._status.data.space == PoolSpace.FULL
+            )
+            state = ProblemState.NOTICE if is_effect else self._unless_settling()
+            self._warn(topic, *texts, state=state)
+
+    def _warn(self, topic: str, *texts: str, **fields: Any) -> None:
+        """Report a problem that does not stop volumes. `texts` begins with the reason."""
+        if self._status.phase == PoolPhase.UNAVAILABLE:
+            fields["origins"] = (POOL,)
+        self._result.report(*texts, topic=topic, blocks=False, **fields)
+
+    def _fault_on(self, node: str, since: float, grace_s: float = RESTART_S) -> dict[str, Any]:
+        """Return the fields of a fault, which is left to its node if that is down.
+
+        Once the pool should have rebuilt the node's copies and cannot, it needs its own alert.
+        """
+        data, state = self._status.data, self._lasting_after(since, grace_s)
+        is_overdue = 0 < since < self._context.now - pools.REBUILD_AFTER_S - SETTLING_S
+        is_own = self._is_ready(node) or (
+            is_overdue and data.degradedPercent and not data.rebuilding
+        )
+        return {
+            "state": ProblemState.IN_PROGRESS if self._is_restarting(node) else state,
+            "since": since,
+            "origins": () if is_own else (Key("nodes", "", node),),
+        }
+
+    def _is_ready(self, name: str) -> bool:
+        node = self._context.cluster.get("nodes", "", name)
+        return node is not None and readiness.node_ready(node.message)
+
+    def _is_restarting(self, name: str) -> bool:
+        """Return whether a node is down as planned, or has only just come back."""
+        node = self._context.cluster.get("nodes", "", name)
+        if node is not None and readiness.node_ready(node.message):
+            ready = readiness.condition(node.message.status.conditions, "Ready")
+            if self._context.now < ready.lastTransitionTime.seconds + SETTLING_S:
+                return True
+        return nodes.is_in_maintenance(self._context, name)
+
+    def _unless_settling(self) -> ProblemState:
+        """Return the state of a problem that is normal just after a disk has come or gone."""
+        changed_at = max((item.stateTime.seconds for item in self._status.disks), default=0)
+        state = self._lasting_after(changed_at, SETTLING_S)
+        return ProblemState.IN_PROGRESS if self._is_settling else state
+
+    def _lasting_after(self, since: float, duration_s: float) -> ProblemState:
+        has_lasted = self._context.now >= since + duration_s
+        return ProblemState.LASTING if has_lasted else ProblemState.IN_PROGRESS
