@@ -8,10 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import fcntl
-import os
 import shutil
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -21,7 +19,7 @@ import structlog
 
 from holdfast.api import gateway_files, ready
 from holdfast.api.client import Client
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.directory_lock import locked_by
 from holdfast.api.metrics import unix_socket
 from holdfast.api.tls.connection import keep_connected
 from holdfast.gateway.agent import RoutingAgent
@@ -77,7 +75,7 @@ async def run(config: GatewayConfig) -> None:
 
     Raises ApiError or OSError.
     """
-    with _locked(config):
+    with locked_by("gateway", config.data_plane.parent):
         log.info("gateway started", node=config.name, haproxy=config.haproxy)
         ready.announce()
         while not gateway_files.is_in_use(config.directory):  # noqa: ASYNC110
@@ -90,7 +88,7 @@ async def run(config: GatewayConfig) -> None:
 async def cleanup(config: GatewayConfig) -> None:
     """Stop HAProxy, and erase the saved table and the credentials. Raises ApiError or OSError."""
     if gateway_files.is_in_use(config.directory):
-        with _locked(config):
+        with locked_by("gateway", config.data_plane.parent):
             await _erase(config)
 
 
@@ -137,20 +135,3 @@ async def _erase(config: GatewayConfig) -> None:
     with contextlib.suppress(FileNotFoundError):
         config.credentials.rename(discarded)
         shutil.rmtree(discarded)
-
-
-@contextlib.contextmanager
-def _locked(config: GatewayConfig) -> Iterator[None]:
-    """Lock the gateway's directory, because two agents must never drive one HAProxy."""
-    directory = config.data_plane.parent
-    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            message = f"another `holdfast gateway` uses {directory}: stop it first"
-            raise ApiError(Reason.CONFLICT, message) from None
-        yield
-    finally:
-        os.close(descriptor)

@@ -9,10 +9,10 @@ import contextlib
 import ctypes
 import errno
 import os
-import re
 import shutil
 from pathlib import Path
 
+from holdfast.api import mount_table
 from holdfast.runtime.interface import ImageMount
 
 _LIBC = ctypes.CDLL(None, use_errno=True)
@@ -21,7 +21,6 @@ _LIBC.umount2.argtypes = (ctypes.c_char_p, ctypes.c_int)
 
 _READONLY, _REMOUNT, _BIND = 0x1, 0x20, 0x1000  # MS_RDONLY, MS_REMOUNT, MS_BIND of mount(2)
 _DETACH_NOFOLLOW = 0x2 | 0x8  # MNT_DETACH, UMOUNT_NOFOLLOW of umount(2)
-_ESCAPED = re.compile(r"\\([0-7]{3})")
 
 
 def _check(result: int, path: Path) -> None:
@@ -108,13 +107,8 @@ def unmount(target: Path) -> None:
 def list_under(directory: Path) -> list[Path]:
     """Return the mount points at and below a directory, innermost first."""
     root = os.path.realpath(directory)
-    text = Path("/proc/self/mountinfo").read_text(errors="surrogateescape")
-    points = [_unescape(line.split(" ")[4]) for line in text.splitlines()]
+    points = mount_table.mount_points()
     return [Path(p) for p in reversed(points) if p == root or p.startswith(f"{root}/")]
-
-
-def _unescape(text: str) -> str:
-    return _ESCAPED.sub(lambda match: chr(int(match[1], 8)), text)
 
 
 def unmount_and_remove(directory: Path) -> None:

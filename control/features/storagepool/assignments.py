@@ -1,0 +1,94 @@
+"""Decides what each node learns about the pool, and which keys it gets (I9).
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.features.storagepool import keys, pools
+from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase, PoolSpace
+from holdfast.api.objects.storage import claims, csi, replicated
+from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment
+
+if TYPE_CHECKING:
+    from holdfast.api.storage.v1.storage_pb2 import VolumeAttachment
+    from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool
+    from holdfast.control.controllers.reconcile import ClusterView
+
+SECRET_KEY = ("secrets", "kube-system", pools.SECRET)
+SECRET_FIELD = "root"  # noqa: S105
+
+
+def root_secret(view: ClusterView) -> bytes:
+    """Return the pool's secret, or b"" if it is missing."""
+    entry = view.get(*SECRET_KEY)
+    return bytes(entry.message.data.get(SECRET_FIELD, b"")) if entry else b""
+
+
+def address_of(node: core.Node) -> str:
+    """Return the address at which a node serves the pool, or ""."""
+    return next((each.address for each in node.status.addresses if each.type == "InternalIP"), "")
+
+
+def assignment_for(
+    node: core.Node, pool: StoragePool, secret: bytes, osd_ids: Mapping[str, int]
+) -> StorageAssignment:
+    """Return a node's assignment. It omits what changes often, because the node saves it."""
+    name, status = node.metadata.name, pool.status
+    has_monitor = any(monitor.node == name for monitor in status.monitors)
+    assignment = StorageAssignment(
+        cluster_id=status.clusterID,
+        initialized=status.initialized,
+        erase=status.phase == PoolPhase.DELETING,
+        address=address_of(node),
+        root_secret=secret if has_monitor else b"",
+        reserve_percent=pool.spec.reservePercent,
+    )
+    for each in status.monitors:
+        assignment.monitors.add(
+            name=each.name, node=each.node, address=each.address, removing=each.removing
+        )
+    for disk in status.disks:
+        if has_monitor or disk.disk.node == name:
+            is_order = disk.state in (PoolDiskState.PREPARING, PoolDiskState.RELEASED)
+            added = assignment.disks.add(disk=disk.disk, uid=disk.uid)
+            added.state = disk.state if is_order else ""
+            added.formatted, added.removing = disk.formatted, disk.removing
+        if disk.disk.node == name:
+            assignment.disk_keys[disk.uid] = keys.derive(secret, disk.uid)
+            if disk.uid in osd_ids:
+                assignment.osd_ids[disk.uid] = osd_ids[disk.uid]
+    return assignment
+
+
+def needs_reserve(view: ClusterView, pool: StoragePool, *, has_it: bool) -> bool:
+    """Return whether a full pool must give up half of its reserve so that a deletion can finish.
+
+    A pod cannot stop while its writes wait, and its claim is deleted only after it has stopped.
+    """
+    if not has_it and pool.status.data.space != PoolSpace.FULL:
+        return False
+    for entry in view.list(claims.VOLUMES):
+        spec = entry.message.spec
+        if (
+            replicated.is_replicated(entry.message)
+            and spec.persistentVolumeReclaimPolicy == "Delete"
+        ):
+            claim = view.get(claims.CLAIMS, spec.claimRef.namespace, spec.claimRef.name)
+            if entry.message.status.phase == "Released" or (claim and claim.is_deleting):
+                return True
+    return False
+
+
+def find_attachment(view: ClusterView, volume_id: str, node: str) -> VolumeAttachment | None:
+    """Return the attachment of a replicated volume to a node."""
+    volume = core.PersistentVolume()
+    source = volume.spec.persistentVolumeSource.csi
+    source.driver, source.volumeHandle = replicated.DRIVER, volume_id
+    entry = view.get(csi.ATTACHMENTS, "", csi.attachment_name(volume, node))
+    attachment: VolumeAttachment | None = entry.message if entry else None
+    return attachment if attachment and attachment.spec.nodeName == node else None

@@ -1,0 +1,61 @@
+"""The objects through which claims use the pool. They are deleted with it.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any
+
+from holdfast.api import codec
+from holdfast.api.errors import ApiError
+from holdfast.api.features.volumes import snapshots
+from holdfast.api.objects.storage import claims, csi
+from holdfast.api.objects.storage.replicated import CLASS, DRIVER
+from holdfast.control.cache import served_kinds
+from holdfast.control.registry.intents import Intent, IntentVerb
+
+if TYPE_CHECKING:
+    from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool
+    from holdfast.control.cache import Cache
+
+_OBJECTS: dict[str, dict[str, Any]] = {
+    csi.DRIVERS: {
+        "metadata": {"name": DRIVER},
+        "spec": {"attachRequired": True, "podInfoOnMount": True, "fsGroupPolicy": "File"},
+    },
+    claims.CLASSES: {
+        "metadata": {"name": CLASS},
+        "provisioner": DRIVER,
+        "allowVolumeExpansion": True,
+    },
+    snapshots.CLASSES: {
+        "metadata": {"name": CLASS, "annotations": {snapshots.DEFAULT_CLASS: "true"}},
+        "driver": DRIVER,
+        "deletionPolicy": "Delete",
+    },
+}
+
+
+def creations(cache: Cache, pool: StoragePool) -> Iterator[Intent]:
+    """Yield the creation of each object that is missing. Users may change the existing ones."""
+    for resource, tree in _OBJECTS.items():
+        name = tree["metadata"]["name"]
+        if cache.get(resource, "", name) is None:
+            try:
+                message = codec.from_json(served_kinds.by_resource(cache, resource).message, tree)[
+                    0
+                ]
+            except ApiError:
+                continue  # The snapshot API has been removed.
+            set_owner(message, pool)
+            yield Intent(IntentVerb.CREATE, resource, "", name, message)
+
+
+def set_owner(message: Any, pool: StoragePool) -> None:
+    """Have the garbage collector delete an object after the pool."""
+    owner = pool.metadata
+    message.metadata.ownerReferences.add(
+        apiVersion="holdfast.dev/v1", kind="StoragePool", name=owner.name, uid=owner.uid
+    )

@@ -1,0 +1,175 @@
+"""Keeps the StoragePool during one term: answers the nodes, and writes what follows from that."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING
+
+import structlog
+
+from holdfast.api import identity
+from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.storagepool import keys, pools
+from holdfast.api.features.storagepool.pools import PoolPhase
+from holdfast.api.messages import copy_of
+from holdfast.api.objects import events, owners
+from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment, StorageReport, VolumeKey
+from holdfast.control.controllers import updates
+from holdfast.control.features.storagepool import assignments, classes, status
+from holdfast.control.features.storagepool.reports import StorageReports
+from holdfast.control.registry.intents import Intent, IntentVerb
+
+if TYPE_CHECKING:
+    from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool
+    from holdfast.control.cache import CacheEntry
+    from holdfast.control.cluster.manager import ControlManager, LeaderTerm
+
+IDENTITY = identity.for_controller("storage-pool")
+SOURCE = events.EventSource("storage-pool")
+SYNC_S = 0.5
+INTERVAL_S = 2.0
+"""The time between the reports of a node with a disk or a monitor."""
+REPORTS_PER_S_MAX = 50
+"""The rate of all other nodes' reports together."""
+REPORT_BYTES_MAX = 128 << 10
+_WRITES_MAX = 100
+
+log = structlog.get_logger()
+
+
+class PoolKeeper:
+    """The leader's side of one pool."""
+
+    def __init__(self, manager: ControlManager, term: LeaderTerm) -> None:
+        self._manager = manager
+        self._cache = manager.cache
+        self._term = term
+        self._owner_id = manager.engine.status().cluster_id
+        self._monotonic = asyncio.get_running_loop().time
+        self.reports = StorageReports(self._monotonic())
+        self._uses_reserve = False
+        self._last_errors: list[str] = []
+
+    def receive(self, name: str, report: StorageReport, pool: StoragePool) -> StorageAssignment:
+        """Take a node's report, and return its assignment. Raises ApiError."""
+        if report.ByteSize() > REPORT_BYTES_MAX:
+            raise ApiError(Reason.BAD_REQUEST, f"the report exceeds {REPORT_BYTES_MAX} bytes")
+        node, interval_s = self._cache.get("nodes", "", name), INTERVAL_S
+        if node is None:
+            raise ApiError(Reason.FORBIDDEN, f'node "{name}" does not exist')
+        if name not in status.members(pool.status):
+            interval_s = max(2 * INTERVAL_S, self._cache.count("nodes") / REPORTS_PER_S_MAX)
+        has_monitor = any(monitor.node == name for monitor in pool.status.monitors)
+        if not has_monitor or report.cluster_id != pool.status.clusterID:
+            report.ClearField("observation")
+        self.reports.add(name, report, interval_s, self._monotonic())
+        osd_ids = dict(self.reports.observation.osd_ids) if self.reports.observation else {}
+        assignment = assignments.assignment_for(node.message, pool, self._secret(pool), osd_ids)
+        assignment.interval_s = interval_s
+        if self._uses_reserve:
+            assignment.reserve_percent = max(4, assignment.reserve_percent // 2)
+        return assignment
+
+    def volume_key(self, name: str, volume_id: str, pool: StoragePool) -> VolumeKey:
+        """Return the key of a volume that is attached to a node. Raises ApiError."""
+        attachment = assignments.find_attachment(self._cache, volume_id, name)
+        if attachment is None or attachment.metadata.HasField("deletionTimestamp"):
+            raise ApiError(Reason.FORBIDDEN, f'the volume is not attached to node "{name}"')
+        user = keys.attachment_user(volume_id, attachment.metadata.uid)
+        return VolumeKey(user=user, key=keys.derive(self._secret(pool), user))
+
+    def _secret(self, pool: StoragePool) -> bytes:
+        secret = assignments.root_secret(self._cache)
+        is_usable = secret or pool.status.phase == PoolPhase.DELETING
+        if pool.status.ownerID != self._owner_id or not is_usable:
+            raise ApiError(Reason.CONFLICT, "this cluster does not run the storage pool yet")
+        return secret
+
+    async def run(self, uid: str) -> None:
+        """Return when the pool with this UID is gone. Each round repeats any failed writes."""
+        while (entry := self._cache.get(*pools.KEY)) and entry.message.metadata.uid == uid:
+            self.reports.expire(self._monotonic())
+            self._uses_reserve = assignments.needs_reserve(
+                self._cache, entry.message, has_it=self._uses_reserve
+            )
+            await self._commit(self._writes(entry))
+            await asyncio.sleep(SYNC_S)
+
+    def _writes(self, entry: CacheEntry[StoragePool]) -> Iterator[Intent]:
+        pool = entry.message
+        if not entry.is_deleting and pools.FINALIZER not in pool.metadata.finalizers:
+            yield from (
+                each.intent for each in updates.add_finalizer(entry, pools.FINALIZER).actions
+            )
+            return
+        is_ours = self._is_ours(pool)
+        if entry.is_deleting and not (is_ours and status.members(pool.status)):
+            decision = updates.remove_finalizer(entry, pools.FINALIZER)
+            yield from (action.intent for action in decision.actions)
+        elif not pool.status.clusterID and (creation := self._secret_write(pool)):
+            yield creation
+        else:
+            yield from self._status_writes(entry, is_ours=is_ours)
+            yield from self._evictions()
+
+    def _is_ours(self, pool: StoragePool) -> bool:
+        """Return false in a restored copy, which must not act on the original's machines (I14)."""
+        reports = (self.reports.by_node.get(monitor.node) for monitor in pool.status.monitors)
+        joined = sum(bool(each and each.cluster_id == pool.status.clusterID) for each in reports)
+        is_owner = pool.status.ownerID == self._owner_id or not pool.status.monitors
+        return is_owner or 2 * joined > len(pool.status.monitors)
+
+    def _secret_write(self, pool: StoragePool) -> Intent | None:
+        """Return the next step towards a new Secret, or None if the pool has one."""
+        if entry := self._cache.get(*assignments.SECRET_KEY):
+            references = entry.message.metadata.ownerReferences
+            is_own = any(owner.uid == pool.metadata.uid for owner in references)
+            return None if is_own else Intent.deletion_of(entry)
+        data = {assignments.SECRET_FIELD: self._manager.random_bytes(keys.SECRET_BYTES)}
+        secret = core.Secret(data=data, immutable=True)
+        classes.set_owner(secret, pool)
+        return Intent(IntentVerb.CREATE, *assignments.SECRET_KEY, secret)
+
+    def _status_writes(self, entry: CacheEntry[StoragePool], *, is_ours: bool) -> Iterator[Intent]:
+        pool = copy_of(entry.message)
+        addresses = {
+            name: assignments.address_of(node.message)
+            for name in status.members(pool.status)
+            if (node := self._cache.get("nodes", "", name))
+        }
+        new = status.next_status(pool, self.reports, addresses, self._manager.clock())
+        if is_ours:
+            new.ownerID = self._owner_id
+        if new.phase not in (PoolPhase.CREATING, PoolPhase.DELETING):
+            yield from classes.creations(self._cache, pool)
+        if new != pool.status:
+            pool.status.CopyFrom(new)
+            yield Intent.update_of(entry, pool, "status")
+
+    def _evictions(self) -> Iterator[Intent]:
+        """Delete the pods whose mounts are broken, if a controller will replace them."""
+        text = (
+            "Its replicated volume has lost its connection, and only a new pod can mount it again"
+        )
+        for name, report in self.reports.by_node.items():
+            pods = self._cache.by_index("pods", "spec.nodeName", name) if report.broken_pods else ()
+            for entry in pods:
+                meta = entry.message.metadata
+                if meta.uid in report.broken_pods and not entry.is_deleting:
+                    event = updates.event_about(SOURCE, entry, "VolumeBroken", text, warning=True)
+                    self._term.recorder.record(event)
+                    if owners.controller_of(meta):
+                        yield Intent.deletion_of(entry)
+            del report.broken_pods[:]
+
+    async def _commit(self, writes: Iterable[Intent]) -> None:
+        if intents := list(itertools.islice(writes, _WRITES_MAX)):
+            results = await self._manager.registry.commit(intents, IDENTITY, term=self._term.number)
+            failed = (each for each in results if isinstance(each, ApiError))
+            errors = [each.message for each in failed if each.reason is not Reason.CONFLICT]
+            if errors and errors != self._last_errors:
+                log.warning("a write for the storage pool failed", why=errors[0])
+            self._last_errors = errors

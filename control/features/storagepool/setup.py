@@ -1,0 +1,107 @@
+"""Adds the storage pool to a control node. Most of its code is loaded only once a pool exists."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any
+
+import grpc
+
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.storagepool import pools
+from holdfast.api.imports import preload
+from holdfast.api.objects.storage.replicated import DRIVER
+from holdfast.api.rpc.v1.storage_reports_pb2 import (
+    StorageAssignment,
+    StorageReport,
+    VolumeKey,
+    VolumeKeyRequest,
+)
+from holdfast.control.cluster.manager import ControllerInputs, ControlManager, LeaderTerm, RpcGuards
+from holdfast.control.features.storagepool import caller
+from holdfast.control.informer import wait_until
+from holdfast.control.rpc.interceptors import leader_only, unary
+from holdfast.control.sessions.drivers import CsiCaller, CsiDriverError
+
+if TYPE_CHECKING:
+    from holdfast.api.identity import Identity
+    from holdfast.control.features.storagepool.keeper import PoolKeeper
+
+NO_POOL_INTERVAL_S = 10.0
+
+
+def register(manager: ControlManager) -> None:
+    """Add the service, the leader's component and the way to the pool's CSI driver."""
+    service = StorageService(manager)
+    manager.hooks.services.append(service.handlers)
+    manager.hooks.controller_inputs.append(service.intercept_calls)
+    manager.hooks.leader_components["storage-pool"] = service.lead
+
+
+class StorageService:
+    """Implements holdfast.api.rpc.v1.Storage. It is also the controllers' `CsiCaller`."""
+
+    def __init__(self, manager: ControlManager) -> None:
+        self._manager = manager
+        self._cache = manager.cache
+        self._drivers: CsiCaller = manager.drivers
+        self._keeper: PoolKeeper | None = None
+
+    def handlers(self, rpc: RpcGuards) -> Iterator[grpc.GenericRpcHandler]:
+        """Yield the handler to register with the gRPC server."""
+        report, key = leader_only(rpc.require, self._report), leader_only(rpc.require, self._key)
+        methods = {
+            "Report": unary("Storage/Report", rpc.authenticate, StorageReport, report),
+            "GetVolumeKey": unary("Storage/GetVolumeKey", rpc.authenticate, VolumeKeyRequest, key),
+        }
+        yield grpc.method_handlers_generic_handler(pools.SERVICE, methods)
+
+    async def lead(self, term: LeaderTerm) -> None:
+        """Keep the pool whenever there is one, until cancelled."""
+        while True:
+            await wait_until(self._cache, lambda: self._cache.get(*pools.KEY), pools.RESOURCE)
+            await preload(f"{__package__}.keeper")
+            from holdfast.control.features.storagepool.keeper import PoolKeeper
+
+            if entry := self._cache.get(*pools.KEY):
+                self._keeper = PoolKeeper(self._manager, term)
+                try:
+                    await self._keeper.run(entry.message.metadata.uid)
+                finally:
+                    self._keeper = None
+
+    def intercept_calls(self, inputs: ControllerInputs) -> None:
+        """Put `call` in front of the other drivers."""
+        self._drivers, inputs.drivers = inputs.drivers, self
+
+    async def call(self, node: str, driver: str, method: str, request: Any) -> Any:
+        """See `CsiCaller.call`."""
+        if driver != DRIVER or method.startswith("Node"):
+            return await self._drivers.call(node, driver, method, request)
+        if self._keeper is None:
+            raise CsiDriverError(caller.UNAVAILABLE, "the storage pool is not running")
+        reports = self._keeper.reports
+        return await caller.call_controller(self._cache, reports, self._drivers, method, request)
+
+    async def _report(self, report: StorageReport, identity: Identity) -> StorageAssignment:
+        name, entry = _node_of(identity), self._cache.get(*pools.KEY)
+        if entry is None:
+            return StorageAssignment(interval_s=NO_POOL_INTERVAL_S)
+        return self._running().receive(name, report, entry.message)
+
+    async def _key(self, request: VolumeKeyRequest, identity: Identity) -> VolumeKey:
+        name, entry = _node_of(identity), self._cache.get(*pools.KEY)
+        if entry is None:
+            raise ApiError(Reason.NOT_FOUND, "the cluster has no storage pool")
+        return self._running().volume_key(name, request.volume_id, entry.message)
+
+    def _running(self) -> PoolKeeper:
+        if self._keeper is None:
+            raise ApiError(Reason.UNAVAILABLE, "the leader is starting")
+        return self._keeper
+
+
+def _node_of(identity: Identity) -> str:
+    if not identity.node:
+        raise ApiError(Reason.FORBIDDEN, "only nodes may use the storage service")
+    return identity.node

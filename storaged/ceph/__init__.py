@@ -1,0 +1,1 @@
+"""How to configure Ceph, and how to send it commands."""

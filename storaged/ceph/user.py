@@ -1,0 +1,108 @@
+"""Sends commands to Ceph as one of its users.
+
+Commands to the monitors go through librados, because the `ceph` program takes half a second of CPU
+time to start, and the distribution's Python bindings belong to another interpreter.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ctypes
+import errno
+import json
+import os
+import weakref
+from ctypes import byref, c_char_p, c_size_t, c_uint64, c_void_p
+from functools import cache
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from holdfast.api import atomic_files
+from holdfast.storaged import commands
+from holdfast.storaged.ceph import config
+from holdfast.storaged.commands import EngineError
+
+if TYPE_CHECKING:
+    from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment
+
+TIMEOUT_S = 8
+
+
+class CephUser:
+    """A user whose key is in the configuration file at `path`. All methods raise EngineError."""
+
+    def __init__(self, name: str, path: Path) -> None:
+        self.name = name
+        self.path = path
+        self.flags = ("--conf", str(path), "--id", name)
+        """The arguments that make Ceph's programs act as this user."""
+        self._connection: _Connection | None = None
+
+    def configure(self, assignment: StorageAssignment, key: str) -> None:
+        """Write the configuration file, if it has changed."""
+        settings = {**config.CLIENT, "key": key, "keyring": os.devnull}
+        text = config.render(assignment, settings)
+        if not self.path.exists() or self.path.read_bytes() != text:
+            atomic_files.write(self.path, text, atomic_files.Durability.NONE)
+            self._connection = None
+
+    async def send(self, prefix: str, data: bytes = b"", /, **arguments: object) -> bytes:
+        """Send a command, with `data` as its input, and return its output."""
+        self._connection = connection = self._connection or await asyncio.to_thread(
+            _Connection, self.name, self.path
+        )
+        command = json.dumps({"prefix": prefix, **arguments}).encode()
+        return await asyncio.to_thread(connection.send, command, data)
+
+    async def query(self, prefix: str, /, **arguments: object) -> Any:
+        """Send a command, and return its decoded output."""
+        output = await self.send(prefix, format="json", **arguments)
+        return json.loads(output.replace(b":-nan", b":0").replace(b":nan", b":0"))
+
+    async def rbd(self, *arguments: str, timeout_s: float | None = commands.TIMEOUT_S) -> str:
+        """Run `rbd`, and return its output."""
+        return await commands.run("rbd", *self.flags, *arguments, timeout_s=timeout_s)
+
+    async def query_rbd(self, *arguments: str) -> Any:
+        """Run `rbd`, and return its decoded output. An empty output becomes an empty dict."""
+        return json.loads((await self.rbd(*arguments, "--format=json")).strip() or "{}")
+
+
+@cache
+def _librados() -> ctypes.CDLL:
+    return ctypes.CDLL("librados.so.2")
+
+
+class _Connection:
+    """A connection to the monitors, which is closed once no thread uses it. Its methods block."""
+
+    def __init__(self, user: str, path: Path) -> None:
+        library, self._handle = _librados(), c_void_p()
+        name = f"client.{user}".encode()
+        _check(library.rados_create2(byref(self._handle), b"ceph", name, c_uint64(0)))
+        weakref.finalize(self, library.rados_shutdown, self._handle)
+        _check(library.rados_conf_read_file(self._handle, os.fsencode(path)))
+        for option in (b"client_mount_timeout", b"rados_mon_op_timeout"):
+            _check(library.rados_conf_set(self._handle, option, b"%d" % TIMEOUT_S))
+        _check(library.rados_connect(self._handle))
+
+    def send(self, command: bytes, data: bytes) -> bytes:
+        library = _librados()
+        buffers = [(c_void_p(), c_size_t()) for _ in ("output", "message")]
+        result = library.rados_mon_command(
+            self._handle,
+            *(byref(c_char_p(command)), c_size_t(1), data, c_size_t(len(data))),
+            *(byref(part) for buffer in buffers for part in buffer),
+        )
+        output, message = (ctypes.string_at(start, size.value) for start, size in buffers)
+        for start, _ in buffers:
+            library.rados_buffer_free(start)
+        _check(result, commands.last_lines(message))
+        return output
+
+
+def _check(result: int, message: str = "") -> None:
+    if result == -errno.ETIMEDOUT:
+        raise EngineError(errno.ETIMEDOUT, f"the storage pool did not answer in {TIMEOUT_S} s")
+    if result < 0:
+        raise EngineError(-result, message or f"the storage pool: {os.strerror(-result)}")

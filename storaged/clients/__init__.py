@@ -1,0 +1,1 @@
+"""Connects this node to volumes, through the kernel or through FUSE."""

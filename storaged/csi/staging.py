@@ -1,0 +1,159 @@
+"""One volume on this node: its connection to the pool, and the mount that its pods share.
+
+Its record is written before anything is connected, so a restarted daemon can take it over or remove
+it. Only child processes touch the volume, because I/O on it can block without limit.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import json
+import shutil
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import structlog
+
+from holdfast.api import atomic_files
+from holdfast.api.features.machines.host import boot_id
+from holdfast.storaged import commands
+from holdfast.storaged.ceph import config
+from holdfast.storaged.ceph.user import CephUser
+from holdfast.storaged.clients.fuse import FuseClient
+from holdfast.storaged.clients.kernel import KernelClient
+from holdfast.storaged.commands import EngineError
+from holdfast.storaged.csi import fencing, file_systems, handles
+from holdfast.storaged.csi.images import BLANK
+
+if TYPE_CHECKING:
+    from holdfast.api.csi.v1 import csi_pb2 as csi
+    from holdfast.storaged.clients.interface import VolumeClient
+
+CLIENTS: dict[str, type[VolumeClient]] = {"kernel": KernelClient, "fuse": FuseClient}
+RECORD = "record.json"
+
+log = structlog.get_logger()
+
+
+@dataclass
+class StagingRecord:
+    """What is stored about a staged volume. The field names must not change."""
+
+    volume_id: str
+    user: str
+    client: str
+    """A key of `CLIENTS`."""
+    path: str
+    """The staging directory."""
+    is_raw: bool
+    """Whether pods get the device, rather than a file system."""
+    boot_id: str = ""
+    """The boot in which staging was completed, or "" before that and once unstaging has begun."""
+    pods: dict[str, str] = field(default_factory=dict)
+    """The UIDs of the pods that have the volume, by their target paths."""
+
+
+class StagedVolume:
+    """A volume whose files are below `parent`. The methods raise EngineError or OSError."""
+
+    def __init__(self, parent: Path, record: StagingRecord) -> None:
+        self.record = record
+        self.directory = parent / record.user
+        self.user = CephUser(record.user, self.directory / "ceph.conf")
+        self.path = Path(record.path)
+        self._client = CLIENTS[record.client](self.user, self.directory)
+
+    def save(self) -> None:
+        """Write the record."""
+        self.directory.mkdir(parents=True, exist_ok=True)
+        data = json.dumps(asdict(self.record)).encode()
+        atomic_files.write(self.directory / RECORD, data, atomic_files.Durability.OLD_OR_NEW)
+
+    def source(self) -> Path | None:
+        """Return the directory or device for pods, or None unless the volume is fully staged."""
+        if self.record.boot_id != boot_id():
+            return None
+        if self.record.is_raw:
+            return self._client.device()
+        return self.path if commands.is_mounted(self.path) else None
+
+    def pods(self) -> list[str]:
+        """Return the UIDs of the pods that have the volume mounted."""
+        return [uid for path, uid in self.record.pods.items() if commands.is_mounted(Path(path))]
+
+    async def is_broken(self) -> bool:
+        """Return whether I/O fails, as after fencing. This waits while the pool is unavailable."""
+        try:
+            if device := self._client.device():
+                read = (f"if={device}", "of=/dev/null", "iflag=direct", "bs=4096", "count=1")
+                await commands.run("dd", *read, timeout_s=None)
+            if not self.record.is_raw:
+                await commands.run("stat", "--cached=never", self.path, timeout_s=None)
+        except EngineError as error:
+            return error.code > 0  # Otherwise a signal has ended the probe.
+        return False
+
+    async def connect(self, request: csi.NodeStageVolumeRequest) -> None:
+        """Connect and mount. After an error, call `remove`."""
+        mount = request.volume_capability.mount
+        self.path.mkdir(mode=0o750, exist_ok=True)
+        if handles.is_shared(request.volume_id):
+            context = dict(request.publish_context)
+            await self._client.mount(context["path"], self.path, mount.mount_flags)
+            await self._check_access(context["namespace"])
+        else:
+            await self._connect_image(mount)
+        self.record.boot_id = boot_id()
+        self.save()
+
+    async def _check_access(self, namespace: str) -> None:
+        """Log in again, which is step (3) of `fencing`. The file server lists its own clients."""
+        place = ("--pool", config.FILES_POOL, "--namespace", namespace)
+        try:
+            await commands.run("rados", *self.user.flags, *place, "stat", "nothing")
+        except EngineError as error:
+            if f"/nothing: ({errno.ENOENT})" not in str(error):  # Its exit code is always 1.
+                raise
+
+    async def _connect_image(self, mount: csi.VolumeCapability.MountVolume) -> None:
+        volume_id = self.record.volume_id
+        await fencing.shut_out_earlier_clients(self.user, volume_id)
+        device = await self._client.map(volume_id)
+        if BLANK in await fencing.register(self.user, volume_id):
+            if not self.record.is_raw:
+                await file_systems.create(device, mount.fs_type, self.path)
+            await self.user.rbd("image-meta", "remove", fencing.image_of(volume_id), BLANK)
+        if not self.record.is_raw:
+            await file_systems.mount(device, self.path, mount.mount_flags)
+            try:  # A copy can be larger than its source.
+                await file_systems.grow(device, self.path)
+            except EngineError as error:
+                log.warning("the file system was not grown", volume=volume_id, why=str(error))
+
+    async def grow(self) -> int:
+        """Grow the device and its file system to the size of the image, and return that."""
+        image = fencing.image_of(self.record.volume_id)
+        size: int = (await self.user.query_rbd("info", image))["size"]
+        await self._client.grow(size)
+        if not self.record.is_raw and (device := self._client.device()):
+            await file_systems.grow(device, self.path)
+        return size
+
+    async def remove(self, *, force: bool = False) -> None:
+        """Flush, unmount and disconnect. With `force`, give up what has not been written."""
+        self.record.boot_id = ""
+        with contextlib.suppress(OSError):  # A full disk must not keep the volume here.
+            self.save()
+        is_shared, device = handles.is_shared(self.record.volume_id), self._client.device()
+        if force:
+            await self._client.disconnect(force=True)
+        for path in (*map(Path, self.record.pods), self.path):
+            await commands.unmount(path, *(("--force", "--lazy") if force else ()))
+        with contextlib.suppress(FileNotFoundError):
+            self.path.rmdir()  # This also ends the copies of the mount in other namespaces.
+        await self._client.disconnect(force=force)
+        if device and not (force or is_shared):
+            await fencing.unregister(self.user, self.record.volume_id)
+        shutil.rmtree(self.directory)

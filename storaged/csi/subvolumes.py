@@ -1,0 +1,139 @@
+"""Shared volumes, each of which is a CephFS subvolume with a quota and a RADOS namespace.
+
+Ceph's own clones lose hard links, extended attributes and special files, so `cp` makes the copies
+(I13). Each attempt fills a new subvolume, whose name becomes the volume's ID only once it is
+complete. A node that resumes an old attempt therefore cannot touch the volume (I12).
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import json
+import secrets
+import shutil
+from pathlib import Path, PurePosixPath
+from typing import TYPE_CHECKING, Any
+
+from holdfast.storaged import commands
+from holdfast.storaged.ceph.config import FILE_SYSTEM, FILES_POOL
+from holdfast.storaged.commands import EngineError, ignoring
+
+if TYPE_CHECKING:
+    from holdfast.storaged.ceph.user import CephUser
+    from holdfast.storaged.clients.interface import VolumeClient
+    from holdfast.storaged.csi.requests import NewVolume
+
+_GROUP = "/volumes/_nogroup"
+
+
+class SharedVolumes:
+    """A `VolumeBackend`. While it copies, it mounts the file system below `directory`."""
+
+    def __init__(self, admin: CephUser, client: type[VolumeClient], directory: Path) -> None:
+        self._admin = admin
+        self._client = client
+        self._directory = directory
+
+    async def create(self, volume: NewVolume) -> str:
+        """See `VolumeBackend.create`."""
+        if not volume.source:
+            await self._create(volume.id, size=volume.size_bytes)
+            return volume.id
+        name = f"{volume.id}_{secrets.token_hex(4)}"
+        try:
+            await self._create(name)  # The source may be slightly over its quota.
+            if not volume.snapshot:
+                await self.create_snapshot(volume.source, volume.id)
+            await self._copy(volume.source, volume.snapshot or volume.id, name)
+            await self._send("resize", name, new_size=str(volume.size_bytes))
+            await self.delete_snapshot(volume.source, volume.id)
+        except (EngineError, OSError):
+            with contextlib.suppress(EngineError):
+                await self._send("rm", name, force=True)
+            raise
+        return name
+
+    async def _create(self, name: str, **options: int) -> None:
+        await self._send("create", name, namespace_isolated=True, mode="777", **options)
+
+    async def _copy(self, source: str, snapshot: str, name: str) -> None:
+        await self._send("snapshot info", source, snap_name=snapshot)
+        root = self._directory / name / "mount"
+        target = root / PurePosixPath((await self._info(name))["path"]).relative_to(_GROUP)
+        root.mkdir(parents=True)
+        try:
+            await self._client(self._admin, root.parent).mount(_GROUP, root, ())
+            # The data is in a directory with a random name, which a deleted source cannot report.
+            search = ("-mindepth", "1", "-maxdepth", "1", "-type", "d", "-name", "*-*-*-*-*")
+            found = await commands.run("find", root / source / ".snap" / snapshot, *search)
+            flags = ("--archive", "--preserve=xattr", "--sparse=always", "--no-target-directory")
+            await commands.run("cp", *flags, found.strip(), target, timeout_s=None)
+            # FUSE does not pass on a request to flush the whole file system.
+            flush = ("-type", "f,d", "-exec", "sync", "--", "{}", "+")
+            await commands.run("find", target, *flush, timeout_s=None)
+            await commands.unmount(root)
+        finally:
+            await self._end_copy(root.parent)
+
+    async def end_copies(self) -> None:
+        """Remove the mounts of the copies that an earlier run of the daemon was making."""
+        for directory in list(self._directory.glob("*")):
+            await self._end_copy(directory)
+
+    async def _end_copy(self, directory: Path) -> None:
+        await commands.unmount(directory / "mount", "--force", "--lazy")
+        await self._client(self._admin, directory).disconnect(force=False)
+        shutil.rmtree(directory)
+
+    async def delete(self, volume_id: str) -> None:
+        """See `VolumeBackend.delete`. It also removes the interrupted attempts to copy."""
+        for entry in await self._admin.query("fs subvolume ls", vol_name=FILE_SYSTEM):
+            if entry["name"].partition("_")[0] == volume_id.partition("_")[0]:
+                await self._send("rm", entry["name"], force=True, retain_snapshots=True)
+
+    async def expand(self, volume_id: str, size_bytes: int) -> int:
+        """See `VolumeBackend.expand`."""
+        size: int = max(size_bytes, (await self._info(volume_id))["bytes_quota"])
+        await self._send("resize", volume_id, new_size=str(size))
+        return size
+
+    async def create_snapshot(self, volume_id: str, name: str) -> int:
+        """See `VolumeBackend.create_snapshot`."""
+        with ignoring(errno.EEXIST):
+            await self._send("snapshot create", volume_id, snap_name=name)
+        return int((await self._info(volume_id))["bytes_quota"])
+
+    async def delete_snapshot(self, volume_id: str, name: str) -> None:
+        """See `VolumeBackend.delete_snapshot`."""
+        with ignoring(errno.ENOENT):
+            await self._send("snapshot rm", volume_id, snap_name=name, force=True)
+
+    async def access(self, volume_id: str) -> tuple[dict[str, str], dict[str, str]]:
+        """See `VolumeBackend.access`."""
+        info = await self._info(volume_id)
+        path, namespace = info["path"], info["pool_namespace"]
+        permissions = {
+            "mon": f"allow r fsname={FILE_SYSTEM}",
+            "mds": f"allow rw path={path}",
+            "osd": f"allow rw pool={FILES_POOL} namespace={namespace}",
+        }
+        return permissions, {"path": path, "namespace": namespace}
+
+    async def shut_out(self, _volume_id: str, user: str) -> bool:
+        """See `VolumeBackend.shut_out`. The file server blocklists the clients that it evicts."""
+        command = ("ceph", *self._admin.flags, "tell", f"mds.{FILE_SYSTEM}:0", "client")
+        sessions = json.loads(await commands.run(*command, "ls", f"auth_name={user}"))
+        if sessions:
+            await commands.run(*command, "evict", f"auth_name={user}")
+        return bool(sessions)
+
+    async def _info(self, name: str) -> Any:
+        info = json.loads(await self._send("info", name))
+        if "path" not in info:  # Only its snapshots are left.
+            raise EngineError(errno.ENOENT, f"the storage pool has no volume {name}")
+        return info
+
+    async def _send(self, verb: str, name: str, **arguments: object) -> bytes:
+        prefix = f"fs subvolume {verb}"
+        return await self._admin.send(prefix, vol_name=FILE_SYSTEM, sub_name=name, **arguments)

@@ -1,0 +1,106 @@
+"""Inspects, creates and wipes the devices and files that hold the pool's data.
+
+A disk is ours only if it starts with BlueStore's label for its UID. Its path proves nothing,
+because device names can change at any boot.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import os
+import shutil
+import stat
+from pathlib import Path
+
+from holdfast.api import atomic_files
+from holdfast.api.features.storagepool.pools import DISK_BYTES_MIN
+from holdfast.storaged import commands
+
+END_BYTES = 1 << 20
+"""How much of each end of a new device must be zeros. Raw data has no signature to find."""
+FREE_SHARE_MIN = 0.1
+"""What a new file must leave of its file system. Below this, nodes evict pods by default."""
+_GIB = 1 << 30
+
+
+class DiskRejectedError(Exception):
+    """A disk cannot be taken. The message says why."""
+
+
+def has_label(path: Path, uid: str) -> bool:
+    """Return whether a file or device is the disk with this UID. It blocks."""
+    label = f"bluestore block device\n{uid}\n".encode()
+    try:
+        descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+        try:
+            os.posix_fadvise(descriptor, 0, END_BYTES, os.POSIX_FADV_DONTNEED)
+            os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_RANDOM)
+            return os.read(descriptor, len(label)) == label
+        finally:
+            os.close(descriptor)
+    except OSError:
+        return False
+
+
+def find(uid: str, *likely: Path) -> Path | None:
+    """Return the device that is the disk with this UID. It blocks.
+
+    Loop and RBD devices count only among `likely`, because they may be a pod's volumes.
+    """
+    names = sorted(path.name for path in Path("/sys/class/block").glob("*"))
+    others = (Path("/dev", name) for name in names if not name.startswith(("loop", "rbd", "nbd")))
+    found = (path for path in (*likely, *others) if path.is_block_device() and has_label(path, uid))
+    return next(found, None)
+
+
+async def check_empty(path: Path) -> None:
+    """Raise DiskRejectedError unless this is an unused block device that holds nothing."""
+    has_data = await asyncio.to_thread(_has_data, path)
+    signatures = await commands.run("wipefs", "--noheadings", "--output=TYPE", "--", path)
+    if found := sorted(set(signatures.split())):
+        raise DiskRejectedError(f"{path} is not empty: it holds {' and '.join(found)}")
+    if has_data:
+        raise DiskRejectedError(f"{path} is not empty: it has data in its first or last MiB")
+
+
+def _has_data(path: Path) -> bool:
+    try:
+        if not stat.S_ISBLK(path.stat().st_mode):
+            raise DiskRejectedError(f"{path} is not a block device")
+        with os.fdopen(os.open(path, os.O_RDONLY | os.O_EXCL), "rb") as device:
+            size = device.seek(0, os.SEEK_END)
+            if size < DISK_BYTES_MIN:
+                raise DiskRejectedError(f"{path} is smaller than {DISK_BYTES_MIN // _GIB}Gi")
+            ends = (os.pread(device.fileno(), END_BYTES, at) for at in (0, size - END_BYTES))
+            return any(end != bytes(END_BYTES) for end in ends)
+    except OSError as error:
+        causes = {errno.ENOENT: "does not exist", errno.EBUSY: "is in use"}
+        cause = causes.get(error.errno or 0, f"cannot be read: {error.strerror}")
+        raise DiskRejectedError(f"{path} {cause}") from None
+
+
+def check_room(directory: Path, size_bytes: int) -> None:
+    """Raise DiskRejectedError unless a file of this size fits into a directory."""
+    usage = shutil.disk_usage(directory)
+    room = max(0.0, usage.free - FREE_SHARE_MIN * usage.total)
+    if size_bytes > room:
+        raise DiskRejectedError(
+            f"the node's disk has room for a file of {room / _GIB:.1f}Gi, because a tenth of it"
+            " must stay free"
+        )
+
+
+def allocate(path: Path, size_bytes: int) -> None:
+    """Create a file and reserve its space, so that the node cannot take that. It blocks."""
+    with atomic_files.replacing(path, atomic_files.Durability.NEW) as file:
+        os.posix_fallocate(file.fileno(), 0, size_bytes)
+
+
+def wipe(path: Path) -> None:
+    """Overwrite both ends of a device with zeros, so that it counts as empty. It blocks."""
+    with contextlib.closing(os.fdopen(os.open(path, os.O_WRONLY | os.O_EXCL), "wb", 0)) as device:
+        for offset in (device.seek(0, os.SEEK_END) - END_BYTES, 0):
+            os.pwrite(device.fileno(), bytes(END_BYTES), offset)
+    atomic_files.sync(path)

@@ -1,0 +1,135 @@
+"""Takes one of this node's disks into the pool, serves it, and erases it once it has left.
+
+A disk is served only after the leader has recorded that it is formatted, and from then on it is
+never formatted again. A disk that has lost its data is reported, and left as it is (I12).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+import stat
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from holdfast.api import atomic_files, quantity
+from holdfast.api.features.storagepool.pools import PoolDiskState
+from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDisk, PoolDiskStatus
+from holdfast.storaged.ceph import config
+from holdfast.storaged.commands import EngineError
+from holdfast.storaged.pool import devices, servers
+from holdfast.storaged.pool.devices import DiskRejectedError
+
+if TYPE_CHECKING:
+    from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment
+
+_BLOCK = f"{config.HERE}/block"
+
+
+class LocalDisk:
+    """The disk whose UID is the name of `directory`."""
+
+    def __init__(self, directory: Path, preparing: asyncio.Lock) -> None:
+        self._uid = directory.name
+        self._server = servers.CephServer("osd", directory)
+        self._block = directory / "block"
+        self._alias = Path(f"/dev/holdfast-disk-{self._uid}")
+        """A second node of the device. Its owner is the server's user, which udev would undo."""
+        self._preparing = preparing
+        """Shared by the node's disks, because two paths can name one device."""
+
+    async def sync(self, wanted: PoolDiskStatus, assignment: StorageAssignment) -> PoolDiskStatus:
+        """Take the next step, and return what to report."""
+        try:
+            if wanted.state == PoolDiskState.RELEASED:
+                await self.erase()
+                state, message = PoolDiskState.RELEASED, ""
+            elif wanted.formatted:
+                state, message = await self._serve(wanted.disk, assignment)
+            else:
+                state, message = PoolDiskState.PREPARING, ""
+                if not (wanted.removing or self._server.has("formatted")):
+                    async with self._preparing:
+                        await self._prepare(wanted.disk, assignment)
+        except (DiskRejectedError, EngineError, OSError) as error:
+            state = PoolDiskState.DOWN if wanted.formatted else PoolDiskState.REJECTED
+            message = str(error)
+        formatted = self._server.has("formatted")
+        return PoolDiskStatus(uid=self._uid, state=state, message=message, formatted=formatted)
+
+    async def erase(self) -> None:
+        """Stop the server, and give up the device or the file."""
+        await self._server.process.stop()
+        if self._server.has("device"):
+            named = Path((self._server.directory / "device").read_text())
+            if device := await asyncio.to_thread(devices.find, self._uid, named):
+                await asyncio.to_thread(devices.wipe, device)
+        self._alias.unlink(missing_ok=True)
+        await self._server.remove()
+
+    async def _prepare(self, disk: PoolDisk, assignment: StorageAssignment) -> None:
+        """Check the disk, and format it once the monitors have given it a number."""
+        if self._server.has("block") or self._server.has("device"):
+            await self.erase()  # An earlier attempt was interrupted.
+        self._server.configure(assignment)
+        if disk.device:
+            await devices.check_empty(Path(disk.device))
+        else:
+            devices.check_room(self._server.directory, quantity.to_int(disk.size))
+        if (number := assignment.osd_ids.get(self._uid)) is None:
+            return
+        if disk.device:
+            self._link(Path(disk.device))
+        else:
+            await asyncio.to_thread(devices.allocate, self._block, quantity.to_int(disk.size))
+            shutil.chown(self._block, servers.USER)
+        self._write_key(number, assignment)
+        flags = ("--osd-uuid", self._uid, "--no-mon-config", "--bluestore-block-path", _BLOCK)
+        await self._server.format(str(number), *flags, "--bluestore-block-size", "0")
+
+    async def _serve(
+        self, disk: PoolDisk, assignment: StorageAssignment
+    ) -> tuple[PoolDiskState, str]:
+        server = self._server
+        server.configure(assignment)
+        if not await asyncio.to_thread(devices.has_label, self._block, self._uid):
+            await server.process.stop(kill=True)
+            found = disk.device and await asyncio.to_thread(
+                devices.find, self._uid, Path(disk.device)
+            )
+            if not found:
+                subject = disk.device or "its file"
+                return PoolDiskState.LOST, f"{subject} is missing, unreadable or overwritten"
+            self._link(Path(found))
+        if (number := assignment.osd_ids.get(self._uid)) is None:
+            return PoolDiskState.DOWN, ""
+        self._write_key(number, assignment)
+        if not server.has("formatted"):  # The machine was reinstalled, and has kept the device.
+            flags = ("--dev", _BLOCK, "--path", "data", "--no-mon-config", "--conf", "ceph.conf")
+            await server.run_tool("ceph-bluestore-tool", "prime-osd-dir", *flags)
+            await server.run_tool("ln", "-sfn", _BLOCK, "data/block")
+            server.write("formatted", b"")
+        failure = await server.keep_running(
+            str(number),
+            assignment.address,
+            *("--cluster-addr", f"v2:{config.host(assignment.address)}"),
+            *("--crush-location", f"root=default host=host-{disk.node}"),
+        )
+        # Until then, the monitors may still describe the server's previous run.
+        is_up = server.process.has_run_for(config.SILENCE_S)
+        state = PoolDiskState.UP if is_up else PoolDiskState.DOWN
+        return state, failure and f"its server keeps exiting: {failure}"
+
+    def _write_key(self, number: int, assignment: StorageAssignment) -> None:
+        key = assignment.disk_keys.get(self._uid, "")
+        self._server.write("keyring", config.keyring(f"osd.{number}", key))
+
+    def _link(self, device: Path) -> None:
+        self._server.write("device", os.fsencode(device))
+        self._alias.unlink(missing_ok=True)
+        os.mknod(self._alias, stat.S_IFBLK | 0o600, device.stat().st_rdev)
+        shutil.chown(self._alias, servers.USER)
+        if not self._block.is_symlink():
+            self._block.symlink_to(self._alias)
+            atomic_files.sync(self._server.directory)

@@ -1,0 +1,196 @@
+"""This node's part in the pool: keeps its servers as the assignment says, and describes them.
+
+The assignment is saved, so the servers start and restart without the control plane (I7). Each disk
+has a task of its own, because a failing one can block for minutes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from pathlib import Path
+
+import structlog
+from google.protobuf.message import DecodeError
+
+from holdfast.api import atomic_files, storage_files
+from holdfast.api.errors import ApiError
+from holdfast.api.features.storagepool import keys
+from holdfast.api.rpc.v1.storage_reports_pb2 import (
+    PoolObservation,
+    StorageAssignment,
+    StorageReport,
+)
+from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDiskStatus, PoolMonitor
+from holdfast.storaged import packages
+from holdfast.storaged.ceph import config
+from holdfast.storaged.ceph.user import CephUser
+from holdfast.storaged.commands import EngineError
+from holdfast.storaged.pool import operator, state
+from holdfast.storaged.pool.disks import LocalDisk
+from holdfast.storaged.pool.monitors import LocalMonitor
+from holdfast.storaged.processes import DetachedProcess
+
+SYNC_S = 1.0
+OBSERVE_S = 2.0
+OBSERVATION_AGE_S_MAX = 6.0
+INSTALL_RETRY_S = 30.0
+
+log = structlog.get_logger()
+
+
+class PoolMember:
+    """The servers of the node `name`, whose directory is `directory`."""
+
+    def __init__(self, name: str, directory: Path) -> None:
+        self.name = name
+        self._disks_dir = directory / storage_files.DISKS
+        self._monitors_dir = directory / storage_files.DIRECTORY / "monitors"
+        self._saved = directory / storage_files.DIRECTORY / "assignment"
+        self.admin = CephUser(config.ADMIN, directory / storage_files.CEPH_CONFIG)
+        """It can be used only while the node has a monitor."""
+        self.installed = asyncio.Event()
+        """Set once the programs that mount volumes are installed."""
+        self.changed = asyncio.Event()
+        """Set when there is something new to report."""
+        self._problems: dict[str, str] = {}
+        self._disks: dict[str, PoolDiskStatus | None] = {}
+        self._observation: tuple[float, PoolObservation] | None = None
+        self._preparing = asyncio.Lock()
+        self._installed_roles: dict[str, bool] = {}
+        try:
+            self.assignment = StorageAssignment.FromString(self._saved.read_bytes())
+        except (FileNotFoundError, DecodeError):
+            self.assignment = StorageAssignment()
+
+    @property
+    def monitor(self) -> PoolMonitor | None:
+        """This node's monitor, if it has one."""
+        return next((each for each in self.assignment.monitors if each.node == self.name), None)
+
+    def has_data(self) -> bool:
+        """Return whether the node has a disk or a monitor's store."""
+        return any((*self._disks_dir.glob("*"), *self._monitors_dir.glob("*")))
+
+    def assign(self, assignment: StorageAssignment) -> None:
+        """Save an assignment and follow it. Raises OSError."""
+        for disk in assignment.disks:  # A new leader learns the numbers only from a quorum.
+            if (number := self.assignment.osd_ids.get(disk.uid)) is not None:
+                assignment.osd_ids[disk.uid] = number
+        if assignment != self.assignment:
+            data = assignment.SerializeToString()
+            atomic_files.write(self._saved, data, atomic_files.Durability.NEW)
+            self.assignment = assignment
+
+    def report(self) -> StorageReport:
+        """Return the state of the servers, and any recent observation that was not reported."""
+        observed_at, observation = self._observation or (0.0, None)
+        self._observation = None
+        is_recent = time.monotonic() < observed_at + OBSERVATION_AGE_S_MAX
+        return StorageReport(
+            cluster_id=self.assignment.cluster_id,
+            problem=next(filter(None, self._problems.values()), ""),
+            disks=filter(None, self._disks.values()),
+            observation=observation if is_recent else None,
+        )
+
+    def set_problem(self, subject: str, problem: str) -> None:
+        """Record what is wrong with one part of the work, or "" if nothing is."""
+        if problem and problem != self._problems.get(subject):
+            log.warning(problem)
+        self._problems[subject] = problem
+
+    async def run(self, *, needs_fuse: bool) -> None:
+        """Keep the servers running until cancelled, which does not stop them."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._install(needs_fuse=needs_fuse))
+            group.create_task(self._keep_monitor())
+            group.create_task(self._operate())
+            while True:
+                if self._installed_roles.get("has_disks"):
+                    for uid in self._own_disks().keys() - self._disks.keys():
+                        self._disks[uid] = None
+                        group.create_task(self._keep_disk(uid))
+                await asyncio.sleep(SYNC_S / 4)
+
+    async def stop(self) -> None:
+        """Stop the servers. The monitor is last, so that the others can sign off."""
+        others = (*self._disks_dir.glob("*"), *self._monitors_dir.glob("*/m[dg][sr]"))
+        for directories in (others, self._monitors_dir.glob("*/mon")):
+            await asyncio.gather(*(DetachedProcess(path).stop() for path in directories))
+
+    async def erase(self) -> None:
+        """Stop the servers, and delete their data."""
+        await self.stop()
+        for path in list(self._disks_dir.glob("*")):
+            await LocalDisk(path, self._preparing).erase()
+        await self._erase_monitors(but="")
+
+    def _own_disks(self) -> dict[str, PoolDiskStatus]:
+        return {disk.uid: disk for disk in self.assignment.disks if disk.disk.node == self.name}
+
+    async def _install(self, *, needs_fuse: bool) -> None:
+        while True:
+            roles = {"has_disks": bool(self._own_disks()), "has_monitor": bool(self.monitor)}
+            if self.assignment.cluster_id and roles != self._installed_roles:
+                try:
+                    await asyncio.to_thread(packages.ensure, needs_fuse=needs_fuse, **roles)
+                except ApiError as error:
+                    self.set_problem("packages", error.message)
+                    await asyncio.sleep(INSTALL_RETRY_S)
+                    continue
+                self._installed_roles = roles
+                self.installed.set()
+            self.set_problem("packages", "")
+            await asyncio.sleep(SYNC_S)
+
+    async def _keep_disk(self, uid: str) -> None:
+        disk = LocalDisk(self._disks_dir / uid, self._preparing)
+        while wanted := self._own_disks().get(uid):
+            status = await disk.sync(wanted, self.assignment)
+            if status != self._disks[uid]:
+                log.info("disk", name=wanted.disk.name, state=status.state, why=status.message)
+                self._disks[uid] = status
+                self.changed.set()
+            await asyncio.sleep(SYNC_S)
+        del self._disks[uid]
+
+    async def _keep_monitor(self) -> None:
+        await self.installed.wait()
+        name, local = "", None
+        while True:
+            assignment, wanted, problem = self.assignment, self.monitor, ""
+            try:
+                await self._erase_monitors(but=wanted.name if wanted else "")
+                if wanted and self._installed_roles["has_monitor"]:
+                    if local is None or name != wanted.name:
+                        name, local = wanted.name, LocalMonitor(self._monitors_dir / wanted.name)
+                    key = keys.derive(assignment.root_secret, config.ADMIN)
+                    self.admin.configure(assignment, key)
+                    problem = await local.sync(wanted, assignment, self.admin)
+            except (EngineError, OSError) as error:
+                problem = f"the monitor cannot join the others: {error}"
+            self.set_problem("monitor", problem)
+            await asyncio.sleep(SYNC_S)
+
+    async def _erase_monitors(self, *, but: str) -> None:
+        for path in list(self._monitors_dir.glob("*")):
+            if path.name != but:
+                await LocalMonitor(path).erase()
+                self.admin.path.unlink(missing_ok=True)
+
+    async def _operate(self) -> None:
+        while True:
+            await asyncio.sleep(OBSERVE_S)
+            assignment, monitor, started_at = self.assignment, self.monitor, time.monotonic()
+            if monitor is None or not self.admin.path.exists():
+                continue
+            try:
+                found = await operator.observe(self.admin, assignment)
+            except (EngineError, OSError) as error:
+                log.debug("the pool was not observed", why=str(error))
+                continue
+            self._observation = (started_at, state.describe(found, assignment))
+            self.changed.set()
+            if assignment.initialized and found.status["quorum_names"][:1] == [monitor.name]:
+                await operator.act(self.admin, assignment, found)

@@ -1,0 +1,88 @@
+"""Runs this node's monitor, and the manager and file server that go with it.
+
+Only the first monitors of a pool start from an empty map. Any later one, including one that has
+lost its store, needs the map of a running majority. Wiped monitors therefore cannot found a second,
+empty pool.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from holdfast.api.features.storagepool import keys
+from holdfast.storaged.ceph import config
+from holdfast.storaged.pool.servers import CephServer
+
+if TYPE_CHECKING:
+    from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment
+    from holdfast.api.storagepools.v1.storagepools_pb2 import PoolMonitor
+    from holdfast.storaged.ceph.user import CephUser
+
+_ALL = "allow *"
+_CAPABILITIES = {
+    "mgr": ["mon", "profile mgr", "osd", _ALL, "mds", _ALL],
+    "mds": [
+        *("mon", "profile mds", "mgr", "profile mds"),
+        *("osd", "allow rw tag cephfs *=*", "mds", "allow"),
+    ],
+}
+_TITLES = {"mon": "monitor", "mgr": "manager", "mds": "file server"}
+
+
+class LocalMonitor:
+    """The monitor that has the name of `directory`."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._servers = [CephServer(kind, directory / kind) for kind in _TITLES]
+
+    async def sync(
+        self, wanted: PoolMonitor, assignment: StorageAssignment, admin: CephUser
+    ) -> str:
+        """Start what does not run. Return a problem, or "". Raises EngineError or OSError."""
+        problem = ""
+        for server in self._servers:
+            server.configure(assignment)
+            if server.kind == "mon" and not server.has("data/store.db/CURRENT"):
+                (server.directory / "formatted").unlink(missing_ok=True)
+            if server.kind == "mon" and not server.has("formatted"):
+                if wanted.removing:
+                    return ""
+                await _create_store(server, wanted.name, assignment, admin)
+            elif not server.has("keyring"):
+                entity, caps = f"{server.kind}.{wanted.name}", _CAPABILITIES[server.kind]
+                keyring = await admin.send("auth get-or-create", entity=entity, caps=caps)
+                server.write("keyring", keyring)
+            if failure := await server.keep_running(wanted.name, wanted.address):
+                problem = problem or f"the {_TITLES[server.kind]} keeps exiting: {failure}"
+        return problem
+
+    async def erase(self) -> None:
+        """Stop the servers, and delete their files."""
+        for server in reversed(self._servers):
+            await server.remove()
+        if self._directory.exists():
+            self._directory.rmdir()
+
+
+async def _create_store(
+    server: CephServer, name: str, assignment: StorageAssignment, admin: CephUser
+) -> None:
+    await server.process.stop(kill=True)
+    if assignment.initialized:
+        path = "map"
+        server.write(path, await admin.send("mon getmap"))
+    else:
+        path = "run/map"
+        flags = ["--create", "--clobber", "--enable-all-features", "--fsid", assignment.cluster_id]
+        for monitor in assignment.monitors:
+            flags += ["--addv", monitor.name, config.monitor_address(monitor.address)]
+        await server.run_tool("monmaptool", "--conf", "ceph.conf", *flags, path)
+    secret, everything = assignment.root_secret, dict.fromkeys(("mon", "mgr", "osd", "mds"), _ALL)
+    server.write(
+        "keyring",
+        config.keyring("mon.", keys.derive(secret, "mon."), mon=_ALL)
+        + config.keyring(f"client.{config.ADMIN}", keys.derive(secret, config.ADMIN), **everything),
+    )
+    await server.format(name, "--monmap", path)

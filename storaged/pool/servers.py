@@ -1,0 +1,83 @@
+"""One of Ceph's servers on this node. It runs as the user `ceph`, without any capability."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from holdfast.api import atomic_files
+from holdfast.storaged import commands
+from holdfast.storaged.ceph import config
+from holdfast.storaged.processes import DetachedProcess
+
+if TYPE_CHECKING:
+    from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment
+
+USER = "ceph"
+FORMAT_S = 600.0
+_UNPRIVILEGED = ("setpriv", "--reuid", USER, "--regid", USER, "--clear-groups", "--no-new-privs")
+
+
+class CephServer:
+    """A server in a directory that belongs to root. It can write only to `data` and `run` there."""
+
+    def __init__(self, kind: str, directory: Path) -> None:
+        self.kind = kind
+        """Ceph's name for it: mon, mgr, mds or osd."""
+        self.directory = directory
+        self.process = DetachedProcess(directory)
+
+    def configure(self, assignment: StorageAssignment) -> None:
+        """Create the directories, and write the configuration for the next start."""
+        for name, owner in (("", "root"), ("data", USER), ("run", USER)):
+            path = self.directory / name
+            path.mkdir(mode=0o700, parents=True, exist_ok=True)
+            if path.stat().st_mode & 0o777 != 0o750:
+                shutil.chown(path, owner, USER)
+                path.chmod(0o750)
+        self.write("ceph.conf", config.render(assignment, config.SERVER))
+
+    def has(self, name: str) -> bool:
+        """Return whether the directory has this file."""
+        return (self.directory / name).exists()
+
+    def write(self, name: str, data: bytes) -> None:
+        """Write a file that the server can read, if it has changed."""
+        path = self.directory / name
+        if not path.exists() or path.read_bytes() != data:
+            atomic_files.write(path, data, atomic_files.Durability.NEW)
+        if path.stat().st_mode & 0o777 != 0o640:
+            shutil.chown(path, group=USER)
+            path.chmod(0o640)
+
+    async def run_tool(self, *argv: str) -> None:
+        """Run a program as the server's user, in its directory. Raises EngineError."""
+        tool = (*_UNPRIVILEGED, "--pdeathsig", "KILL", *argv)
+        await commands.run(*tool, cwd=self.directory, timeout_s=FORMAT_S)
+
+    async def format(self, name: str, *flags: str) -> None:
+        """Create the server's store, and then the file `formatted`. Raises EngineError."""
+        await self.run_tool("find", "data", "-mindepth", "1", "-delete")
+        await self.run_tool(*self._argv(name), "--mkfs", *flags)
+        await commands.run("sync", "--file-system", self.directory, timeout_s=FORMAT_S)
+        self.write("formatted", b"")
+
+    async def keep_running(self, name: str, address: str, *flags: str) -> str:
+        """Have the server listen at an address. Return its last words if it keeps exiting."""
+        if self.has("address") and (self.directory / "address").read_text() != address:
+            await self.process.stop()
+        self.write("address", address.encode())
+        listen = ("--public-addr", f"v2:{config.host(address)}")
+        argv = (*_UNPRIVILEGED, *self._argv(name), "-f", *listen, *flags)
+        return await self.process.keep_running(argv)
+
+    async def remove(self) -> None:
+        """Stop the server, and delete its directory."""
+        await self.process.stop()
+        if self.directory.exists():
+            await asyncio.to_thread(shutil.rmtree, self.directory)
+
+    def _argv(self, name: str) -> tuple[str, ...]:
+        return (f"ceph-{self.kind}", "--conf", f"{config.HERE}/ceph.conf", "--id", name)
