@@ -36,6 +36,10 @@ class ConvertOptions:
     """The nodes that have the files of a service, for those that cannot run on any other."""
     servers: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """The image and command of each Deployment that is always restarted and has not needed it."""
+    has_pool: bool = False
+    """Whether the cluster has the storage class of replicated volumes."""
+    shared_claims: Mapping[str, str] = field(default_factory=dict)
+    """The class of each ReadWriteMany claim that the project already has."""
 
 
 @dataclass(slots=True)

@@ -71,6 +71,15 @@ def claim_sizes(objects: Sequence[ProjectObject]) -> dict[str, str]:
     return {name: amounts.get("storage").string for name, amounts in requests.items()}
 
 
+def shared_claims(objects: Sequence[ProjectObject]) -> dict[str, str]:
+    """Return the value of `ConvertOptions.shared_claims`."""
+    return {
+        item.name: item.message.spec.storageClassName
+        for item in objects
+        if item.kind == CLAIM and "ReadWriteMany" in item.message.spec.accessModes
+    }
+
+
 def servers(objects: Sequence[ProjectObject], pods: Sequence[Pod]) -> dict[str, list[str]]:
     """Return the value of `ConvertOptions.servers`."""
     repeating = {

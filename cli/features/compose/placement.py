@@ -2,7 +2,7 @@
 
 Services that share a claim or a path of the node, directly or through others, form a group. The
 scheduler keeps a group's claims together. It knows nothing about paths, so `up` ties a group that
-mounts one to a node.
+mounts one to a node. A claim that all nodes can mount at once joins no services.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.storage import colocation
-from holdfast.cli.features.compose import volumes
+from holdfast.cli.features.compose import sharing, volumes
 from holdfast.cli.features.compose.context import ComposeConversion, PodDraft, Tree
 from holdfast.cli.features.compose.traefik import proxy
 
@@ -75,9 +75,10 @@ def _own_group(scratch: ComposeConversion, name: str) -> ServiceGroup:
         return frozenset(v[source][field] for v in pod.spec.get("volumes", ()) if source in v)
 
     paths = [path for path in values("hostPath", "path") if not _SYSTEM_PATH.fullmatch(path)]
+    claims = values("persistentVolumeClaim", "claimName")
     return ServiceGroup(
         frozenset([name]),
-        values("persistentVolumeClaim", "claimName"),
+        frozenset(claim for claim in claims if not sharing.is_on_all_nodes(scratch, claim)),
         frozenset(map(PurePosixPath, paths)),
         frozenset([name] if paths else ()),
     )

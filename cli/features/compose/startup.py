@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import codec
 from holdfast.api.bulk import lookups
 from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.objects.storage import claims, replicated
 from holdfast.cli.apply.runner import ApplyOptions, run_apply
 from holdfast.cli.commands import image
 from holdfast.cli.failures import ErrorCollector
@@ -96,7 +97,13 @@ class ProjectStartup:
         live = await cluster.objects()
         target = ConvertOptions(cluster.namespace, self._shares_files(), TOOLS_IMAGE)
         servers = inventory.servers(live, await cluster.pods())
-        target = replace(target, claim_sizes=inventory.claim_sizes(live), servers=servers)
+        target = replace(
+            target,
+            claim_sizes=inventory.claim_sizes(live),
+            servers=servers,
+            has_pool=await self._has_pool(),
+            shared_claims=inventory.shared_claims(live),
+        )
         draft = self._convert(target)
         await self._check_ownership(_manifests(draft))
         self._check_nodes("--bind-node", options.bind_nodes)
@@ -151,6 +158,12 @@ class ProjectStartup:
 
     def _convert(self, target: ConvertOptions) -> ComposeConversion:
         return conversion.convert(self._project, self._selected, target, LocalFiles())
+
+    async def _has_pool(self) -> bool:
+        with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN):
+            storage_class = await self._client.get(claims.CLASSES, replicated.CLASS)
+            return storage_class.provisioner == replicated.DRIVER
+        return False
 
     def _shares_files(self) -> bool:
         """Return whether to mount this machine's paths, which needs all nodes to run on it."""

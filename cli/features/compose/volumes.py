@@ -11,7 +11,7 @@ import posixpath
 import re
 
 from holdfast.api import quantity
-from holdfast.cli.features.compose import names, short_forms, support
+from holdfast.cli.features.compose import names, sharing, short_forms, support
 from holdfast.cli.features.compose.context import ComposeConversion, PodDraft, Tree, compact
 from holdfast.cli.features.compose.errors import invalid, located
 from holdfast.cli.features.compose.loader import COPY_BYTES_MAX, BoundFile
@@ -40,6 +40,26 @@ while [ $# -gt 0 ]; do
       $TOOLS rm "$to/.compose-copying"
     fi
   } 9<"$to"
+done
+"""
+# A lock on a directory holds only within one node. For replicated volumes, the marker is therefore
+# also the lock, and has contents while a copy is incomplete.
+_SHARED_FILL_SCRIPT = """set -e
+is_empty() { [ -z "`$TOOLS ls -A "$to" | $TOOLS grep -vxF -e lost+found -e .compose-copying`" ]; }
+while [ $# -gt 0 ]; do
+  from=$1 to=$2 marker=$2/.compose-copying; shift 2
+  [ -d "$from" ] || continue
+  is_empty || [ -e "$marker" ] || continue
+  {
+    $TOOLS flock 9
+    if [ -s "$marker" ] || is_empty; then
+      echo >&9
+      $TOOLS cp -a "$from/." "$to/"
+      $TOOLS chown "`$TOOLS stat -Lc %u:%g "$from"`" "$to"
+      $TOOLS chmod "`$TOOLS stat -Lc %a "$from"`" "$to"
+    fi
+    $TOOLS rm -f "$marker"
+  } 9>>"$marker"
 done
 """
 
@@ -134,9 +154,19 @@ def _mount_tmpfs(pod: PodDraft, entry: str) -> None:
     _mount_memory(pod, target, size)
 
 
-def _claim(pod: PodDraft, origin: str, name: str, service: str = "", size: str = "") -> Tree:
-    size = size or pod.conversion.options.claim_sizes.get(name, CLAIM_SIZE)
-    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
+def _claim(
+    pod: PodDraft, mount: Tree, origin: str, name: str, service: str = "", size: str = ""
+) -> Tree:
+    sizes = pod.conversion.options.claim_sizes
+    shared_class = sharing.shared_class(pod.conversion, name, mount)
+    if shared_class and not size and name not in sizes:
+        size = sharing.SIZE
+        reason = f"it is shared, so it becomes a replicated volume that holds at most {size}"
+        pod.conversion.warn(origin, reason)
+    size = size or sizes.get(name, CLAIM_SIZE)
+    spec: Tree = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
+    if shared_class:
+        spec |= {"accessModes": ["ReadWriteMany"], "storageClassName": shared_class}
     pod.conversion.add(origin, "PersistentVolumeClaim", name, {"spec": spec}, service)
     pod.is_exclusive = True
     return {"persistentVolumeClaim": {"claimName": name}}
@@ -166,7 +196,7 @@ def _mount_volume(pod: PodDraft, mount: Tree) -> Tree | None:
         if pod.replicas > 1:  # Each replica has its own.
             return _mount(pod, {"emptyDir": {}}, target, **options)
         name = names.object_name(project.name, pod.name, names.digest(target))
-        claim = _claim(pod, f"services.{pod.name}.volumes", name, pod.name)
+        claim = _claim(pod, mount, f"services.{pod.name}.volumes", name, pod.name)
         return _mount(pod, claim, target, **options)
     volume = project.model["volumes"][key]
     name, driver = names.object_name(volume["name"]), volume.get("driver_opts", {})
@@ -190,7 +220,7 @@ def _mount_volume(pod: PodDraft, mount: Tree) -> Tree | None:
             reason = "ignored: only bind, nfs and size work"
             pod.conversion.warn(f"volumes.{key}.driver_opts", reason)
         size = _declared_size(pod.conversion, key, name, driver["size"]) if "size" in driver else ""
-        source = _claim(pod, f'the volume "{volume["name"]}"', name, size=size)
+        source = _claim(pod, mount, f'the volume "{volume["name"]}"', name, size=size)
     return _mount(pod, source, target, **options)
 
 
@@ -202,11 +232,16 @@ def _fill_from_image(pod: PodDraft, mounts: list[Tree]) -> None:
         path = f"/.compose/volumes/{index}"
         arguments += [mount["mountPath"], path]
         volume_mounts.append(compact(mount | {"mountPath": path, "readOnly": False}))
+    claims = (
+        item.get("persistentVolumeClaim", {}).get("claimName") for item in pod.spec["volumes"]
+    )
+    is_shared = any(sharing.is_on_all_nodes(pod.conversion, name) for name in claims if name)
+    script = _SHARED_FILL_SCRIPT if is_shared else _FILL_SCRIPT
     container = {
         "name": "compose-volumes",
         "image": pod.container["image"],
         "imagePullPolicy": pod.container["imagePullPolicy"],
-        "command": ["sh", "-c", _FILL_SCRIPT, "sh", *arguments],
+        "command": ["sh", "-c", script, "sh", *arguments],
         "securityContext": {"runAsUser": 0, "runAsGroup": 0},
         "volumeMounts": volume_mounts,
     }
@@ -240,7 +275,7 @@ def _mount_bind(pod: PodDraft, mount: Tree) -> None:
             relative = posixpath.relpath(source, conversion.project.directory)
             name = names.object_name(conversion.project.name, "bind", relative)
             pod.warn("volumes", f'{source} has no files, so the volume "{name}" replaces it')
-            _mount(pod, _claim(pod, f"./{relative}", name), target, readOnly=is_read_only)
+            _mount(pod, _claim(pod, mount, f"./{relative}", name), target, readOnly=is_read_only)
             return
         reason = "is too large or has special files" if is_inside else "is outside the project"
         pod.warn("volumes", f"{source} {reason}, so the node's own {source} is mounted")

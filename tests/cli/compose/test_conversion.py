@@ -214,3 +214,42 @@ def test_build_arguments_and_secrets_stay_out_of_the_command(tmp_path: Path, bui
     assert "hidden" not in " ".join(command.arguments)
     assert command.environment == {"TOKEN": "hidden", "COMPOSE_SECRET_0": "hidden"}
     assert {"--build-arg=TOKEN", "--build-arg=PATH=/x", "--target=dev"} <= {*command.arguments}
+
+
+_EXISTS = {"claim_sizes": {"p-files": "3Gi"}}
+_LOCAL = ("ReadWriteOnce", None, "1Gi")
+
+
+@pytest.mark.parametrize(
+    ("volume", "target", "options", "expected"),
+    [
+        ({}, "/files", {}, ("ReadWriteMany", "replicated", "10Gi")),
+        ({"driver_opts": {"size": "2g"}}, "/files", {}, ("ReadWriteMany", "replicated", "2Gi")),
+        ({}, "/files", {"has_pool": False}, _LOCAL),
+        ({"driver": "local"}, "/files", {}, _LOCAL),
+        ({}, "/var/run/php", {}, _LOCAL),
+        ({}, "/files", _EXISTS, ("ReadWriteOnce", None, "3Gi")),
+        (
+            {},
+            "/files",
+            _EXISTS | {"shared_claims": {"p-files": "standard"}},
+            ("ReadWriteMany", "standard", "3Gi"),
+        ),
+    ],
+)
+def test_a_new_shared_volume_is_replicated(
+    tmp_path: Path, volume: Any, target: str, options: Any, expected: Any
+) -> None:
+    services = {
+        "web": {"image": "web", "volumes": [f"files:{target}", "own:/own"]},
+        "worker": {"image": "web", "volumes": ["files:/work"]},
+    }
+    project = {"name": "p", "services": services, "volumes": {"files": volume, "own": {}}}
+    (tmp_path / "compose.yaml").write_text(json.dumps(project))
+    objects = _convert(tmp_path, **{"has_pool": True} | options).objects
+    spec = objects["PersistentVolumeClaim", "p-files"]["spec"]
+    size = spec["resources"]["requests"]["storage"]
+    assert (*spec["accessModes"], spec.get("storageClassName"), size) == expected
+    own = objects["PersistentVolumeClaim", "p-own"]
+    assert "storageClassName" not in own["spec"]
+    assert ("annotations" in own["metadata"]) == (expected[1] != "replicated")
