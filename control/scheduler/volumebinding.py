@@ -260,7 +260,7 @@ def _obstacle(view: StorageView, key: ClaimKey, entry: CacheEntry | None, in_use
     if claims.is_bound(claim):
         volume_entry = view.get(claims.VOLUMES, "", volume)
         if volume_entry is not None and holding_move(volume_entry.message):
-            return f'persistentvolumeclaim "{name}" is being moved to another node'
+            return f'persistentvolumeclaim "{name}" is being moved'
         lost = claim.status.phase == "Lost" or volume_entry is None
         text = f'persistentvolumeclaim "{name}" bound to non-existent persistentvolume "{volume}"'
         return text if lost else ""

@@ -10,15 +10,19 @@ import contextlib
 import ctypes
 import os
 import shutil
+import stat
 import uuid
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
+from holdfast.api import atomic_files
+from holdfast.node.volumedata import inodes
 from holdfast.node.volumedata.threads import run_to_end
 from holdfast.node.volumes import project_quotas
 
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _AT_FDCWD, _RENAME_NOREPLACE, _RENAME_EXCHANGE = -100, 1, 2
+_FUSE_SUPER_MAGIC = 0x65735546
 _STAGING_PREFIX = ".staging-"
 _CONFINE = (
     'mkdir -p -- "$3" && mount --bind -o "nosymfollow,nodev,$1" -- "$2" "$3" && shift 3'
@@ -61,6 +65,30 @@ def flush(path: Path) -> None:
             raise _last_error(path)
     finally:
         os.close(descriptor)
+    atomic_files.sync(path)  # FUSE ignores syncfs.
+
+
+def flush_mounted(path: Path) -> None:
+    """Like `flush`, for a driver's volume that no pod writes to.
+
+    The kernel does not pass syncfs on to a FUSE client, which has a cache of its own.
+    """
+    flush(path)
+    statfs = (ctypes.c_long * 32)()  # Its first field is the type of the file system.
+    if _LIBC.statfs(os.fsencode(path), statfs):
+        raise _last_error(path)
+    if statfs[0] != _FUSE_SUPER_MAGIC:
+        return
+
+    def fail(error: OSError) -> None:
+        raise error
+
+    for _, _, names, parent in os.fwalk(path, onerror=fail):
+        directory = inodes.path_of(parent)
+        files = (directory / name for name in names)
+        atomic_files.sync(
+            *(file for file in files if stat.S_ISREG(file.lstat().st_mode)), directory
+        )
 
 
 def remove(path: Path) -> None:

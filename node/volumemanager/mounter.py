@@ -227,6 +227,8 @@ async def _mount_claim(
     link = _link(directory, volume.name)
     readonly = volume.volumeSource.persistentVolumeClaim.readOnly
     if source.HasField("csi"):
+        if not readonly:  # The move itself reads the volume through a pod.
+            await asyncio.to_thread(pvc.check_not_held, pv, link)
         await _publish(pod, pv, link, volume_sources, readonly=readonly)
         return
     if source.HasField("nfs"):

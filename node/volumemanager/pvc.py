@@ -130,7 +130,7 @@ async def ensure_directory(
 def check_not_held(volume: core.PersistentVolume, link: Path) -> None:
     """Raise VolumeError if a move holds the volume, unless the pod already has its `link`."""
     if claims.holding_move(volume) and not link.is_symlink():
-        raise VolumeError(f'claim "{volume.spec.claimRef.name}" is being moved to another node')
+        raise VolumeError(f'claim "{volume.spec.claimRef.name}" is being moved')
 
 
 def limit_size(volume: core.PersistentVolume, data: Path) -> SizeLimitState | None:

@@ -1,4 +1,4 @@
-"""The phases, steps and annotations of VolumeMoves, which take built-in volumes to another node.
+"""The phases, steps and annotations of VolumeMoves, which take data to another node or class.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -17,6 +17,8 @@ FEATURE = "VolumeMoves"
 FINALIZER = "holdfast.dev/volume-move"
 """Keeps a VolumeMove until it holds no volume and its nodes have cleaned up."""
 VOLUMES_MAX = 16
+HELPER_PREFIX = "holdfast-move-"
+"""The name prefix of the claims and pods in kube-system through which a move fills volumes."""
 
 RECONCILING, COMPLETE, FAILED, CLEANED_UP = "Reconciling", "Complete", "Failed", "CleanedUp"
 """The condition types."""
@@ -46,7 +48,7 @@ class MoveStep(StrEnum):
     """Work that the leader does for a move, apart from writing objects. Each can be repeated."""
 
     PLACE = "Place"
-    """Chooses the target node."""
+    """Chooses the target node, or creates the replicated volumes."""
     COPY = "Copy"
     """Copies the changes, and checks that the pods still fit on the target node."""
     FINAL_COPY = "FinalCopy"
@@ -63,6 +65,21 @@ def is_finished(move: VolumeMove) -> bool:
 def is_cancelled(move: VolumeMove) -> bool:
     """Return whether a user has cancelled or deleted the move."""
     return move.spec.cancel or move.metadata.HasField("deletionTimestamp")
+
+
+def enters_pool(move: VolumeMove) -> bool:
+    """Return whether a move that has begun converts built-in volumes to replicated ones."""
+    return bool(move.spec.targetStorageClassName and move.status.sourceNode)
+
+
+def leaves_pool(move: VolumeMove) -> bool:
+    """Return whether a move that has begun converts a replicated volume to a built-in one."""
+    return bool(move.spec.targetStorageClassName) and not move.status.sourceNode
+
+
+def place_text(node: str) -> str:
+    """Return the source or target of a move for a message. No node stands for the pool."""
+    return f"node {node}" if node else "the storage pool"
 
 
 def waiting_message(move: VolumeMove) -> str:

@@ -26,8 +26,9 @@ def validate(move: VolumeMove, errors: FieldErrors) -> None:
     """Validate the names and the time limits."""
     spec = move.spec
     errors.name("spec.claimName", spec.claimName, names.subdomain(spec.claimName))
-    if spec.targetNode:
-        errors.rule("spec.targetNode", spec.targetNode, names.subdomain(spec.targetNode))
+    for field in ("targetNode", "targetStorageClassName"):
+        if name := getattr(spec, field):
+            errors.rule(f"spec.{field}", name, names.subdomain(name))
     for field in ("activeDeadlineSeconds", "downtimeLimitSeconds"):
         errors.between(f"spec.{field}", getattr(spec, field), 1, _SECONDS_MAX)
     errors.not_negative("spec.ttlSecondsAfterFinished", spec.ttlSecondsAfterFinished)

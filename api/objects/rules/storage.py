@@ -181,13 +181,15 @@ def validate_claim_update(
 
     The volume name and the storage class may be set if they were unset. A bound claim may change
     its attributes class and its requested size. If the request is reduced, it must remain greater
-    than `status.capacity`.
+    than `status.capacity`. See `claims.REBOUND_TO` for the one exception.
     """
     # Revert the permitted changes in a copy of the new spec, which must then equal the old one.
     masked_spec = copy_of(new.spec)
-    if not old.spec.volumeName:
+    before, after = (item.metadata.annotations.get(claims.REBOUND_TO) for item in (old, new))
+    is_rebound = before != after == new.spec.volumeName
+    if is_rebound or not old.spec.volumeName:
         _copy_field(masked_spec, old.spec, "volumeName")
-    if not claims.specifies_class(old):
+    if is_rebound or not claims.specifies_class(old):
         _copy_field(masked_spec, old.spec, "storageClassName")
     old_request = old.spec.resources.requests.get(STORAGE)
     if old.status.phase == "Bound":

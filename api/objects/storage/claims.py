@@ -62,6 +62,11 @@ HELD_BY_MOVE = "holdfast.dev/held-by-move"
 While it is set, no further pod is scheduled with the volume or mounts it, and the volume's node
 affinity may change.
 """
+REBOUND_TO = "holdfast.dev/rebound-to"
+"""The claim annotation that names the volume by which a move or a standby has replaced its own.
+
+The write that changes it may change the claim's volume and class. Admission ignores users' changes.
+"""
 RESTORED_FOR = "holdfast.dev/restored-for"
 """The annotation of a completely filled PersistentVolume: the UID of the claim that it is for."""
 

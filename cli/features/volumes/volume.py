@@ -1,4 +1,4 @@
-"""`holdfast volume`: list the built-in volumes, and move them between nodes."""
+"""`holdfast volume`: list built-in and replicated volumes, and move their data."""
 
 from __future__ import annotations
 
@@ -23,32 +23,33 @@ _SECONDS_MAX = 2**31 - 1
 
 @click.group("volume")
 def command() -> None:
-    """List the volumes of the built-in storage class, and move them between nodes."""
+    """List built-in and replicated volumes, and move them between nodes and classes."""
 
 
 @command.command("list")
 @session.connected
 async def list_volumes(client: Client, target: ClusterTarget) -> None:
-    """List the built-in volumes, and whether their size is enforced.
+    """List the built-in and replicated volumes, and whether their size is enforced.
 
     With -n, it lists only those of that namespace's claims.
     """
     from holdfast.api.kinds.columns.storage import node_of
-    from holdfast.api.objects.storage import matching, size_limits
+    from holdfast.api.objects.storage import matching, replicated, size_limits
 
     rows = sorted(
         (
             volume.spec.claimRef.namespace or "<none>",
             volume.spec.claimRef.name or "<none>",
-            node_of(volume),
+            "<replicated>" if replicated.is_replicated(volume) else node_of(volume),
             size.string if (size := volume.spec.capacity.get(matching.STORAGE)) else "",
-            size_limits.explanation(volume),
+            "enforced" if replicated.is_replicated(volume) else size_limits.explanation(volume),
         )
-        for volume in filter(claims.is_builtin, (await client.list(claims.VOLUMES)).objects)
+        for volume in (await client.list(claims.VOLUMES)).objects
+        if claims.is_builtin(volume) or replicated.is_replicated(volume)
         if target.namespace_flag in (None, volume.spec.claimRef.namespace)
     )
     if not rows:
-        click.echo("No built-in volumes found.", err=True)
+        click.echo("No built-in or replicated volumes found.", err=True)
         return
     table = [("NAMESPACE", "CLAIM", "NODE", "SIZE", "LIMIT"), *rows]
     widths = [max(map(len, column)) for column in zip(*table, strict=True)]
@@ -67,6 +68,14 @@ async def list_volumes(client: Client, target: ClusterTarget) -> None:
     help="The node to move to. By default, the scheduler's rules choose one.",
 )
 @click.option(
+    "--to-class",
+    default="",
+    metavar="CLASS",
+    shell_complete=completers.names_of(claims.CLASSES),
+    help="Convert the claim to this storage class: replicated for a built-in volume, or a built-in "
+    "class such as standard for a replicated one.",
+)
+@click.option(
     "--force", is_flag=True, help="Also evict pods that have no controller. They are not recreated."
 )
 @duration_option(
@@ -83,11 +92,11 @@ async def list_volumes(client: Client, target: ClusterTarget) -> None:
 )
 @click.option("--wait/--no-wait", default=True, help="Show the progress, or return at once.")
 def move_claim(target: ClusterTarget, claim: str, **opts: Any) -> None:
-    """Move the data of CLAIM to another node, with the other built-in claims of its pods.
+    """Move the data of CLAIM to another node or storage class.
 
-    The data is copied while the pods run. They are then evicted, within their disruption budgets,
-    and replaced on the other node once the last changes are there. The command creates a
-    VolumeMove, which continues if you interrupt it.
+    A built-in claim takes the other built-in claims of its pods along. The data is copied while the
+    pods run. They are then evicted, within their disruption budgets, and replaced once the last
+    changes are copied. The command creates a VolumeMove, which continues if you interrupt it.
     """
     from holdfast.api.features.volumes import volume_moves
     from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMoveSpec
@@ -99,6 +108,7 @@ def move_claim(target: ClusterTarget, claim: str, **opts: Any) -> None:
         spec = VolumeMoveSpec(
             claimName=name,
             targetNode=opts["to"] or None,
+            targetStorageClassName=opts["to_class"] or None,
             force=opts["force"] or None,
             activeDeadlineSeconds=math.ceil(min(opts["deadline"], _SECONDS_MAX)),
             downtimeLimitSeconds=math.ceil(min(opts["downtime_limit"], _SECONDS_MAX)),

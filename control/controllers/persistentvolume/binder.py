@@ -103,6 +103,8 @@ def _sync_bound(view: ClusterView, entry: CacheEntry, now: float) -> Decision:
         """Copy the volume's access modes, attributes class and capacity to the claim's status."""
         copy.status.phase = "Bound"
         copy.status.accessModes[:] = volume.message.spec.accessModes
+        if not claims.is_builtin(volume.message):  # A move may have replaced a built-in volume.
+            updates.remove_conditions(copy, {local_provisioner.NOT_HONORED})
         attributes = volume.message.spec.volumeAttributesClassName
         # While the volume is being modified, the CSI resizer sets this field.
         if attributes and not claim.status.HasField("modifyVolumeStatus"):

@@ -52,7 +52,7 @@ def find_local(view: ClusterView, claim: core.PersistentVolumeClaim) -> LocalDat
     if is_populating(volume):
         raise DataSourceError(f"{subject} is still being filled itself")
     if claims.holding_move(volume):
-        raise DataSourceError(f"{subject} is being moved to another node")
+        raise DataSourceError(f"{subject} is being moved")
     # Once the copy has its volume, an expansion of the source must not strand it.
     is_new = view.get(claims.VOLUMES, "", claims.volume_name_for(claim)) is None
     if is_new and matching.requested_bytes(claim) < matching.capacity_bytes(volume):

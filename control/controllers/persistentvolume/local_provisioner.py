@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import quantity
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects.storage import claims, directories, matching
+from holdfast.api.objects.storage import claims, directories, matching, replicated
 from holdfast.api.objects.storage.directories import DirectoryState
 
 if TYPE_CHECKING:
@@ -89,7 +89,9 @@ def unmet_requests(claim: core.PersistentVolumeClaim, node: core.Node) -> dict[s
     if shared := [mode for mode in claim.spec.accessModes if mode.endswith("Many")]:
         problems["SingleNodeOnly"] = (
             f"the claim requests {' and '.join(shared)}, but its volume is a directory on node"
-            f" {name}, so all pods that use it must run there; to share data between nodes, use an"
-            " NFS volume or a CSI driver"
+            f" {name}, so all pods that use it must run there; to share data between nodes, use the"
+            f' storage class "{replicated.CLASS}", which `holdfast storage enable` creates:'
+            f" holdfast volume move {claim.metadata.name} -n {claim.metadata.namespace}"
+            f" --to-class {replicated.CLASS}"
         )
     return problems

@@ -18,9 +18,11 @@ from holdfast.api.features.backups.backups import BackupSkipReason
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.kinds.indexes import CLAIM
 from holdfast.api.objects import readiness
-from holdfast.api.objects.storage import claims, directories
+from holdfast.api.objects.storage import claims, directories, replicated
 from holdfast.api.objects.storage.directories import DirectoryState
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeLocation
+from holdfast.control.controllers.persistentvolume import data_sources
+from holdfast.control.features.volumes import readers
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import BackupSpec
@@ -58,7 +60,7 @@ class ClaimGroup(NamedTuple):
 def is_excluded(spec: BackupSpec, claim: core.PersistentVolumeClaim) -> bool:
     """Return whether the backup's spec or the claim's annotation leaves out the claim's data.
 
-    The helper claim of a restore is always left out, because its data is incomplete.
+    The helper claim of a restore or a move is always left out, because its data is incomplete.
     """
     meta = claim.metadata
     if restores.is_helper(meta.namespace, meta.name):
@@ -114,7 +116,7 @@ def _locate(view: ClusterView, namespace: str, name: str) -> ClaimGroup | Backup
             return BackupSkipReason.NO_DATA if is_new else BackupSkipReason.POPULATING
         node = node_of(volume.message)
         location.directory = volume.message.spec.persistentVolumeSource.local.path
-    elif mount := _best_mount(view, pods, name):
+    elif mount := readers.best_mount(view, namespace, name):
         pod, location.pod_volume = mount
         node, location.pod_uid = pod.spec.nodeName, pod.metadata.uid
     else:
@@ -123,30 +125,21 @@ def _locate(view: ClusterView, namespace: str, name: str) -> ClaimGroup | Backup
     return ClaimGroup(node, [location], frozenset(pod.metadata.uid for pod in users))
 
 
-def _best_mount(
-    view: ClusterView, pods: Sequence[core.Pod], claim: str
-) -> tuple[core.Pod, str] | None:
-    """Return a pod that has the claim mounted and is likely to keep it, and the volume's name."""
+def idle_claim(view: ClusterView, namespace: str, name: str) -> core.PersistentVolumeClaim | None:
+    """Return a claim if it is replicated, and needs a reader because no pod has it mounted."""
+    entry = view.get(claims.CLAIMS, namespace, name)
+    volume = data_sources.bound_volume(view, entry.message) if entry else None
+    if entry is None or entry.is_deleting or not (volume and replicated.is_replicated(volume)):
+        return None
+    return entry.message if _locate(view, namespace, name) is BackupSkipReason.NOT_MOUNTED else None
 
-    def preference(mount: tuple[core.Pod, str]) -> tuple[bool, bool, str]:
-        pod = mount[0]
-        node = view.get("nodes", "", pod.spec.nodeName)
-        is_node_down = node is None or not readiness.node_ready(node.message)
-        return is_node_down, pod.metadata.HasField("deletionTimestamp"), pod.metadata.name
 
-    mounts = [
-        (pod, volume.name)
-        for pod in pods
-        if pod.status.phase == "Running"
-        for volume in pod.spec.volumes
-        if claims.is_claim(volume) and claims.name_of(pod, volume) == claim
-        if any(
-            mount.name == volume.name
-            for container in (*pod.spec.containers, *pod.spec.initContainers)
-            for mount in container.volumeMounts
-        )
-    ]
-    return min(mounts, key=preference, default=None)
+def needs_reader(backup: Backup, namespace: str, name: str) -> bool:
+    """Return whether a backup has yet to save a claim."""
+    return not backups.is_finished(backup) and any(
+        (volume.namespace, volume.claim, volume.snapshot) == (namespace, name, "")
+        for volume in backup.status.volumes
+    )
 
 
 def parents(view: ClusterView, backup: Backup, namespace: str) -> dict[str, str]:

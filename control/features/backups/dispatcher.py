@@ -12,12 +12,14 @@ from holdfast.api.features.backups import backups
 from holdfast.api.features.operations import operations
 from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.dispatcher import TaskDispatcher
+from holdfast.control.features.backups import claim_plan
 from holdfast.control.features.backups.lifecycle import (
     BackupObjectController,
     BackupScheduleController,
 )
 from holdfast.control.features.backups.run import BackupRun
 from holdfast.control.features.backups.worker import RepositoryWorker
+from holdfast.control.features.volumes.readers import ReaderPodController
 from holdfast.control.informer import subscribed
 
 if TYPE_CHECKING:
@@ -45,7 +47,11 @@ class BackupDispatcher:
     async def run(self) -> None:
         """Run until cancelled."""
         term = self._term
-        controllers = (BackupScheduleController(), BackupObjectController())
+        controllers = (
+            BackupScheduleController(),
+            BackupObjectController(),
+            ReaderPodController(backups.BACKUPS, claim_plan.needs_reader),
+        )
         runner = ControllerRunner(term.cache, term.registry, controllers, term.clock, term.recorder)
         resources = backups.REPOSITORIES, backups.BACKUPS, operations.RESOURCE
         with (

@@ -17,13 +17,11 @@ from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 from holdfast.api.objects.storage import claims
 from holdfast.control.controllers.reconcile import ReconcileKey
+from holdfast.control.features.volumes import helper_pods
 
 NAMESPACE, PREFIX = restores.HELPER_NAMESPACE, restores.HELPER_PREFIX
 TARGET = "holdfast.dev/restores-claim"
 """The annotation of a helper: the claim that it works for, as NAMESPACE/NAME."""
-VOLUME = "data"
-"""The name of the volume in the helper pod."""
-IMAGE = "localhost/holdfast-pause:1"
 
 
 def name_for(uid: str) -> str:
@@ -53,32 +51,15 @@ def build_claim(claim: core.PersistentVolumeClaim) -> core.PersistentVolumeClaim
 
 def build_pod(claim: core.PersistentVolumeClaim, users: Iterable[core.Pod]) -> core.Pod:
     """Return an idle pod with the helper claim. It tolerates what the claim's `users` do."""
-    pod = core.Pod()
-    _set_metadata(pod.metadata, claim)
+    metadata = ObjectMeta()
+    _set_metadata(metadata, claim)
+    pod = helper_pods.build_idle_pod(metadata, metadata.name)
     spec = pod.spec
-    spec.automountServiceAccountToken = False
-    spec.enableServiceLinks = False
-    spec.terminationGracePeriodSeconds = 1
     for user in users:
         for toleration in user.spec.tolerations:
             if toleration not in spec.tolerations:
                 spec.tolerations.append(toleration)
-    volume = spec.volumes.add(name=VOLUME)
-    volume.volumeSource.persistentVolumeClaim.claimName = pod.metadata.name
-    container = spec.containers.add(name="pause", image=IMAGE, imagePullPolicy="Never")
-    container.volumeMounts.add(name=VOLUME, mountPath="/data")
     return pod
-
-
-def has_mounted(pod: core.Pod) -> bool:
-    """Return whether the helper pod's node has mounted the volume.
-
-    A node with another sandbox image lacks `IMAGE`, which it notices only after it has mounted.
-    """
-    return pod.status.phase == "Running" or any(
-        container.state.waiting.reason == "ErrImageNeverPull"
-        for container in pod.status.containerStatuses
-    )
 
 
 def _set_metadata(metadata: ObjectMeta, claim: core.PersistentVolumeClaim) -> None:

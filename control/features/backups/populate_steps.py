@@ -19,7 +19,7 @@ from holdfast.api.features.backups import backups, restores
 from holdfast.api.features.backups.restores import RestoreReason
 from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects import conditions, readiness, taints
-from holdfast.api.objects.storage import claims, directories
+from holdfast.api.objects.storage import claims, directories, replicated
 from holdfast.api.objects.storage.directories import DirectoryState
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeLocation
 from holdfast.control.cache.indexes import CLAIM, FREE
@@ -34,6 +34,7 @@ from holdfast.control.controllers.reconcile import (
 )
 from holdfast.control.features.backups import populate_helpers as helpers
 from holdfast.control.features.backups import visibility
+from holdfast.control.features.volumes import helper_pods
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -224,11 +225,17 @@ class _ClaimPopulation:
                 return self._waiting("waiting for a pod that uses it, to restore it on its node")
         is_builtin = storage_class is not None and storage_class.provisioner == claims.LOCAL
         if not is_builtin or claim.spec.volumeName:
-            return self._create(claims.CLAIMS, helpers.build_claim(claim))
+            return self._create_helper_claim()
         if has_node or storage_class is None or not needs_node:
             return self._waiting("waiting for its volume")
         node = choose_node(self._view, storage_class, source)
         return self._select_node(node) if node else self._waiting("no node can take its volume")
+
+    def _create_helper_claim(self) -> PopulateStep:
+        helper = helpers.build_claim(self._claim)
+        if self._class is not None and self._class.provisioner == replicated.DRIVER:
+            helper_pods.make_writable(helper)
+        return self._create(claims.CLAIMS, helper)
 
     def _has_static_volume(self) -> bool:
         """Return whether the claim could be bound without a StorageClass."""
@@ -266,12 +273,12 @@ class _ClaimPopulation:
             return self._create("pods", helpers.build_pod(self._claim, self._users()))
         if (
             volume is None
-            or not helpers.has_mounted(pod.message)
+            or not helper_pods.has_mounted(pod.message)
             or pod.message.metadata.HasField("deletionTimestamp")
         ):
             command = f"holdfast why pod/{pod.key.name} -n {helpers.NAMESPACE}"
             return self._waiting(f"waiting for a node to mount its volume ({command})")
-        location = VolumeLocation(pod_uid=pod.message.metadata.uid, pod_volume=helpers.VOLUME)
+        location = VolumeLocation(pod_uid=pod.message.metadata.uid, pod_volume=helper_pods.VOLUME)
         return self._fill(volume, source, pod.message.spec.nodeName, location)
 
     def _await_helper_volume(self, helper: CacheEntry) -> PopulateStep | None:
@@ -350,5 +357,7 @@ class _ClaimPopulation:
 def _reserve(volume: CacheEntry, claim: core.PersistentVolumeClaim) -> Decision:
     def set_claim_ref(copy: core.PersistentVolume) -> None:
         copy.spec.claimRef.CopyFrom(local_provisioner.claim_reference(claim))
+        if replicated.is_replicated(copy):
+            copy.spec.accessModes[:] = claim.spec.accessModes
 
     return updates.update_object(volume, set_claim_ref)

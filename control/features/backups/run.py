@@ -5,6 +5,7 @@ The steps are:
 1. Wait for the backup's turn, and open the repository.
 2. Save the objects at one revision, and list the claims among them in the status.
 3. For each namespace: run the before hooks, have the nodes save the volumes, run the after hooks.
+   Then mount and save, one at a time, the replicated volumes that no pod has mounted.
 4. Commit the backup with its manifest. Only then does the status say Completed.
 
 Steps 2 and 3 overlap if there are no hooks and this leader has used the repositories before. Each
@@ -39,6 +40,7 @@ from holdfast.control.features.backups import (
     catalog,
     claim_plan,
     cluster_file,
+    idle_claims,
     manifest,
     omissions,
     verification,
@@ -52,7 +54,12 @@ from holdfast.control.store.engine import StoreError
 from holdfast.control.timeslice import Slices
 
 if TYPE_CHECKING:
-    from holdfast.api.backups.v1.backups_pb2 import Backup, BackupStatus, BackupVolumeStatus
+    from holdfast.api.backups.v1.backups_pb2 import (
+        Backup,
+        BackupSkippedClaim,
+        BackupStatus,
+        BackupVolumeStatus,
+    )
     from holdfast.api.kinds import Kind
     from holdfast.control.cache import CacheEntry
     from holdfast.control.features.backups.claim_plan import ClaimGroup
@@ -311,6 +318,25 @@ class BackupRun:
             self._term.prepared.pop((self._backup.spec.repository, namespace), None)
             raise
         await self._hooks.finish(namespace)
+        while not progress.has_failed and (idle := self._unsaved(namespace)):
+            await progress.retrying(partial(self._save_idle_volume, namespace, min(idle)))
+
+    async def _save_idle_volume(self, namespace: str, name: str) -> None:
+        """Save a claim through a reader, or skip it: one team must not fail everyone's backup."""
+        self._progress.describe(f"mounting claim {namespace}/{name}")
+        await self._progress.store()
+        if problem := await idle_claims.mount(self._term, self._backup, namespace, name):
+            skipped = claim_plan.skipped(namespace, name, BackupSkipReason.NOT_MOUNTED)
+            text = f"no running pod has it mounted, and {operations.printable(problem)}"
+            skipped.message = text[: 2 * WARNING_CHARACTERS_MAX]
+            self._skip(skipped)
+        await self._save_volumes(namespace)
+        await self._progress.store()  # This ends the reader.
+
+    def _skip(self, skipped: BackupSkippedClaim) -> None:
+        if volume := self._unsaved(skipped.namespace).get(skipped.claim):
+            self._backup.status.volumes.remove(volume)
+            self._backup.status.skipped.append(skipped)
 
     def _is_prepared(self, namespace: str) -> bool:
         """Return whether this leader has opened the namespace's repository with its settings."""
@@ -330,11 +356,10 @@ class BackupRun:
 
     async def _save_volumes(self, namespace: str) -> None:
         """Save the claims that have no snapshot yet, wherever they are now. Raises ApiError."""
-        status = self._backup.status
         groups, unreadable = claim_plan.plan(self._term.cache, namespace, self._unsaved(namespace))
         for skipped in unreadable:
-            status.volumes.remove(self._unsaved(namespace)[skipped.claim])
-            status.skipped.append(skipped)
+            if claim_plan.idle_claim(self._term.cache, namespace, skipped.claim) is None:
+                self._skip(skipped)
         if not groups:
             return
         by_node: dict[str, list[ClaimGroup]] = {}

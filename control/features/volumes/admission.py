@@ -16,8 +16,9 @@ from holdfast.api.objects import conditions
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.storage import claims
 from holdfast.control.access.authorization import decide
+from holdfast.control.features.volumes import rebinding
 from holdfast.control.registry.drafts import RequestContext
-from holdfast.control.registry.plugins import AdmissionRegistry
+from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store import formats
 
@@ -50,7 +51,15 @@ class VolumeMoveStrategy(Strategy):
         if formats.in_view(context.view) < formats.DATA_PROTECTION:
             message = f"VolumeMoves are unavailable {formats.until(formats.DATA_PROTECTION)}"
             raise ApiError(Reason.FORBIDDEN, message, moves.RESOURCE)
-        for verb, resource, subresource in _PERMISSIONS:
+        permissions, needs = [*_PERMISSIONS], "update"
+        if new.spec.targetStorageClassName:
+            if formats.in_view(context.view) < formats.REPLICATED_VOLUMES:
+                until = formats.until(formats.REPLICATED_VOLUMES)
+                message = f"spec.targetStorageClassName is unavailable {until}"
+                raise ApiError(Reason.FORBIDDEN, message, moves.RESOURCE)
+            permissions.append(("create", claims.CLAIMS, ""))  # It gets a new volume.
+            needs = "create and update"
+        for verb, resource, subresource in permissions:
             decision = decide(
                 context.caller,
                 verb,
@@ -60,7 +69,7 @@ class VolumeMoveStrategy(Strategy):
                 view=context.view,
             )
             if not decision.allowed:
-                message = "a VolumeMove needs the permission to evict pods and to update claims: "
+                message = f"a VolumeMove needs the permission to evict pods and to {needs} claims: "
                 raise ApiError(
                     Reason.FORBIDDEN, message + decision.reason, moves.RESOURCE, new.metadata.name
                 )
@@ -76,5 +85,6 @@ STRATEGIES = {moves.RESOURCE: VolumeMoveStrategy()}
 
 
 def register(admission: AdmissionRegistry) -> None:
-    """Add the strategy of VolumeMoves."""
+    """Add the strategy of VolumeMoves, and protect what they write into claims."""
     admission.add_strategies(STRATEGIES)
+    admission.add_plugin([claims.CLAIMS], AdmissionPlugin(before_update=rebinding.keep_binding))

@@ -79,13 +79,14 @@ def add_volume_state(
 ) -> None:
     """Add to a bound claim's diagnosis whether its size is enforced, and whether it is held."""
     entry = context.cluster.get(claims.VOLUMES, "", claim.spec.volumeName)
-    if entry is None or not claims.is_builtin(entry.message):
+    if entry is None:
         return
-    diagnosis.summary += f"; its size is {size_limits.explanation(entry.message)}"
+    if claims.is_builtin(entry.message):
+        diagnosis.summary += f"; its size is {size_limits.explanation(entry.message)}"
     if name := claims.holding_move(entry.message):
         diagnosis.note(
             "VolumeMoving",
-            f"its data is being moved to another node, and no pod can use it meanwhile: {name}",
+            f"its data is being moved, and no pod can use it meanwhile: {name}",
             "see what the move is doing",
             f"holdfast why volumemove/{name} -n {claim.metadata.namespace}",
         )

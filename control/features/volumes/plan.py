@@ -40,12 +40,14 @@ def _effect(context: DiagnosisContext, move: VolumeMove) -> str:
         move_rules.check_pods(view, move, group)
     except move_rules.UnmovableError as error:
         return f"it would fail: {error}"
-    problem = move_rules.agent_problem(view, group.node)
-    if problem := problem or (target and move_rules.target_problem(view, group, target)):
+    if problem := move_rules.start_problem(view, move, group):
         return f"it would fail: {problem}"
     pods = [pod.metadata.name for pod in filter(readiness.pod_active, group.pods)]
-    destination = f"node {target}" if target else "another node"
-    text = f"it would move {format_names(group.volumes)} from node {group.node} to {destination}"
+    destination = f"node {target}" if target else "another node" if group.node else "a node"
+    if name := move.spec.targetStorageClassName:
+        destination = f"the class {name}" + ("" if group.node else f" on {destination}")
+    source = moves.place_text(group.node)
+    text = f"it would move {format_names(group.volumes)} from {source} to {destination}"
     return f"{text}, and evict {format_names(pods)}" if pods else text
 
 

@@ -103,7 +103,7 @@ def _begin(request: VolumeRestore, path: Path, record: Path) -> bool:
 
 
 def _finish(path: Path, record: Path) -> None:
-    directories.flush(path)
+    directories.flush_mounted(path)
     record.parent.mkdir(exist_ok=True)
     for other in record.parent.iterdir():
         with contextlib.suppress(FileNotFoundError):

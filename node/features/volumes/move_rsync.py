@@ -98,7 +98,7 @@ async def _run(
     arguments: Sequence[str], stream: TransferStream, is_final: bool, on_data: Callable[[int], None]
 ) -> None:
     process = await asyncio.create_subprocess_exec(
-        *("setpriv", "--pdeathsig=KILL", "unshare", "--mount", "--propagation=private"),
+        *("setpriv", "--pdeathsig=KILL", "unshare", "--mount", "--propagation=slave"),
         *("--pid", "--ipc", "--net", "--kill-child", "sh", "-c", _SANDBOX, "sh", *arguments),
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,

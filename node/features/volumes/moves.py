@@ -6,6 +6,9 @@ The receiver keeps its state beside the volumes, in a work directory for each vo
     manifest   the sender's manifest of the last completed copy
     final      the inode of the copy, once that is exact and on disk
 
+A replicated volume is read and written where a pod has it mounted. The manifest of such a copy is
+in that pod's directory, and is removed with it.
+
 A volume's directory is never overwritten. It is removed only after the API has confirmed that the
 volume belongs to another node, so a late or repeated request cannot delete data (I12).
 """
@@ -13,9 +16,11 @@ volume belongs to another node, so a late or repeated request cannot delete data
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import shutil
 import time
+from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
@@ -96,6 +101,10 @@ class VolumeMover:
                 await self._send(volume, stream, is_final=request.final)
             case VolumeMoveRequest.RECEIVE:
                 await self._receive(paths, request, stream)
+            case VolumeMoveRequest.SEND_MOUNTED:
+                await self._send_mounted(request, stream)
+            case VolumeMoveRequest.RECEIVE_MOUNTED:
+                await self._receive_mounted(request, stream)
             case VolumeMoveRequest.INSTALL:
                 self._context.expect_volumes()
                 await run_to_end(lambda: _install(paths))
@@ -114,14 +123,57 @@ class VolumeMover:
                 raise ApiError(Reason.NOT_BUILT, "the agent needs an upgrade for this request")
 
     async def _send(self, volume: Path, stream: TransferStream, *, is_final: bool) -> None:
-        await run_to_end(move_rsync.require_program)
         await run_to_end(lambda: _check_plain_directory(volume))
-        now_ns = time.time_ns()
         if is_final:
             # From here on, a pod that wants to mount the volume learns that it is held.
             self._objects.forget(claims.VOLUMES, "", volume.name)
             await self._check_unused(volume)
-        else:
+        await self._send_files(volume, stream, is_final=is_final)
+        if is_final:
+            await self._check_unused(volume)
+
+    async def _send_mounted(self, request: VolumeMoveRequest, stream: TransferStream) -> None:
+        def check_unused() -> None:
+            for uid in self._context.pods_using([request.mount]) if request.final else ():
+                machine = self._context.machines[uid]
+                if uid != request.mount.pod_uid and machine.lifecycle is not PodLifecycle.OVER:
+                    name = machine.pod.metadata.name
+                    raise ApiError(Reason.CONFLICT, f'pod "{name}" still uses the volume')
+
+        self._objects.forget(claims.VOLUMES, "", request.volume)
+        check_unused()
+        async with self._mounted(request) as volume:
+            await self._send_files(volume, stream, is_final=request.final)
+        check_unused()
+
+    async def _receive_mounted(self, request: VolumeMoveRequest, stream: TransferStream) -> None:
+        await run_to_end(move_rsync.require_program)
+        manifest, mountpoint = await _read_manifest(stream), self._context.work_dir
+        async with self._mounted(request) as copy:
+            record = self._context.data / "pods" / request.mount.pod_uid / "move-manifest"
+            await run_to_end(lambda: _prepare_mounted_copy(copy, record, manifest, request))
+            is_final = request.final
+            await move_rsync.receive(copy, mountpoint, stream, lambda _: None, is_final=is_final)
+            await run_to_end(lambda: directories.flush_mounted(copy))
+        await run_to_end(lambda: record.write_bytes(manifest))
+
+    @contextlib.asynccontextmanager
+    async def _mounted(self, request: VolumeMoveRequest) -> AsyncIterator[Path]:
+        """Provide a mounted volume. Raise ApiError if the block may have seen its mount point."""
+
+        def find() -> tuple[Path, int]:
+            path = self._context.path_of(request.mount)
+            return path, path.stat().st_dev
+
+        before = await run_to_end(find)
+        yield before[0]
+        if await run_to_end(find) != before:
+            raise ApiError(Reason.UNAVAILABLE, "the volume was mounted again during the copy")
+
+    async def _send_files(self, volume: Path, stream: TransferStream, *, is_final: bool) -> None:
+        await run_to_end(move_rsync.require_program)
+        now_ns = time.time_ns()
+        if not is_final:
             # A write through mmap changes a file's times only if the page was clean.
             await run_to_end(lambda: directories.flush(volume))
         manifest, size_bytes = await run_to_end(lambda: move_manifests.scan(volume, now_ns))
@@ -131,8 +183,6 @@ class VolumeMover:
             await stream.write(wire.Frame(data=manifest[start : start + FRAME_BYTES_MAX]))
         await stream.write(wire.Frame(end=True))
         await move_rsync.send(volume, self._context.work_dir, stream, is_final=is_final)
-        if is_final:
-            await self._check_unused(volume)
 
     async def _check_unused(self, volume: Path) -> None:
         """Raise ApiError while a pod may write to the volume, even one that the API has lost."""
@@ -214,6 +264,20 @@ def _prepare_copy(paths: _MovePaths, manifest: bytes) -> int:
     project_quotas.assign(paths.copy)
     previous = paths.manifest.read_bytes() if paths.manifest.exists() else b""
     return move_manifests.mark_outdated(paths.copy, previous, manifest)
+
+
+def _prepare_mounted_copy(
+    copy: Path, record: Path, manifest: bytes, request: VolumeMoveRequest
+) -> None:
+    """Mark a copy's outdated files. Raise ApiError if the data exceeds the volume's size."""
+    previous = record.read_bytes() if record.exists() else b""
+    present_bytes = move_manifests.mark_outdated(copy, previous, manifest)
+    room_bytes = present_bytes + shutil.disk_usage(copy).free
+    if request.size_bytes > room_bytes:
+        size, room = map(moves.format_bytes, (request.size_bytes, room_bytes))
+        message = f'claim "{request.mount.claim}" holds {size}, but its new volume has room for'
+        advice = "raise its spec.resources.requests.storage, and start another move"
+        raise ApiError(Reason.BAD_REQUEST, f"{message} {room}: {advice}")
 
 
 def _record_copy(paths: _MovePaths, manifest: bytes, *, is_final: bool) -> None:

@@ -14,8 +14,10 @@ from holdfast.api.features.backups.restore.objects import (
 )
 from holdfast.api.features.backups.restore.plan import RestoreAction
 from holdfast.api.features.federation import placements
+from holdfast.api.features.storagepool import pools
+from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects import template_namespaces
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, replicated
 
 WHOLE = RestoreScope()
 RENAMED = RestoreScope({"shop": "copy"})
@@ -271,3 +273,27 @@ def test_ephemeral_claims_get_the_new_storage_class(resource, path):
     scope = RestoreScope(storage_classes={"fast": "slow"})
     (item,) = prepare(saved(resource, "x", spec=spec_with("fast")), scope).items
     assert item.tree["spec"] == spec_with("slow")
+
+
+def test_a_storage_pool_is_not_restored_but_the_users_own_class_is():
+    objects = (
+        saved(pools.RESOURCE, pools.NAME, "")
+        | saved("secrets", pools.SECRET, "kube-system")
+        | saved("csidrivers.storage.k8s.io", replicated.DRIVER, "")
+        | saved(snapshots.CLASSES, replicated.CLASS, "", driver=replicated.DRIVER)
+        | saved(claims.CLASSES, replicated.CLASS, "", provisioner=replicated.DRIVER)
+        | saved(claims.CLASSES, "xfs", "", provisioner=replicated.DRIVER)
+    )
+    assert [item.key.name for item in prepare(objects).items] == ["xfs"]
+
+
+@pytest.mark.parametrize("has_data", [True, False])
+def test_a_replicated_claim_needs_a_pool_and_never_gets_its_old_volume(has_data):
+    objects = claim_with_volume(replicated.DRIVER)
+    objects[claims.VOLUMES, "", "pv"]["spec"]["csi"] = {"driver": replicated.DRIVER}
+    objects[CLAIM_KEY]["spec"]["storageClassName"] = replicated.CLASS
+    (claim,) = prepare(objects, RestoreScope(reuse_volumes=True), has_data=has_data).items
+    assert "volumeName" not in claim.tree["spec"]
+    assert "--storage-class replicated=standard" in plan.missing_pool_problem([claim])
+    mapped = prepare(objects, RestoreScope(storage_classes={replicated.CLASS: "standard"}))
+    assert not plan.missing_pool_problem(mapped.items)

@@ -24,9 +24,10 @@ from holdfast.api.features.backups.restore.objects import (
 )
 from holdfast.api.features.federation import placements
 from holdfast.api.features.gateway import gateway
+from holdfast.api.features.storagepool import pools
 from holdfast.api.objects import configuration, dns_service, readiness
 from holdfast.api.objects.pods import mirrors
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, replicated
 
 GENERATED = "the cluster generates them"
 OLD_CLUSTER = "they belong to the old cluster's machines or identity"
@@ -34,6 +35,7 @@ HAPPENED = "they record what has already happened"
 DELETED = "they were being deleted"
 SNAPSHOTS = "the backup does not hold the data of snapshots"
 KNOWN_REPOSITORY = "this cluster already has their repository"
+STORAGE_POOL = "they belong to the old cluster's storage pool"
 FEDERATION = "they belong to a federation"
 
 _BY_RESOURCE = {
@@ -47,6 +49,7 @@ _BY_RESOURCE = {
     "certificatesigningrequests.certificates.k8s.io": OLD_CLUSTER,
     "servicecidrs.networking.k8s.io": OLD_CLUSTER,
     standbys.RESOURCE: OLD_CLUSTER,
+    pools.RESOURCE: STORAGE_POOL,
     "ipaddresses.networking.k8s.io": GENERATED,
     "leases.coordination.k8s.io": GENERATED,
     "controllerrevisions.apps": GENERATED,
@@ -79,6 +82,10 @@ _BUILT_IN = (
     BulkKey("endpoints", *dns_service.KEY),
     BulkKey("configmaps", "kube-system", "extension-apiserver-authentication"),
     BulkKey("configmaps", "kube-public", "cluster-info"),
+)
+_OF_POOL = (
+    BulkKey("secrets", "kube-system", pools.SECRET),
+    BulkKey("csidrivers.storage.k8s.io", "", replicated.DRIVER),
 )
 _LOCAL_SECRET_TYPES = ("bootstrap.kubernetes.io/token", standbys.STASH_TYPE)
 _GENERATED_BY = {
@@ -118,6 +125,9 @@ def reason_to_skip(key: BulkKey, objects: Mapping[BulkKey, JsonObject]) -> str:
     tree = objects[key]
     if reason := _BY_RESOURCE.get(key.resource):
         return reason
+    driver = tree.get("provisioner") or tree.get("driver")  # of a storage or snapshot class
+    if key in _OF_POOL or (key.name, driver) == (replicated.CLASS, replicated.DRIVER):
+        return STORAGE_POOL
     if key.resource.partition(".")[2] == "holdfast.dev" and key.resource not in _OWN_RESOURCES:
         return FEDERATION
     namespace = objects.get(BulkKey("namespaces", "", key.namespace), {})

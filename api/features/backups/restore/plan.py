@@ -35,7 +35,7 @@ from holdfast.api.features.backups.restore.objects import (
 )
 from holdfast.api.features.backups.restore.storage import ClaimData, StoragePlanner
 from holdfast.api.objects import labels
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.objects.template_namespaces import TEMPLATES_FOR
 
 _RBAC = "rbac.authorization.k8s.io"
@@ -134,6 +134,22 @@ class RestorePlan:
 def may_use_claims(resource: str) -> bool:
     """Return whether objects of a resource can start pods, or have claims created."""
     return resource in POD_SPEC_PATHS or kinds.is_custom(resource)
+
+
+def missing_pool_problem(items: Sequence[RestoreItem]) -> str:
+    """Return why a cluster without the class `replicated` cannot take these objects, or ""."""
+    name = replicated.CLASS
+    if any(item.key == (claims.CLASSES, "", name) for item in items):
+        return ""  # The user's own class has that name.
+    for item in items:
+        is_claim = item.key.resource == claims.CLAIMS
+        if is_claim and value_at(item.tree, "spec", "storageClassName") == name:
+            return (
+                f'claim {item.key.namespace}/{item.key.name} needs the storage class "{name}",'
+                " which this cluster lacks: run `holdfast storage enable` first, or use"
+                f" `--storage-class {name}=standard`"
+            )
+    return ""
 
 
 def prepare(

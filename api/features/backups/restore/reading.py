@@ -10,12 +10,12 @@ from holdfast.api import codec, kinds
 from holdfast.api.authorization.v1.authorization_pb2 import SelfSubjectAccessReview
 from holdfast.api.bulk import lookups
 from holdfast.api.bulk.batching import BulkKey
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups import client as backup_calls
 from holdfast.api.features.backups.restore import plan
 from holdfast.api.features.backups.restore.objects import BackupContents, JsonObject, RestoreScope
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, replicated
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup
@@ -47,7 +47,12 @@ async def make_plan(client: Client, backup: Backup, scope: RestoreScope) -> plan
             if error.reason is not Reason.FORBIDDEN:
                 raise
             forbidden.add(group)
-    return plan.decide(prepared, scope, existing, forbidden)
+    decided = plan.decide(prepared, scope, existing, forbidden)
+    if problem := plan.missing_pool_problem(decided.with_action(plan.RestoreAction.CREATE)):
+        with tolerating(Reason.FORBIDDEN):  # The claims then say what they wait for.
+            if not await _read_existing(client, [BulkKey(claims.CLASSES, "", replicated.CLASS)]):
+                raise ApiError(Reason.BAD_REQUEST, problem)
+    return decided
 
 
 async def _read_backup(client: Client, backup: Backup, scope: RestoreScope) -> BackupContents:

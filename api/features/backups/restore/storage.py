@@ -1,7 +1,8 @@
 """Decides where the data of each restored claim comes from, and which volumes come back.
 
 A claim gets the files that the backup holds. Without them, it is bound to its old volume if that is
-outside the cluster. Otherwise it starts empty, and the plan says so (I12).
+outside the cluster, as built-in and replicated volumes are not. Otherwise it starts empty, and the
+plan says so (I12).
 
 Pure module: no I/O, clock or randomness.
 """
@@ -22,7 +23,7 @@ from holdfast.api.features.backups.restore.objects import (
 )
 from holdfast.api.features.backups.restore.rewriting import discard, replace_storage_class
 from holdfast.api.objects import readiness
-from holdfast.api.objects.storage import claims, directories
+from holdfast.api.objects.storage import claims, directories, replicated
 
 _BINDING_ANNOTATIONS = (
     claims.BIND_COMPLETED,
@@ -33,6 +34,7 @@ _BINDING_ANNOTATIONS = (
     claims.NODE_EXPANSION_PENDING,
     directories.ACCEPT_LOSS,
     claims.RESTORED_FOR,
+    claims.REBOUND_TO,
     "volume.kubernetes.io/storage-resizer",
 )
 
@@ -67,6 +69,7 @@ class StoragePlanner:
             is_external = bool(name) and not annotation(saved, claims.BOUND_BY_CONTROLLER)
         else:
             is_external = annotation(volume, claims.PROVISIONED_BY) != claims.LOCAL
+            is_external = is_external and not self._is_replicated(name)
         # A copy under another name must not share the original's volume.
         can_reuse = is_external and self._scope.target_of(key) == key
         if key in self._contents.volume_bytes and not (can_reuse and self._scope.reuse_volumes):
@@ -84,7 +87,11 @@ class StoragePlanner:
             discard(spec, "dataSource", "dataSourceRef")
             return f'it is bound to its old volume "{spec["volumeName"]}", with the data now on it'
         replace_storage_class(tree, self._scope)
-        if annotation(saved, claims.BOUND_BY_CONTROLLER) or self._scope.target_of(key) != key:
+        if (
+            annotation(saved, claims.BOUND_BY_CONTROLLER)
+            or self._scope.target_of(key) != key
+            or self._is_replicated(spec.get("volumeName", ""))
+        ):
             discard(spec, "volumeName")
         if data is ClaimData.NONE_YET:
             if _was_being_restored(saved):
@@ -105,6 +112,8 @@ class StoragePlanner:
         """Return whether a PersistentVolume comes back, because no provisioner replaces it."""
         saved, claim = self._contents.objects[key], self._claim_of(key)
         provisioner = annotation(saved, claims.PROVISIONED_BY)
+        if self._is_replicated(key.name):
+            return False
         if claim is None:
             return provisioner != claims.LOCAL
         if self._scope.target_of(claim) != claim:
@@ -122,6 +131,10 @@ class StoragePlanner:
             return ""
         tree["spec"]["persistentVolumeReclaimPolicy"] = "Retain"
         return "its reclaim policy becomes Retain, because another cluster may still use the data"
+
+    def _is_replicated(self, volume: str) -> bool:
+        saved = self._contents.objects.get(BulkKey(claims.VOLUMES, "", volume))
+        return bool(value_at(saved, "spec", "csi", "driver") == replicated.DRIVER)
 
     def _claim_of(self, volume: BulkKey) -> BulkKey | None:
         """Return the claim in the backup that is bound to a volume."""

@@ -1,14 +1,14 @@
-"""Keeps the built-in volumes of a standby filled with the files of one backup.
+"""Keeps the built-in and replicated volumes of a standby filled with the files of one backup.
 
 The populator fills a new claim. Later, its node replaces the files in one rename. The claim records
 each replacement before it starts and after it ends, so any leader knows what a volume may hold. A
-claim that has data is never deleted.
+replicated volume is replaced as a whole (`successors`). A claim that has data is never deleted.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
@@ -19,15 +19,18 @@ from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import restores
+from holdfast.api.features.backups.restore import plan
 from holdfast.api.features.backups.restores import RestoreReason
 from holdfast.api.kinds.columns.storage import class_of, node_of
+from holdfast.api.kinds.indexes import CLAIM
 from holdfast.api.objects import conditions, readiness
-from holdfast.api.objects.storage import claims, matching
+from holdfast.api.objects.storage import claims, matching, replicated
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeLocation, VolumeRestore, VolumeTask
 from holdfast.control.controllers.persistentvolume import local_provisioner
 from holdfast.control.features.backups import access, populate_steps
-from holdfast.control.features.backups.standby import decisions, placement
+from holdfast.control.features.backups.standby import decisions, placement, successors
 from holdfast.control.features.backups.standby.decisions import DATA, INCOMING, claim_text
+from holdfast.control.features.volumes import rebinding
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.scheduler.affinity_terms import traits_of
 from holdfast.control.scheduler.placement import PlacementView, create_view
@@ -44,6 +47,7 @@ REFRESHES_MAX = 8
 POLL_S = 0.5
 STALLED_S = 120.0
 """How long a claim may wait for its volume, its node or its deletion."""
+_PROVISIONERS = (claims.LOCAL, replicated.DRIVER)
 
 
 class StandbyVolumes:
@@ -63,14 +67,14 @@ class StandbyVolumes:
         }
 
     def local_classes(self, target: StandbyTarget) -> dict[BulkKey, Any]:
-        """Return the StorageClass of each claim with files that has or gets a built-in volume."""
+        """Return the StorageClass of each claim that is filled before the promotion."""
         default, classes = claims.default_class(self._cache.list(claims.CLASSES)), {}
         for item in target.items:
             if item.key in target.sources:
                 claim = self._claim(item.key)
                 name = class_of(claim) if claim else decisions.class_name(item, default)
                 entry = self._cache.get(claims.CLASSES, "", name)
-                if entry is not None and entry.message.provisioner == claims.LOCAL:
+                if entry is not None and entry.message.provisioner in _PROVISIONERS:
                     classes[item.key] = entry.message
         return classes
 
@@ -87,14 +91,14 @@ class StandbyVolumes:
     def unready_node(self, keys: Iterable[BulkKey]) -> str:
         """Return a sentence about the first of these claims whose node is not ready, or ""."""
         for key in keys:
-            if claim := self._claim(key):
+            if (claim := self._claim(key)) and not self._is_replicated(key):
                 node = self._cache.get("nodes", "", name := self._node(claim))
                 if node is None or not readiness.node_ready(node.message):
                     return f'{claim_text(key)}: its node "{name}" is not ready'
         return ""
 
     async def refresh(self, target: StandbyTarget, backup: Backup) -> list[str]:
-        """Give all built-in volumes the backup's files, and return warnings.
+        """Give all these volumes the backup's files, and return warnings.
 
         New claims come first, and all nodes must be ready, so that a failure rarely leaves the
         existing volumes with the files of different backups.
@@ -102,6 +106,9 @@ class StandbyVolumes:
         for key in target.sources:
             if (claim := self._claim(key)) and not decisions.owns(self._uid, key, claim):
                 raise _failure(key, f"it {decisions.FOREIGN}")
+        has_pool = self._cache.get(claims.CLASSES, "", replicated.CLASS) is not None
+        if not has_pool and (problem := plan.missing_pool_problem(target.items)):
+            raise ApiError(Reason.NOT_READY, problem)
         await self.remove_unfilled(target)
         classes, own = self.local_classes(target), self.own_claims()
         nodes = {key: self._node(own[key]) for key in classes if key in own}
@@ -109,13 +116,16 @@ class StandbyVolumes:
         items = [item for item in target.items if item.key in classes]
         for item in items:
             if self._claim(item.key) is None:
-                await self._create(item, target.sources[item.key], nodes[item.key])
+                await self._create(item, target.sources[item.key], nodes.get(item.key))
         await self._wait_until_filled(item.key for item in items)
-        outdated = [
-            item.key
+        outdated = {
+            item.key: item
             for item in items
             if decisions.mismatch(self._claim(item.key), target.sources[item.key], self._uid)
-        ]
+        }
+        await self._remove_successors(
+            {successors.key_for(self._uid, own[k], target.sources[k]) for k in outdated if k in own}
+        )
         if problem := self.unready_node(outdated):
             raise ApiError(Reason.NOT_READY, problem)
         for item in items:
@@ -124,7 +134,10 @@ class StandbyVolumes:
 
         async def replace_files(key: BulkKey) -> None:
             async with slots:
-                await self._replace_files(key, target.sources[key], backup)
+                if self._is_replicated(key):
+                    await self._replace_volume(outdated[key], target.sources[key])
+                else:
+                    await self._replace_files(key, target.sources[key], backup)
 
         for result in await asyncio.gather(*map(replace_files, outdated), return_exceptions=True):
             if result is not None:
@@ -160,6 +173,23 @@ class StandbyVolumes:
         for claim in self.own_claims().values():
             if incoming := decisions.recorded_source(claim, INCOMING):
                 await self._term.agents.cancel(self._node(claim), _task_id(claim, incoming))
+        await self._remove_successors(())
+
+    async def _remove_successors(self, wanted: Container[BulkKey]) -> None:
+        for entry in self._cache.list(claims.CLAIMS, restores.HELPER_NAMESPACE):
+            is_own = entry.key.name.startswith(successors.prefix(self._uid))
+            if is_own and BulkKey(*entry.key) not in wanted:
+                await self._term.commit(Intent.deletion_of(entry))
+
+    def _bound(self, key: BulkKey) -> tuple[CacheEntry, CacheEntry] | None:
+        """Return a claim and its volume, or None if either is missing."""
+        claim = self._cache.get(*key)
+        volume = claim and self._cache.get(claims.VOLUMES, "", claim.message.spec.volumeName)
+        return (claim, volume) if claim and volume else None
+
+    def _is_replicated(self, key: BulkKey) -> bool:
+        bound = self._bound(key)
+        return bound is not None and replicated.is_replicated(bound[1].message)
 
     def _claim(self, key: BulkKey) -> core.PersistentVolumeClaim | None:
         entry = self._cache.get(*key)
@@ -174,6 +204,7 @@ class StandbyVolumes:
         self, target: StandbyTarget, classes: Mapping[BulkKey, Any], nodes: dict[BulkKey, str]
     ) -> list[str]:
         """Add each new claim's node to `nodes`. Return a warning for each pod that fits none."""
+        classes = {key: item for key, item in classes.items() if item.provisioner == claims.LOCAL}
         if not classes:
             return []
         view, rng, slices = await self._cluster_model(), np.random.default_rng(0), Slices()
@@ -216,25 +247,31 @@ class StandbyVolumes:
                 view.table.assume(entry.key[1:], pod.spec.nodeName, shape, traits_of(pod))
         return view
 
-    async def _create(self, item: RestoreItem, source: VolumeSource, node: str) -> None:
-        if not node:
+    async def _create(self, item: RestoreItem, source: VolumeSource, node: str | None) -> None:
+        """Create a claim. `node` is None for a replicated one, which needs none."""
+        if node == "":
             raise _failure(item.key, "no node can take its volume")
         claim, _ = codec.from_json(
             core.PersistentVolumeClaim, decisions.marked(item, self._uid).tree
         )
         annotations = claim.metadata.annotations
         annotations.pop(restores.WAIT_FOR_POD, None)
-        annotations.update({DATA: source.text, claims.SELECTED_NODE: node})
+        annotations[DATA] = source.text
+        if node:
+            annotations[claims.SELECTED_NODE] = node
         if error := await self._term.commit(Intent(IntentVerb.CREATE, *item.key, claim)):
             raise _failure(item.key, error.message)
 
-    async def _wait_until_filled(self, keys: Iterable[BulkKey]) -> None:
+    async def _wait_until_filled(
+        self, keys: Iterable[BulkKey], shown: BulkKey | None = None
+    ) -> None:
+        """Wait for the populator. An error names the claim `shown`, if that is given."""
         for key in keys:
             deadline = self._term.clock() + STALLED_S
             while True:
                 claim = self._claim(key)
                 if claim is None or claim.metadata.HasField("deletionTimestamp"):
-                    raise _failure(key, "it has been deleted")
+                    raise _failure(shown or key, "it has been deleted")
                 state = restores.state(claim)
                 if state == RestoreReason.RESTORED:
                     break
@@ -242,7 +279,8 @@ class StandbyVolumes:
                     deadline = self._term.clock() + STALLED_S
                 elif state != RestoreReason.WAITING or self._term.clock() > deadline:
                     condition = conditions.condition(claim.status.conditions, restores.CONDITION)
-                    raise _failure(key, condition.message if condition else "it has no volume")
+                    text = condition.message if condition else "it has no volume"
+                    raise _failure(shown or key, text)
                 await asyncio.sleep(POLL_S)
 
     async def _update_settings(self, item: RestoreItem) -> list[str]:
@@ -252,7 +290,8 @@ class StandbyVolumes:
         def change(claim: core.PersistentVolumeClaim) -> None:
             claim.metadata.labels.clear()
             claim.metadata.labels.update(saved.metadata.labels)
-            if matching.requested_bytes(saved) > matching.requested_bytes(claim):
+            has_grown = matching.requested_bytes(saved) > matching.requested_bytes(claim)
+            if has_grown and not self._is_replicated(item.key):  # Its successor has the size.
                 claim.spec.resources.CopyFrom(saved.spec.resources)
 
         try:
@@ -260,6 +299,31 @@ class StandbyVolumes:
         except ApiError as error:
             return [f"{error.message}, so it keeps its size and labels"]
         return []
+
+    async def _replace_volume(self, item: RestoreItem, source: VolumeSource) -> None:
+        key, term, claim = item.key, self._term, self._claim(item.key)
+        assert claim is not None, "it has a replicated volume"
+        next_key = successors.key_for(self._uid, claim, source)
+        if self._claim(next_key) is None:
+            saved, _ = codec.from_json(core.PersistentVolumeClaim, item.tree)
+            successor = successors.build(next_key, claim, saved, source)
+            intent = Intent(IntentVerb.CREATE, *next_key, successor)
+            if error := await term.commit(intent, successors.CREATOR):
+                raise _failure(key, error.message)
+        await self._wait_until_filled([next_key], key)
+        old, new = self._bound(key), self._bound(next_key)
+        if not old or not new or old[1].key.name != claim.spec.volumeName:
+            raise _failure(key, "it has been deleted or replaced")
+        if claims.holding_move(old[1].message):
+            raise _failure(key, "its volume was being moved while its files were replaced")
+        pods = self._cache.by_index("pods", CLAIM, f"{key.namespace}/{key.name}")
+        if not all(readiness.pod_finished(pod.message) for pod in pods):
+            raise _failure(key, "it is in use, so its data was not replaced")
+        result, *_ = await term.registry.commit(
+            successors.swap(*old, *new), rebinding.STANDBY_CONTROLLER, term=term.number, atomic=True
+        )
+        if isinstance(result, ApiError):
+            raise _failure(key, result.message)
 
     async def _replace_files(self, key: BulkKey, source: VolumeSource, backup: Backup) -> None:
         claim, agents = self._claim(key), self._term.agents

@@ -90,7 +90,7 @@ class StandbyWorker:
         self._restored_id = ""
         """The backup that this worker has restored without a failure."""
         self._local_claims: Collection[BulkKey] = ()
-        """That backup's claims with built-in volumes."""
+        """That backup's claims with built-in or replicated volumes."""
 
     @property
     def _standby(self) -> Standby:

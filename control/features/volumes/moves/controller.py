@@ -11,7 +11,8 @@ then, after a success, on the source node. These rules keep the data safe:
 - The hold waits for snapshots, clones and backups of the volumes, and ends if a copy raced with it.
 - Switching begins only when no pod of the volumes has a node, so none runs twice (I5).
 - One commit changes the node affinity, releases the volumes and records Succeeded. Until then the
-  source node has the data, and only afterwards is it asked to delete it (I12).
+  source node has the data, and only afterwards is it asked to delete it (I12). In a move to
+  another class, that commit binds the claims to their new volumes instead (`conversions`).
 
 Pure module: no I/O, clock or randomness.
 """
@@ -24,6 +25,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api import codec
 from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import backups
+from holdfast.api.features.storagepool import pools
 from holdfast.api.features.volumes import moves
 from holdfast.api.features.volumes.moves import MovePhase, MoveStep
 from holdfast.api.objects import conditions, eviction, readiness
@@ -38,7 +40,7 @@ from holdfast.control.controllers.reconcile import (
     ReconcileKey,
     WriteAction,
 )
-from holdfast.control.features.volumes.moves import move_rules
+from holdfast.control.features.volumes.moves import conversions, move_rules
 from holdfast.control.features.volumes.moves.move_rules import MoveGroup, UnmovableError
 from holdfast.control.registry.intents import Intent, IntentVerb
 
@@ -89,6 +91,7 @@ class VolumeMoveController:
             eviction.RESOURCE: self._moves_in_namespace,
             claims.VOLUMES: self._volume_changed,
             "nodes": self._node_changed,
+            pools.RESOURCE: lambda _view, _update: self._all_active(),
             backups.BACKUPS: lambda _view, _update: self._all_active(),
         }
 
@@ -226,6 +229,10 @@ class _MoveReconcile:
         holds = status.phase in moves.HOLDING
         if holds == (self._entry.message.status.phase in moves.HOLDING):
             return
+        if status.phase == MovePhase.SUCCEEDED and self._move.spec.targetStorageClassName:
+            for moved in status.volumes:
+                yield from map(WriteAction, conversions.switch(self._view, self._move, moved))
+            return
 
         def change(volume: core.PersistentVolume) -> None:
             if holds:
@@ -257,10 +264,10 @@ class _MoveReconcile:
             self._begin(group, others)
             return
         self._check_unchanged(group)
+        if self._move.spec.targetStorageClassName:
+            self._check_conversion(group)
         if status.phase == MovePhase.PENDING:
-            if report.is_done:
-                status.targetNode = report.node
-                self._copy()
+            self._advance_pending()
         elif status.phase == MovePhase.COPYING:
             self._advance_copying(group)
         elif status.step != MoveStep.INSTALL and (
@@ -271,6 +278,22 @@ class _MoveReconcile:
             self._advance_stopping(group)
         else:
             self._advance_switching(group)
+
+    def _advance_pending(self) -> None:
+        if self._report.is_done:
+            self._status.targetNode = self._report.node
+            self._copy()
+        else:
+            is_replicated = moves.enters_pool(self._move)
+            self._set_step_progress("creating the volumes" if is_replicated else "choosing a node")
+
+    def _check_conversion(self, group: MoveGroup) -> None:
+        """Record the new volumes. Raise UnmovableError if they or their class are unusable."""
+        if problem := move_rules.class_problem(self._view, self._move, group):
+            raise UnmovableError(problem)
+        if self._status.phase != MovePhase.PENDING or self._report.is_done:
+            for moved in self._status.volumes:
+                moved.targetVolumeName = conversions.new_volume_name(self._view, self._move, moved)
 
     def _check_time_limit(self) -> None:
         spec, status = self._move.spec, self._status
@@ -292,7 +315,7 @@ class _MoveReconcile:
 
     def _begin(self, group: MoveGroup, others: list[CacheEntry]) -> None:
         """Fix the set of volumes, once no other move needs any of them."""
-        spec, status = self._move.spec, self._status
+        status = self._status
         for other in others:
             taken = {volume.claimName for volume in other.message.status.volumes}
             if not taken and other.created < self._entry.created:
@@ -300,16 +323,13 @@ class _MoveReconcile:
             if not moves.is_finished(other.message) and not taken.isdisjoint(group.volumes):
                 self._set_progress(f'waiting for the move "{other.key.name}"', is_waiting=True)
                 return
-        problem = move_rules.agent_problem(self._view, group.node)
-        if not problem and spec.targetNode:
-            problem = move_rules.target_problem(self._view, group, spec.targetNode)
-        if problem:
+        if problem := move_rules.start_problem(self._view, self._move, group):
             raise UnmovableError(problem)
         status.sourceNode = group.node
         for claim, volume in sorted(group.volumes.items()):
             status.volumes.add(claimName=claim, volumeName=volume.key.name)
         self._start(MoveStep.PLACE)
-        self._set_progress("choosing a node")
+        self._advance_pending()
 
     def _check_unchanged(self, group: MoveGroup) -> None:
         """Raise UnmovableError if the volumes or the nodes are no longer those of the move."""
@@ -338,12 +358,12 @@ class _MoveReconcile:
         self._set_progress(self._copy_message())
 
     def _copy_message(self) -> str:
-        status = self._status
+        status, target = self._status, moves.place_text(self._status.targetNode)
         if status.passes:
-            return f"copying the changes to node {status.targetNode} (pass {status.passes + 1})"
+            return f"copying the changes to {target} (pass {status.passes + 1})"
         sent, total = map(moves.format_bytes, (status.sentBytes, status.totalBytes))
         amounts = f" ({sent} of {total})" if status.totalBytes else ""
-        return f"copying to node {status.targetNode}{amounts}"
+        return f"copying to {target}{amounts}"
 
     def _advance_copying(self, group: MoveGroup) -> None:
         status, report = self._status, self._report
@@ -372,7 +392,7 @@ class _MoveReconcile:
         for find_obstacle in (move_rules.copy_obstacle, move_rules.backup_obstacle):
             if obstacle := find_obstacle(self._view, namespace, group):
                 return obstacle
-        for name in (self._status.sourceNode, self._status.targetNode):
+        for name in filter(None, (self._status.sourceNode, self._status.targetNode)):
             if problem := move_rules.agent_problem(self._view, name):
                 return f"waiting: {problem}"
         protected = list(filter(eviction.is_protected, group.pods))
@@ -433,8 +453,8 @@ class _MoveReconcile:
             self._set_progress("switching")
         else:
             names = ", ".join(volume.claimName for volume in status.volumes)
-            text = f"moved {names} from node {status.sourceNode} to node {status.targetNode}"
-            self._end(MovePhase.SUCCEEDED, text)
+            source, target = map(moves.place_text, (status.sourceNode, status.targetNode))
+            self._end(MovePhase.SUCCEEDED, f"moved {names} from {source} to {target}")
 
     def _start(self, step: MoveStep) -> None:
         self._status.step = step
@@ -462,7 +482,7 @@ class _MoveReconcile:
         self._set_condition(moves.RECONCILING, "False", phase)
         result = moves.COMPLETE if phase is MovePhase.SUCCEEDED else moves.FAILED
         self._set_condition(result, "True", phase, message)
-        if status.targetNode:
+        if status.targetNode or moves.enters_pool(self._move):
             self._start(MoveStep.CLEAN_TARGET)
             self._set_condition(moves.CLEANED_UP, "False", "Removing")
         else:
@@ -479,11 +499,13 @@ class _MoveReconcile:
         elif report.is_done:
             status.step = ""
             self._set_condition(moves.CLEANED_UP, "True", "Removed")
-        elif self._view.get("nodes", "", node) is None:
+        elif node and self._view.get("nodes", "", node) is None:
             # If the target is lost this early, the old data may be the only copy.
             status.step = ""
-            text = f'node "{node}" was deleted, so no data was removed from either node'
+            text = f'node "{node}" was deleted, so no data was removed from '
+            text += "it" if self._move.spec.targetStorageClassName else "either node"
             self._set_condition(moves.CLEANED_UP, "False", "NodeDeleted", text)
         elif report.problem:
-            text = f"waiting to clean up on node {node}: {report.problem}"
+            place = f"on node {node}" if node else "in the storage pool"
+            text = f"waiting to clean up {place}: {report.problem}"
             self._set_condition(moves.CLEANED_UP, "False", moves.WAITING, text)

@@ -10,7 +10,6 @@ import asyncio
 import itertools
 from collections.abc import Sequence
 from dataclasses import dataclass
-from functools import partial
 from typing import TYPE_CHECKING
 
 import structlog
@@ -23,14 +22,16 @@ from holdfast.api.rpc.v1.volume_moves_pb2 import VolumeMoveRequest
 from holdfast.control.controllers.reconcile import ReconcileKey
 from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.dispatcher import TaskDispatcher
-from holdfast.control.features.volumes.moves import targets
+from holdfast.control.features.volumes.moves import conversions, targets
 from holdfast.control.features.volumes.moves.controller import StepReport, VolumeMoveController
+from holdfast.control.features.volumes.moves.conversion_steps import ConversionSteps
 from holdfast.control.features.volumes.moves.move_rules import UnmovableError
 from holdfast.control.features.volumes.moves.relay import CopyCounters, MoveRelay
+from holdfast.control.features.volumes.readers import ReaderPodController
 from holdfast.control.informer import Informer
 
 if TYPE_CHECKING:
-    from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
+    from holdfast.api.volumemoves.v1.volumemoves_pb2 import MovedVolume, VolumeMove
     from holdfast.control.cache import CacheUpdate
     from holdfast.control.features.volumes.moves.component import MoveDependencies
 
@@ -57,8 +58,14 @@ class MoveDispatcher:
         deps = self._deps = dependencies
         self._relay = MoveRelay(deps.streams)
         self._controller = VolumeMoveController()
+        self._term = 0
+        controllers = (
+            self._controller,
+            conversions.MoveHelperController(),
+            ReaderPodController(moves.RESOURCE, conversions.needs_mounts),
+        )
         self._runner = ControllerRunner(
-            deps.cache, deps.registry, [self._controller], deps.clock, deps.recorder
+            deps.cache, deps.registry, controllers, deps.clock, deps.recorder
         )
         self._informer = Informer(deps.cache, [moves.RESOURCE], self._moves_changed)
         self._tasks = asyncio.TaskGroup()
@@ -69,6 +76,7 @@ class MoveDispatcher:
 
     async def run(self, term: int) -> None:
         """Run until cancelled."""
+        self._term = term
         async with self._tasks:
             self._tasks.create_task(self._informer.run())
             self._tasks.create_task(self._runner.run(term))
@@ -115,10 +123,11 @@ class MoveDispatcher:
     async def _perform(self, step: _RunningStep, success: StepReport) -> StepReport:
         """Try a step once, and return its report. Raises ApiError or UnmovableError."""
         deps, move, status = self._deps, step.move, step.move.status
-        choose = partial(targets.choose, deps.cache, deps.table, deps.rng, move)
+        if move.spec.targetStorageClassName:
+            await self._prepare_conversion(move)
         match status.step:
             case MoveStep.PLACE:
-                return success._replace(node=await choose())
+                return success._replace(node=await self._choose(move))
             case MoveStep.COPY:
                 if self._copy_slots.locked():
                     text = "other moves are copying"
@@ -127,27 +136,50 @@ class MoveDispatcher:
                     started_at = deps.clock()
                     await self._copy(step, is_final=False)
                 duration_s = deps.clock() - started_at
-                await choose()
+                await self._choose(move)
                 return success._replace(duration_s=duration_s)
             case MoveStep.FINAL_COPY:
                 await self._copy(step, is_final=True)
-            case MoveStep.INSTALL:
+            case MoveStep.INSTALL if status.targetNode:
                 await self._call(move, status.targetNode, VolumeMoveRequest.INSTALL)
-            case MoveStep.CLEAN_TARGET:
+            case MoveStep.CLEAN_TARGET if status.targetNode:
                 has_moved = status.phase == MovePhase.SUCCEEDED
                 action = VolumeMoveRequest.COMMIT if has_moved else VolumeMoveRequest.ABORT
                 await self._call(move, status.targetNode, action)
-            case MoveStep.CLEAN_SOURCE:
+            case MoveStep.CLEAN_SOURCE if not move.spec.targetStorageClassName:
                 await self._call(move, status.sourceNode, VolumeMoveRequest.REMOVE_SOURCE)
         return success
+
+    async def _choose(self, move: VolumeMove) -> str:
+        if moves.enters_pool(move):
+            return ""
+        return await targets.choose(self._deps.cache, self._deps.table, self._deps.rng, move)
+
+    def _conversion(self, move: VolumeMove) -> ConversionSteps:
+        return ConversionSteps(self._deps.cache, self._deps.registry, self._term, move)
+
+    async def _prepare_conversion(self, move: VolumeMove) -> None:
+        """Do the part of a conversion's step that needs no request to a node."""
+        conversion = self._conversion(move)
+        if not moves.is_finished(move):
+            await conversion.check_admission()
+        match move.status.step:
+            case MoveStep.PLACE if moves.enters_pool(move):
+                await conversion.provision()
+            case MoveStep.INSTALL:
+                await conversion.wait_until_unmounted()
+            case MoveStep.CLEAN_TARGET:
+                await conversion.disown_fields()
+                await conversion.wait_until_unmounted()
+            case MoveStep.CLEAN_SOURCE:
+                await conversion.wait_until_reclaimed()
 
     async def _call(
         self, move: VolumeMove, node: str, action: VolumeMoveRequest.Action.ValueType
     ) -> None:
         for volume in move.status.volumes:
-            request = VolumeMoveRequest(
-                action=action, move_uid=move.metadata.uid, volume=volume.volumeName
-            )
+            name = volume.targetVolumeName or volume.volumeName
+            request = VolumeMoveRequest(action=action, move_uid=move.metadata.uid, volume=name)
             await self._relay.call(node, request)
 
     async def _copy(self, step: _RunningStep, *, is_final: bool) -> None:
@@ -161,9 +193,23 @@ class MoveDispatcher:
         reporting = asyncio.create_task(report_progress())
         try:
             for volume in status.volumes:
+                if volume.targetVolumeName:
+                    await self._convert(step, volume, is_final=is_final)
+                    continue
                 request = VolumeMoveRequest(
                     move_uid=step.move.metadata.uid, volume=volume.volumeName, final=is_final
                 )
                 await self._relay.copy(status.sourceNode, status.targetNode, request, step.counters)
         finally:
             reporting.cancel()
+
+    async def _convert(self, step: _RunningStep, volume: MovedVolume, *, is_final: bool) -> None:
+        conversion = self._conversion(step.move)
+        sender, receiver = await conversion.mount(volume, is_final=is_final)
+        mount = conversion.mount_of(volume)
+        try:
+            await self._relay.transfer(sender, receiver, step.counters)
+        except ApiError as error:
+            if error.reason is Reason.NOT_FOUND or conversion.mount_of(volume) != mount:
+                raise ApiError(Reason.UNAVAILABLE, error.message) from None  # Its pod has ended.
+            raise

@@ -1,4 +1,4 @@
-"""Which built-in volumes move together, whether and when they can, and which nodes can take them.
+"""Which volumes move together, whether and when they can, and which nodes can take them.
 
 The VolumeMove controller and `holdfast plan` share these rules.
 
@@ -10,15 +10,17 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.features.backups import backups
+from holdfast.api.features.backups import backups, restores
 from holdfast.api.features.backups.backups import BackupHookState
+from holdfast.api.features.storagepool import pools
 from holdfast.api.features.volumes import moves, snapshots
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.objects import conditions, owners, readiness
-from holdfast.api.objects.storage import claims, colocation, directories
+from holdfast.api.objects.storage import claims, colocation, csi, directories, replicated
 from holdfast.api.objects.storage.directories import DirectoryState
 from holdfast.control.cache.indexes import CLAIM
 from holdfast.control.controllers.persistentvolume import data_sources, local_provisioner
+from holdfast.control.features.volumes import readers
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -46,7 +48,7 @@ class MoveGroup(NamedTuple):
     pods: list[core.Pod]
     """The unfinished pods that use any of them, whether or not they have a node."""
     node: str
-    """The node that has the data."""
+    """The node that has the data, or "" for a replicated volume, which moves alone."""
 
 
 def find_group(view: ClusterView, move: VolumeMove) -> MoveGroup:
@@ -67,6 +69,8 @@ def find_group(view: ClusterView, move: VolumeMove) -> MoveGroup:
         linked = colocation.peers(claim.message.metadata.annotations)
         for entry in view.by_index("pods", CLAIM, f"{namespace}/{claim.key.name}"):
             if entry.key.name in pods or readiness.pod_finished(entry.message):
+                continue
+            if readers.is_reader(entry.message):
                 continue
             pods[entry.key.name] = entry.message
             # This leaves out ephemeral claims, which end with the pod.
@@ -108,12 +112,68 @@ def _movable_volume(view: ClusterView, namespace: str, name: str) -> CacheEntry:
     if entry is None or entry.message.spec.claimRef.uid != claim.metadata.uid:
         raise UnmovableError(f'claim "{name}" has no volume')
     volume: core.PersistentVolume = entry.message
+    if replicated.is_replicated(volume):
+        if claims.needs_driver(claim):
+            raise UnmovableError(f'claim "{name}" is a block device, which no directory can hold')
+        if claims.is_expanding(claim) or restores.is_incomplete(claim):
+            raise UnmovableError(f'claim "{name}" is being expanded or restored')
+        return entry
     has_own_directory = volume.spec.persistentVolumeSource.local.path == entry.key.name
     if not (claims.is_builtin(volume) and has_own_directory and node_of(volume)):
-        raise UnmovableError(f'claim "{name}" does not have a volume of the built-in provisioner')
+        raise UnmovableError(f'claim "{name}" has neither a built-in nor a replicated volume')
     if directories.state(volume, []) is not DirectoryState.CREATED:
         raise UnmovableError(f'the volume of claim "{name}" is not created or not filled yet')
     return entry
+
+
+def start_problem(view: ClusterView, move: VolumeMove, group: MoveGroup) -> str:
+    """Return why a move cannot begin, or ""."""
+    spec = move.spec
+    problem = class_problem(view, move, group)
+    if not problem and group.node:
+        problem = agent_problem(view, group.node)
+        if not problem and spec.targetStorageClassName:
+            problem = _driver_problem(view, group.node)
+    if not problem and spec.targetNode:
+        problem = target_problem(view, group, spec.targetNode, spec.targetStorageClassName)
+    return problem
+
+
+def class_problem(view: ClusterView, move: VolumeMove, group: MoveGroup) -> str:
+    """Return why the volumes cannot get the class that the move asks for, or ""."""
+    name, claim = move.spec.targetStorageClassName, f'claim "{move.spec.claimName}"'
+    if not name:
+        advice = "to take it out of the storage pool, name a built-in class with --to-class"
+        return "" if group.node else f"{claim} is replicated, so any node can use it: {advice}"
+    if (entry := view.get(claims.CLASSES, "", name)) is None:
+        advice = ": `holdfast storage enable` creates it" if name == replicated.CLASS else ""
+        return f'storage class "{name}" does not exist{advice}'
+    if entry.message.provisioner not in (claims.LOCAL, replicated.DRIVER):
+        return f'storage class "{name}" provides neither built-in nor replicated volumes'
+    if (entry.message.provisioner == claims.LOCAL) == bool(group.node):
+        return f"{claim} already has a {'built-in' if group.node else 'replicated'} volume"
+    if group.node and move.spec.targetNode:
+        return "a replicated volume belongs to no node, so the move cannot have a target node"
+    return _space_problem(view, move) if group.node else ""
+
+
+def _space_problem(view: ClusterView, move: VolumeMove) -> str:
+    """Return why the pool has no room for the data, or "". A full pool stops all its writers."""
+    if (pool := view.get(*pools.KEY)) is None:
+        return ""
+    data, status = pool.message.status.data, move.status
+    needed_bytes = 0 if status.passes else status.totalBytes - status.sentBytes
+    if data.space == pools.PoolSpace.FULL or (data.space and needed_bytes > data.availableBytes):
+        return "the storage pool has no room for the data: see `holdfast storage status`"
+    return ""
+
+
+def _driver_problem(view: ClusterView, name: str) -> str:
+    entry = view.get(csi.NODES, "", name)
+    if entry is not None and csi.find_node_driver(entry.message, replicated.DRIVER) is not None:
+        return ""
+    cause = "its agent needs an upgrade, or its storage daemon is not running"
+    return f'node "{name}" cannot mount replicated volumes: {cause}'
 
 
 def check_pods(view: ClusterView, move: VolumeMove, group: MoveGroup) -> None:
@@ -127,9 +187,13 @@ def check_pods(view: ClusterView, move: VolumeMove, group: MoveGroup) -> None:
                     " move"
                 )
             continue
+        if move.spec.targetStorageClassName and group.node:
+            continue  # Its replacement can use the replicated volume on the same node.
         resource = _TEMPLATE_OWNERS.get(owner.kind)
         workload = view.get(resource, pod.metadata.namespace, owner.name) if resource else None
         if owner.kind == "DaemonSet" or (workload and workload.message.spec.template.spec.nodeName):
+            if not group.node and pod.spec.nodeName in ("", move.spec.targetNode):
+                continue
             raise UnmovableError(f'{owner.kind} "{owner.name}" ties pod "{name}" to its node')
 
 
@@ -145,8 +209,11 @@ def agent_problem(view: ClusterView, name: str) -> str:
     return ""
 
 
-def target_problem(view: ClusterView, group: MoveGroup, name: str) -> str:
-    """Return why a node cannot receive the volumes, or "". The pods' needs are not considered."""
+def target_problem(view: ClusterView, group: MoveGroup, name: str, class_name: str = "") -> str:
+    """Return why a node cannot receive the volumes, or "". The pods' needs are not considered.
+
+    `class_name` is the class that the volumes get, if that changes.
+    """
     if name == group.node:
         return f'the data is already on node "{name}"'
     if problem := agent_problem(view, name):
@@ -155,9 +222,13 @@ def target_problem(view: ClusterView, group: MoveGroup, name: str) -> str:
     assert node is not None
     if conditions.is_true(node.message.status.conditions, "DiskPressure"):
         return f'node "{name}" is low on disk space'
+    if class_name and (problem := _driver_problem(view, name)):
+        return problem
     labels = dict(node.message.metadata.labels)
     for volume in group.volumes.values():
-        storage_class = view.get(claims.CLASSES, "", volume.message.spec.storageClassName)
+        storage_class = view.get(
+            claims.CLASSES, "", class_name or volume.message.spec.storageClassName
+        )
         if storage_class and not local_provisioner.allows_node(storage_class.message, labels):
             return f'storage class "{storage_class.key.name}" does not allow node "{name}"'
     return ""
@@ -172,7 +243,9 @@ def copy_obstacle(view: ClusterView, namespace: str, group: MoveGroup) -> str:
         claim = view.get(claims.CLAIMS, namespace, name)
         if claim and snapshots.CLAIM_FINALIZER in claim.message.metadata.finalizers:
             return f'waiting for a snapshot of claim "{name}"'
-        if clones := data_sources.clones_in_progress(view, namespace, name):
+        copies = data_sources.copies_of(view, claims.FROM_CLAIM, namespace, name)
+        by_driver = [c for c in copies if claims.PROVISIONING in c.message.metadata.finalizers]
+        if clones := data_sources.clones_in_progress(view, namespace, name) or by_driver:
             return f'waiting for the clone "{clones[0].key.name}" of claim "{name}"'
     return ""
 

@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from google.protobuf.message import DecodeError
 
@@ -33,6 +33,13 @@ class CopyCounters:
     sent_bytes: int
 
 
+class CopyEnd(NamedTuple):
+    """The sender or the receiver of a copy."""
+
+    node: str
+    request: VolumeMoveRequest
+
+
 class MoveRelay:
     """The way to the node agents. Its methods raise ApiError, which names the node."""
 
@@ -50,15 +57,21 @@ class MoveRelay:
     ) -> None:
         """Update the target's copy of a volume. `request` needs no action and no size."""
         send = VolumeMoveRequest(action=VolumeMoveRequest.SEND)
+        receive = VolumeMoveRequest(action=VolumeMoveRequest.RECEIVE)
         send.MergeFrom(request)
+        receive.MergeFrom(request)
+        await self.transfer(CopyEnd(source, send), CopyEnd(target, receive), counters)
+
+    async def transfer(self, origin: CopyEnd, destination: CopyEnd, counters: CopyCounters) -> None:
+        """Join a sender and a receiver, whose request gets the size that the sender reports."""
+        (source, send), (target, receive) = origin, destination
         async with self._open(source, send) as sender:
             try:
                 size_bytes = VolumeMoveSize.FromString((await _read(sender)).data).size_bytes
             except DecodeError:
                 raise ApiError(Reason.INTERNAL, f'node "{source}" sent an invalid size') from None
-            size_bytes = counters.sizes[request.volume] = min(max(0, size_bytes), SIZE_BYTES_MAX)
-            receive = VolumeMoveRequest(action=VolumeMoveRequest.RECEIVE, size_bytes=size_bytes)
-            receive.MergeFrom(request)
+            receive.size_bytes = min(max(0, size_bytes), SIZE_BYTES_MAX)
+            counters.sizes[send.volume] = receive.size_bytes
             async with self._open(target, receive) as receiver:
                 try:
                     async with asyncio.TaskGroup() as group:

@@ -42,7 +42,7 @@ async def choose(cache: Cache, table: NodeTable, rng: np.random.Generator, move:
     )
     if (node := cache.get("nodes", "", wanted)) and _is_away(node.message):
         raise ApiError(Reason.UNAVAILABLE, f'node "{wanted}" is not ready')
-    view = await _view_without_group(cache, table, group, wanted)
+    view = await _view_without_group(cache, table, group, wanted, move.spec.targetStorageClassName)
     pods = [pod for pod in group.pods if readiness.pod_active(pod)] or group.pods
     # Without a pod, the best node is the one that an unconstrained pod would get.
     pending = [_replacement(view, pod, group) for pod in pods or [core.Pod()]]
@@ -68,7 +68,7 @@ def _is_away(node: core.Node) -> bool:
 
 
 async def _view_without_group(
-    cache: Cache, table: NodeTable, group: MoveGroup, wanted: str
+    cache: Cache, table: NodeTable, group: MoveGroup, wanted: str, class_name: str
 ) -> PlacementView:
     """Return the scheduler's state without the pods. Nodes that are no candidates are cordoned."""
     slices, view = Slices(), create_view(cache)
@@ -78,7 +78,7 @@ async def _view_without_group(
         slot = table.slots.get(name)
         if slot is None or (node := table.nodes[slot]) is None:
             continue
-        if not wanted and move_rules.target_problem(cache, group, name):
+        if not wanted and move_rules.target_problem(cache, group, name, class_name):
             node = core.Node(metadata=node.metadata, spec=node.spec, status=node.status)
             node.spec.unschedulable = True
             node.status.ClearField("allocatable")  # A pod may tolerate the cordon.
