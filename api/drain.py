@@ -82,11 +82,13 @@ def _gates(options: DrainOptions) -> list[DrainGate]:
     return [] if is_exempt else register_features("api", "drain", [])
 
 
-async def gate_warnings(client: Client, nodes: Sequence[str], options: DrainOptions) -> list[str]:
-    """Return what a drain of these nodes would wait for, and the gates' other warnings."""
+async def gate_warnings(
+    client: Client, nodes: Sequence[str], options: DrainOptions, *, is_dry_run: bool = False
+) -> list[str]:
+    """Return the gates' warnings. Those of a dry run include what the drain would wait for."""
     warnings = []
     for gate in _gates(options):
-        warnings += [await gate.obstacle(client, node) for node in nodes]
+        warnings += [await gate.obstacle(client, node) for node in nodes if is_dry_run]
         warnings += await gate.warnings(client, nodes)
     return [*filter(None, warnings)]
 

@@ -92,12 +92,13 @@ class NodeDrainer:
         async def work(client: Client) -> None:
             nodes = await node_args.resolve_nodes(client, names, self._opts["selector"])
             chosen = [node.metadata.name for node in nodes]
-            for text in await drain.gate_warnings(client, chosen, self.options):
+            is_dry = self._opts["dry_run"] != "none"
+            for text in await drain.gate_warnings(client, chosen, self.options, is_dry_run=is_dry):
                 session.warn(text)
-            if self._opts["dry_run"] == "none":
-                await self.drain_all(client, nodes)
-            else:
+            if is_dry:
                 await self._dry_run(client, chosen)
+            else:
+                await self.drain_all(client, nodes)
 
         session.run(target, work, "kubectl-drain")
 

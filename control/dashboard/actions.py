@@ -86,7 +86,7 @@ async def _drain(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
     )
     node = await client.get("nodes", name)
     pods = await drain.pods_to_evict(client, name, options)
-    warnings = await drain.gate_warnings(client, [name], options)
+    warnings = await drain.gate_warnings(client, [name], options, is_dry_run=fields.flag("dryRun"))
     for warning in (*warnings, *await drain.capacity_warnings(client, [name], pods)):
         await send({"line": f"Warning: {warning}", "warning": warning})
     if fields.flag("dryRun"):

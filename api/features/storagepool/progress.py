@@ -80,8 +80,8 @@ def of_creation(pool: StoragePool) -> Iterator[str]:
 
 def of_deletion(pool: StoragePool) -> str:
     """Return what keeps a deleted pool from being gone."""
-    silent = join_first([node.name for node in pool.status.nodes if not node.bootID], COPIES)
-    return f"the nodes are erasing their disks{silent and f', with no report from {silent}'}"
+    nodes = join_first(sorted({item.disk.node for item in pool.status.disks}), disks.NAMED_MAX)
+    return f"the disks on {nodes} are not erased yet" if nodes else "the monitors are stopping"
 
 
 def rejected(pool: StoragePool) -> list[PoolDiskStatus]:

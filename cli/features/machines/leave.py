@@ -192,6 +192,7 @@ async def remove_dead(client: Client, endpoint: Endpoint, name: str, request: Le
     if not request.delete_data and (held := await removal.claims_on(client, name)):
         message = f"{name} holds the data of the claims {held}: add --delete-data to give it up"
         raise ApiError(Reason.CONFLICT, message)
+    await removal.check_pool(client, name, request)
     await _remove(client, endpoint, name)
 
 

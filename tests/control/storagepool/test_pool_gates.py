@@ -80,7 +80,9 @@ async def test_a_drain_does_not_end_while_the_pool_needs_the_node(tmp_path: Path
         draining = asyncio.create_task(evict())
         assert "disk-2 on n2 is down" in await waits.get()
         forced = drain.DrainOptions(disable_eviction=True)
-        assert await drain.gate_warnings(client, ["n1"], forced) == [] and not draining.done()
+        assert await drain.gate_warnings(client, ["n1"], options, is_dry_run=True)
+        async with drain.gated(client, "n1", forced, waits.put_nowait):
+            assert not draining.done()
         await store(server.world, healthy())
         await draining
 
