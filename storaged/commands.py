@@ -81,3 +81,16 @@ async def unmount(path: Path, *flags: str) -> None:
     """Unmount all that is mounted at a path. It waits for as long as the last writes do."""
     while is_mounted(path):
         await run("umount", "--no-canonicalize", "--internal-only", *flags, path, timeout_s=None)
+
+
+async def remove_mount(path: Path, *flags: str) -> None:
+    """Unmount a path and delete it, which also ends the mount's copies in other namespaces."""
+    await unmount(path, *flags)
+    _delete_mount_point(path)
+
+
+def _delete_mount_point(path: Path) -> None:
+    if path.is_dir():
+        path.rmdir()
+    else:
+        path.unlink(missing_ok=True)

@@ -88,8 +88,8 @@ class ReplicatedMounter:
             await commands.run("mount", "-o", options, source, target, timeout_s=None)
 
     async def unpublish_volume(self, request: csi.NodeUnpublishVolumeRequest) -> None:
-        """Remove a pod's mount. The node agent deletes the mount point."""
-        await commands.unmount(Path(request.target_path))
+        """Remove a pod's mount."""
+        await commands.remove_mount(Path(request.target_path))
         if volume := self.volumes.get(request.volume_id):
             volume.record.pods.pop(request.target_path, None)
 

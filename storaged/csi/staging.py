@@ -150,9 +150,8 @@ class StagedVolume:
         if force:
             await self._client.disconnect(force=True)
         for path in (*map(Path, self.record.pods), self.path):
-            await commands.unmount(path, *(("--force", "--lazy") if force else ()))
-        with contextlib.suppress(FileNotFoundError):
-            self.path.rmdir()  # This also ends the copies of the mount in other namespaces.
+            await commands.remove_mount(path, *(("--force", "--lazy") if force else ()))
+other namespaces.
         await self._client.disconnect(force=force)
         if device and not (force or is_shared):
             await fencing.unregister(self.user, self.record.volume_id)
