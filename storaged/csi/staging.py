@@ -151,7 +151,6 @@ class StagedVolume:
             await self._client.disconnect(force=True)
         for path in (*map(Path, self.record.pods), self.path):
             await commands.remove_mount(path, *(("--force", "--lazy") if force else ()))
-other namespaces.
         await self._client.disconnect(force=force)
         if device and not (force or is_shared):
             await fencing.unregister(self.user, self.record.volume_id)
