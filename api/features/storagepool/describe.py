@@ -28,7 +28,7 @@ def space_text(pool: StoragePool) -> str:
     """Return a phrase such as "1.0Gi used, 41.5Gi available"."""
     data = pool.status.data
     text = f"{size_text(data.usedBytes)} used, {size_text(data.availableBytes)} available"
-    return text + _SPACE.get(data.space, "") if pool.status.HasField("data") else cells.UNKNOWN
+    return text + _SPACE.get(data.space, "") if data.space else cells.UNKNOWN
 
 
 def state_fields(pool: StoragePool, now: float) -> Fields:

@@ -33,7 +33,7 @@ def _size_column(name: str, field: str) -> Column:
         from holdfast.api.features.backups.backups import size_text
 
         status = pool.status
-        return size_text(getattr(status.data, field)) if status.HasField("data") else cells.NONE
+        return size_text(getattr(status.data, field)) if status.data.space else cells.NONE
 
     return Column(name, "string", 0, cell)
 

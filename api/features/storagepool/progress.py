@@ -29,7 +29,7 @@ def data_state(pool: StoragePool) -> str:
     data = pool.status.data
     if not any(monitor.inQuorum for monitor in pool.status.monitors):
         return "the monitors have no quorum"
-    if not pool.status.HasField("data"):
+    if not data.space:
         return "the storage engine is starting"
     if data.unavailablePercent:
         return f"{data.unavailablePercent}% of the data has too few working copies"

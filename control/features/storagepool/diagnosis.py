@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api.features.storagepool import describe, disruption, pools, progress
 from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase, PoolSpace
 from holdfast.api.objects import readiness
+from holdfast.api.phrases import list_first
 from holdfast.control.features.storagepool import engine_warnings
 from holdfast.control.planning.diagnosis import nodes
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
@@ -88,9 +89,10 @@ class _PoolExamination:
                 self._result.report(*self._rejection(item), state=ProblemState.FAILED)
             return
         since = self._pool.metadata.creationTimestamp.seconds
+        waits = list_first([*dict.fromkeys(progress.of_creation(self._pool))], SHOWN_MAX)
         self._result.report(
             "PoolCreating",
-            f"it is being created: {format_names(dict.fromkeys(progress.of_creation(self._pool)))}",
+            f"it is being created: {'; '.join(waits)}",
             f"if that takes long, allow {_PORTS} between the nodes, and read their logs",
             _LOG,
             state=self._lasting_after(since, PREPARING_S),

@@ -51,6 +51,7 @@ def register(rules: HealthRules) -> None:
     rules.add(pools.RESOURCE, diagnose, rank=ProblemRank.NODE, condition=None)
     rules.extend([claims.CLAIMS], _add_to_claim)
     rules.extend(["pods"], _add_to_pod)
+    rules.extend(["pods"], _add_broken_mount)
     rules.stand_ins[POOL] = _outage
 
 
@@ -97,6 +98,16 @@ def _add_to_pod(context: DiagnosisContext, entry: CacheEntry[Pod], diagnosis: Di
             diagnosis.problems.append(notice)
             _blame_pool(diagnosis, outage)
             return
+
+
+def _add_broken_mount(
+    context: DiagnosisContext, entry: CacheEntry[Pod], diagnosis: Diagnosis
+) -> None:
+    """Report what only an Event shows. The leader itself deletes a pod that has a controller."""
+    is_left = not entry.owner and readiness.pod_active(entry.message)
+    if is_left and any(event.reason == "VolumeBroken" for event in context.events(entry)):
+        cause = "its replicated volume has lost its connection for good"
+        diagnosis.report("VolumeBroken", cause, "delete the pod, and create it again")
 
 
 def _blame_pool(diagnosis: Diagnosis, outage: HealthProblem) -> None:

@@ -118,6 +118,17 @@ async def test_an_outage_explains_claims_and_pods_and_tells_a_team_no_more(reaso
         assert "ask an administrator" in repr(seen) and "n1" not in repr(seen)
 
 
+async def test_a_pod_without_a_controller_is_told_of_its_broken_mount() -> None:
+    world = await world_with(healthy())
+    uid = (await world.create("pods", pod("db", nodeName="n1"))).metadata.uid
+    meta = {"name": "db", "namespace": "default"}
+    about = {"kind": "Pod", "uid": uid, **meta}
+    await world.create(
+        "events", {"metadata": meta, "involvedObject": about, "reason": "VolumeBroken"}
+    )
+    assert "create it again" in _as_team(world, "pods", "db").hints[-1].text
+
+
 async def test_a_claim_without_a_pool_says_how_to_get_one() -> None:
     world = await World().boot()
     await world.create(claims.CLAIMS, claim("data", storageClassName="replicated"))

@@ -61,11 +61,11 @@ function Pool({ spec, status: { data, monitors = [], disks = [] } = {} }) {
   const facts = [
     [
       "Space",
-      data &&
+      space &&
         html`${bytes(usedBytes)} used, ${bytes(availableBytes)} available<${Bar} value=${usedBytes} total=${usedBytes + availableBytes} tone=${TONES[space]} />`,
     ],
     ["Reserve", `${spec.reservePercent}% of each disk`],
-    ["Monitors", html`<div class="chips">${monitors.map(monitorBadge)}</div>`],
+    ["Monitors", monitors.length && html`<div class="chips">${monitors.map(monitorBadge)}</div>`],
   ];
   return html`
     <${DiagnosisCard} target=${POOL} />
