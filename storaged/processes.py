@@ -14,6 +14,7 @@ import os
 import signal
 import subprocess
 import time
+from collections import deque
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -28,6 +29,7 @@ STOP_S = 10.0
 STABLE_S = 30.0
 """A program that ran for this long is restarted without delay."""
 RESTART_DELAY_S_MAX = 20.0
+FLAPS_MAX, FLAP_WINDOW_S, FLAP_PAUSE_S = 6, 3600.0, 900.0
 _POLL_S = 0.05
 
 log = structlog.get_logger()
@@ -41,6 +43,8 @@ class DetachedProcess:
         self._lock = directory / "pid"
         self._log = directory / "log"
         self._early_exits = 0
+        self._was_stable = False
+        self._late_exits: deque[float] = deque(maxlen=FLAPS_MAX)
         self._started_at: float | None = None
 
     def is_running(self) -> bool:
@@ -57,6 +61,18 @@ class DetachedProcess:
     def has_run_for(self, duration_s: float) -> bool:
         """Return whether the program is alive, and was not started during this time."""
         return self.is_running() and abs(time.time() - self._lock.stat().st_mtime) >= duration_s
+
+    def is_flapping(self) -> bool:
+        """Return whether the program should rest, because it has often exited after a good start.
+
+        Each return of a failing disk stalls the volumes, and keeps its copies from being rebuilt.
+        """
+        now, exits, is_stable = time.monotonic(), self._late_exits, self.has_run_for(STABLE_S)
+        if self._was_stable and not self.is_running():
+            exits.append(now)
+        self._was_stable = is_stable
+        is_frequent = len(exits) == FLAPS_MAX and exits[-1] - exits[0] < FLAP_WINDOW_S
+        return is_frequent and now < exits[-1] + FLAP_PAUSE_S
 
     async def start(self, argv: Sequence[str | Path]) -> None:
         """Start the program, which must not be running. Raises OSError."""

@@ -11,6 +11,7 @@ import ctypes
 import errno
 import json
 import os
+import re
 import weakref
 from ctypes import byref, c_char_p, c_size_t, c_uint64, c_void_p
 from functools import cache
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
     from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment
 
 TIMEOUT_S = 8
+_NOT_JSON = re.compile(rb'":-?(?:nan|inf)\b')
+"""Numbers that Ceph prints, although JSON has none such."""
 
 
 class CephUser:
@@ -43,8 +46,13 @@ class CephUser:
         settings = {**config.CLIENT, "key": key, "keyring": os.devnull}
         text = config.render(assignment, settings)
         if not self.path.exists() or self.path.read_bytes() != text:
-            atomic_files.write(self.path, text, atomic_files.Durability.NONE)
+            atomic_files.write(self.path, text, atomic_files.Durability.OLD_OR_NEW)
             self._connection = None
+
+    def forget(self) -> None:
+        """Delete the key, and close the connection."""
+        self.path.unlink(missing_ok=True)
+        self._connection = None
 
     async def send(self, prefix: str, data: bytes = b"", /, **arguments: object) -> bytes:
         """Send a command, with `data` as its input, and return its output."""
@@ -57,7 +65,7 @@ class CephUser:
     async def query(self, prefix: str, /, **arguments: object) -> Any:
         """Send a command, and return its decoded output."""
         output = await self.send(prefix, format="json", **arguments)
-        return json.loads(output.replace(b":-nan", b":0").replace(b":nan", b":0"))
+        return json.loads(_NOT_JSON.sub(b'":0', output))
 
     async def rbd(self, *arguments: str, timeout_s: float | None = commands.TIMEOUT_S) -> str:
         """Run `rbd`, and return its output."""

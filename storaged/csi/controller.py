@@ -74,11 +74,8 @@ class ReplicatedController:
         )
 
     async def delete_volume(self, request: csi.DeleteVolumeRequest) -> None:
-        """Delete a volume, and the users that were shut out of it."""
+        """Delete a volume. The users that were shut out of it stay, because they may return."""
         await self._backend(request.volume_id).delete(request.volume_id)
-        for user in (await self._admin.query("auth ls"))["auth_dump"]:
-            if user["entity"].startswith(f"client.{request.volume_id}."):
-                await self._admin.send("auth rm", entity=user["entity"])
 
     async def publish_volume(
         self, request: csi.ControllerPublishVolumeRequest

@@ -27,7 +27,10 @@ if TYPE_CHECKING:
 
 INSTANCE = "^[^/ ]+:0/[1-9][0-9]*$"
 """The address of one client. With another port or with nonce 0, it is a server or a machine."""
-BLOCKLIST_PERMISSION = f"allow command 'osd blocklist' with blocklistop=add addr regex '{INSTANCE}'"
+BLOCKLIST_PERMISSION = (
+    "allow command 'osd blocklist' with blocklistop=add addr regex '^[^/ ]+:0/[1-9][0-9]{3,9}$'"
+)
+"""Nonces are random 32-bit numbers. A short one could be read as the length of a network prefix."""
 _UNREGISTER_S = 5.0
 
 

@@ -20,7 +20,8 @@ _FORMAT_FLAGS = {
 }
 _MOUNT_OPTIONS = {"xfs": "nouuid", "ext4": "errors=remount-ro"}
 """A clone has the UUID of its source."""
-_NOTHING_FOUND = 2
+_REPAIRED, _NOTHING_FOUND = 1, 2
+"""Exit codes of e2fsck and blkid."""
 
 _run = partial(commands.run, timeout_s=None)
 
@@ -40,8 +41,17 @@ async def create(device: Path, fs_type: str, scratch: Path) -> None:
 async def mount(device: Path, target: Path, options: Sequence[str]) -> None:
     """Mount a device so that deleted files free space in the pool."""
     fs_type = await _type_of(device)
+    if fs_type == "ext4":
+        with ignoring(_REPAIRED):
+            await _run("e2fsck", "-p", device)
     joined = ",".join(("discard", _MOUNT_OPTIONS[fs_type], *options))
     await _run("mount", "-t", fs_type, "-o", joined, device, target)
+
+
+def has_errors(device: Path) -> bool:
+    """Return whether ext4 has become read-only. XFS fails all requests instead."""
+    counter = Path("/sys/fs/ext4", device.name, "errors_count")
+    return counter.exists() and int(counter.read_text()) > 0
 
 
 async def grow(device: Path, target: Path) -> None:

@@ -93,7 +93,7 @@ class StagedVolume:
                 await commands.run("stat", "--cached=never", self.path, timeout_s=None)
         except EngineError as error:
             return error.code > 0  # Otherwise a signal has ended the probe.
-        return False
+        return bool(device and not self.record.is_raw and file_systems.has_errors(device))
 
     async def connect(self, request: csi.NodeStageVolumeRequest) -> None:
         """Connect and mount. After an error, call `remove`."""

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.storaged import commands
 from holdfast.storaged.ceph.config import FILE_SYSTEM, FILES_POOL
 from holdfast.storaged.commands import EngineError, ignoring
+from holdfast.storaged.csi import handles
 
 if TYPE_CHECKING:
     from holdfast.storaged.ceph.user import CephUser
@@ -41,17 +42,22 @@ class SharedVolumes:
             await self._create(volume.id, size=volume.size_bytes)
             return volume.id
         name = f"{volume.id}_{secrets.token_hex(4)}"
+        snapshot = volume.snapshot or name
         try:
             await self._create(name)  # The source may be slightly over its quota.
             if not volume.snapshot:
-                await self.create_snapshot(volume.source, volume.id)
-            await self._copy(volume.source, volume.snapshot or volume.id, name)
+                await self.create_snapshot(volume.source, snapshot)
+            await self._copy(volume.source, snapshot, name)
+            # A snapshot that is deleted during the copy reads as zeros.
+            await self._send("snapshot info", volume.source, snap_name=snapshot)
             await self._send("resize", name, new_size=str(volume.size_bytes))
-            await self.delete_snapshot(volume.source, volume.id)
         except (EngineError, OSError):
             with contextlib.suppress(EngineError):
                 await self._send("rm", name, force=True)
             raise
+        finally:
+            with contextlib.suppress(EngineError):  # Otherwise it goes with the source.
+                await self.delete_snapshot(volume.source, name)
         return name
 
     async def _create(self, name: str, **options: int) -> None:
@@ -88,6 +94,10 @@ class SharedVolumes:
 
     async def delete(self, volume_id: str) -> None:
         """See `VolumeBackend.delete`. It also removes the interrupted attempts to copy."""
+        with ignoring(errno.ENOENT):
+            for entry in json.loads(await self._send("snapshot ls", volume_id)):
+                if handles.is_shared(entry["name"]):
+                    await self.delete_snapshot(volume_id, entry["name"])
         for entry in await self._admin.query("fs subvolume ls", vol_name=FILE_SYSTEM):
             if entry["name"].partition("_")[0] == volume_id.partition("_")[0]:
                 await self._send("rm", entry["name"], force=True, retain_snapshots=True)
@@ -123,10 +133,20 @@ class SharedVolumes:
     async def shut_out(self, _volume_id: str, user: str) -> bool:
         """See `VolumeBackend.shut_out`. The file server blocklists the clients that it evicts."""
         command = ("ceph", *self._admin.flags, "tell", f"mds.{FILE_SYSTEM}:0", "client")
+        server = await self._active_server()
         sessions = json.loads(await commands.run(*command, "ls", f"auth_name={user}"))
         if sessions:
             await commands.run(*command, "evict", f"auth_name={user}")
+        if await self._active_server() != server:
+            raise EngineError(errno.EAGAIN, "the pool's file server has restarted")
         return bool(sessions)
+
+    async def _active_server(self) -> int:
+        """Return the file server's instance. One that is still starting knows no clients."""
+        for rank in (await self._admin.query("status"))["fsmap"]["by_rank"]:
+            if rank["status"] == "up:active":
+                return int(rank["gid"])
+        raise EngineError(errno.EAGAIN, "the pool's file server is starting")
 
     async def _info(self, name: str) -> Any:
         info = json.loads(await self._send("info", name))

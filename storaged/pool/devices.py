@@ -7,7 +7,6 @@ because device names can change at any boot.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import errno
 import os
 import shutil
@@ -23,6 +22,8 @@ END_BYTES = 1 << 20
 FREE_SHARE_MIN = 0.1
 """What a new file must leave of its file system. Below this, nodes evict pods by default."""
 _GIB = 1 << 30
+_LABEL_COPIES = (_GIB, 10 * _GIB, 100 * _GIB, 1000 * _GIB)
+"""Where newer versions of Ceph repeat the label."""
 
 
 class DiskRejectedError(Exception):
@@ -100,7 +101,8 @@ def allocate(path: Path, size_bytes: int) -> None:
 
 def wipe(path: Path) -> None:
     """Overwrite both ends of a device with zeros, so that it counts as empty. It blocks."""
-    with contextlib.closing(os.fdopen(os.open(path, os.O_WRONLY | os.O_EXCL), "wb", 0)) as device:
-        for offset in (device.seek(0, os.SEEK_END) - END_BYTES, 0):
+    with os.fdopen(os.open(path, os.O_WRONLY | os.O_EXCL), "wb", 0) as device:
+        last = device.seek(0, os.SEEK_END) - END_BYTES
+        for offset in (*(offset for offset in _LABEL_COPIES if offset < last), last, 0):
             os.pwrite(device.fileno(), bytes(END_BYTES), offset)
     atomic_files.sync(path)

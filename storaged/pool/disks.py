@@ -7,11 +7,14 @@ never formatted again. A disk that has lost its data is reported, and left as it
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import shutil
 import stat
 from pathlib import Path
 from typing import TYPE_CHECKING
+
+import structlog
 
 from holdfast.api import atomic_files, quantity
 from holdfast.api.features.storagepool.pools import PoolDiskState
@@ -25,6 +28,10 @@ if TYPE_CHECKING:
     from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment
 
 _BLOCK = f"{config.HERE}/block"
+_READS_MAX = 3
+"""One failed read of the label is no reason to stop a running server."""
+
+log = structlog.get_logger()
 
 
 class LocalDisk:
@@ -64,7 +71,12 @@ class LocalDisk:
         if self._server.has("device"):
             named = Path((self._server.directory / "device").read_text())
             if device := await asyncio.to_thread(devices.find, self._uid, named):
-                await asyncio.to_thread(devices.wipe, device)
+                try:
+                    await asyncio.to_thread(devices.wipe, device)
+                except OSError as error:
+                    if error.errno == errno.EBUSY:
+                        raise
+                    log.warning("a worn-out disk was not wiped", disk=str(device), why=str(error))
         self._alias.unlink(missing_ok=True)
         await self._server.remove()
 
@@ -93,7 +105,7 @@ class LocalDisk:
     ) -> tuple[PoolDiskState, str]:
         server = self._server
         server.configure(assignment)
-        if not await asyncio.to_thread(devices.has_label, self._block, self._uid):
+        if not await self._has_label():
             await server.process.stop(kill=True)
             found = disk.device and await asyncio.to_thread(
                 devices.find, self._uid, Path(disk.device)
@@ -110,6 +122,8 @@ class LocalDisk:
             await server.run_tool("ceph-bluestore-tool", "prime-osd-dir", *flags)
             await server.run_tool("ln", "-sfn", _BLOCK, "data/block")
             server.write("formatted", b"")
+        if server.process.is_flapping():
+            return PoolDiskState.DOWN, "its server keeps failing, and is stopped for 15 minutes"
         failure = await server.keep_running(
             str(number),
             assignment.address,
@@ -120,6 +134,13 @@ class LocalDisk:
         is_up = server.process.has_run_for(config.SILENCE_S)
         state = PoolDiskState.UP if is_up else PoolDiskState.DOWN
         return state, failure and f"its server keeps exiting: {failure}"
+
+    async def _has_label(self) -> bool:
+        for _ in range(_READS_MAX):
+            if await asyncio.to_thread(devices.has_label, self._block, self._uid):
+                return True
+            await asyncio.sleep(0.5 * self._server.process.is_running())
+        return False
 
     def _write_key(self, number: int, assignment: StorageAssignment) -> None:
         key = assignment.disk_keys.get(self._uid, "")

@@ -7,6 +7,7 @@ has a task of its own, because a failing one can block for minutes.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from pathlib import Path
 
@@ -16,11 +17,13 @@ from google.protobuf.message import DecodeError
 from holdfast.api import atomic_files, storage_files
 from holdfast.api.errors import ApiError
 from holdfast.api.features.storagepool import keys
+from holdfast.api.features.storagepool.pools import PoolDiskState
 from holdfast.api.rpc.v1.storage_reports_pb2 import (
     PoolObservation,
     StorageAssignment,
     StorageReport,
 )
+from holdfast.api.side_work import log_failure
 from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDiskStatus, PoolMonitor
 from holdfast.storaged import packages
 from holdfast.storaged.ceph import config
@@ -56,6 +59,8 @@ class PoolMember:
         self._problems: dict[str, str] = {}
         self._disks: dict[str, PoolDiskStatus | None] = {}
         self._observation: tuple[float, PoolObservation] | None = None
+        self._operates_until = 0.0
+        self._monitors: dict[str, LocalMonitor] = {}
         self._preparing = asyncio.Lock()
         self._installed_roles: dict[str, bool] = {}
         try:
@@ -74,6 +79,14 @@ class PoolMember:
 
     def assign(self, assignment: StorageAssignment) -> None:
         """Save an assignment and follow it. Raises OSError."""
+        self._operates_until = time.monotonic() + OBSERVATION_AGE_S_MAX * assignment.operates
+        assignment.operates = False
+        named = {disk.uid for disk in assignment.disks}
+        for uid, disk in self._own_disks().items():
+            # A leader that was restored from an older backup does not know the newer disks.
+            if uid not in named and disk.formatted and disk.state != PoolDiskState.RELEASED:
+                assignment.disks.append(disk)
+                assignment.disk_keys[uid] = self.assignment.disk_keys.get(uid, "")
         for disk in assignment.disks:  # A new leader learns the numbers only from a quorum.
             if (number := self.assignment.osd_ids.get(disk.uid)) is not None:
                 assignment.osd_ids[disk.uid] = number
@@ -124,7 +137,8 @@ class PoolMember:
         await self.stop()
         for path in list(self._disks_dir.glob("*")):
             await LocalDisk(path, self._preparing).erase()
-        await self._erase_monitors(but="")
+        for path in list(self._monitors_dir.glob("*")):
+            await LocalMonitor(path).erase()
 
     def _own_disks(self) -> dict[str, PoolDiskStatus]:
         return {disk.uid: disk for disk in self.assignment.disks if disk.disk.node == self.name}
@@ -157,40 +171,45 @@ class PoolMember:
 
     async def _keep_monitor(self) -> None:
         await self.installed.wait()
-        name, local = "", None
         while True:
-            assignment, wanted, problem = self.assignment, self.monitor, ""
             try:
-                await self._erase_monitors(but=wanted.name if wanted else "")
-                if wanted and self._installed_roles["has_monitor"]:
-                    if local is None or name != wanted.name:
-                        name, local = wanted.name, LocalMonitor(self._monitors_dir / wanted.name)
-                    key = keys.derive(assignment.root_secret, config.ADMIN)
-                    self.admin.configure(assignment, key)
-                    problem = await local.sync(wanted, assignment, self.admin)
+                problem = await self._sync_monitor()
             except (EngineError, OSError) as error:
                 problem = f"the monitor cannot join the others: {error}"
             self.set_problem("monitor", problem)
             await asyncio.sleep(SYNC_S)
 
-    async def _erase_monitors(self, *, but: str) -> None:
+    async def _sync_monitor(self) -> str:
+        """Run the assigned monitor, after erasing any other that Ceph has confirmed as removed."""
+        assignment, wanted = self.assignment, self.monitor
+        if wanted and self._installed_roles["has_monitor"]:
+            self.admin.configure(assignment, keys.derive(assignment.root_secret, config.ADMIN))
         for path in list(self._monitors_dir.glob("*")):
-            if path.name != but:
-                await LocalMonitor(path).erase()
-                self.admin.path.unlink(missing_ok=True)
+            if wanted is None or path.name != wanted.name:
+                if not await self._local_monitor(path.name).retire(self.admin):
+                    return "the node has a monitor that the cluster does not know"
+                del self._monitors[path.name]
+        if wanted is None:
+            self.admin.forget()
+        elif self._installed_roles["has_monitor"]:
+            return await self._local_monitor(wanted.name).sync(wanted, assignment, self.admin)
+        return ""
+
+    def _local_monitor(self, name: str) -> LocalMonitor:
+        return self._monitors.setdefault(name, LocalMonitor(self._monitors_dir / name))
 
     async def _operate(self) -> None:
         while True:
             await asyncio.sleep(OBSERVE_S)
-            assignment, monitor, started_at = self.assignment, self.monitor, time.monotonic()
-            if monitor is None or not self.admin.path.exists():
-                continue
-            try:
-                found = await operator.observe(self.admin, assignment)
-            except (EngineError, OSError) as error:
-                log.debug("the pool was not observed", why=str(error))
-                continue
-            self._observation = (started_at, state.describe(found, assignment))
-            self.changed.set()
-            if assignment.initialized and found.status["quorum_names"][:1] == [monitor.name]:
-                await operator.act(self.admin, assignment, found)
+            if self.monitor and self.admin.path.exists():
+                # An answer that another version of Ceph words differently must not end the mounts.
+                with log_failure("the pool was not observed"), contextlib.suppress(EngineError):
+                    await self._observe_and_act()
+
+    async def _observe_and_act(self) -> None:
+        assignment, started_at = self.assignment, time.monotonic()
+        found = await operator.observe(self.admin, assignment)
+        self._observation = (started_at, state.describe(found, assignment))
+        self.changed.set()
+        if assignment.initialized and time.monotonic() < self._operates_until:
+            await operator.act(self.admin, assignment, found)

@@ -7,11 +7,13 @@ empty pool.
 
 from __future__ import annotations
 
+import contextlib
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.storagepool import keys
 from holdfast.storaged.ceph import config
+from holdfast.storaged.commands import EngineError
 from holdfast.storaged.pool.servers import CephServer
 
 if TYPE_CHECKING:
@@ -57,6 +59,22 @@ class LocalMonitor:
             if failure := await server.keep_running(wanted.name, wanted.address):
                 problem = problem or f"the {_TITLES[server.kind]} keeps exiting: {failure}"
         return problem
+
+    async def retire(self, admin: CephUser) -> bool:
+        """Erase the monitor and return True if the others have removed it. Otherwise it runs on.
+
+        The leader's word is not enough, because it may have been restored from an older backup.
+        """
+        name, has_store = self._directory.name, self._servers[0].has("formatted")
+        with contextlib.suppress(EngineError):
+            known = (await admin.query("mon dump"))["mons"] if has_store else ()
+            if all(monitor["name"] != name for monitor in known):
+                await self.erase()
+                return True
+        for server in self._servers:
+            if server.has("address"):
+                await server.keep_running(name, (server.directory / "address").read_text())
+        return False
 
     async def erase(self) -> None:
         """Stop the servers, and delete their files."""

@@ -1,6 +1,6 @@
 """Reads Ceph's state, and sends the commands that `steps` derives from it.
 
-Every node with a monitor observes. Only the one whose monitor comes first in the quorum acts.
+Every node with a monitor observes. The leader chooses one of them to act.
 """
 
 from __future__ import annotations

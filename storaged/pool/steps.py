@@ -9,7 +9,9 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from math import isclose
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api.features.storagepool import keys
@@ -39,14 +41,17 @@ class CephCommand(NamedTuple):
 
 def next_commands(state: CephState, assignment: StorageAssignment) -> Iterator[CephCommand]:
     """Yield the commands to send, in order. Each can be repeated."""
-    osds = state.osds
+    osds, weights = state.osds, disk_weights(assignment.disks)
     for name, share in THRESHOLDS.items():
         ratio = round(share * (1 - assignment.reserve_percent / 100), 3)
         if round(state.osd_map[f"{name}_ratio"], 3) != ratio:
             yield CephCommand(f"osd set-{name}-ratio", {"ratio": ratio})
     for disk in assignment.disks:
-        if osd := osds.get(disk.uid):
-            yield from _remove_disk(disk, osd, state) if disk.removing else _keep_disk(osd, state)
+        osd = osds.get(disk.uid)
+        if osd and disk.removing:
+            yield from _remove_disk(disk, osd, state)
+        elif osd:
+            yield from _keep_disk(osd, weights.get(disk.uid), state)
         elif disk.state == PoolDiskState.PREPARING and not (disk.removing or disk.formatted):
             secrets = {"cephx_secret": keys.derive(assignment.root_secret, disk.uid)}
             yield CephCommand("osd new", {"uuid": disk.uid}, json.dumps(secrets).encode())
@@ -62,13 +67,33 @@ def _weight(osd: Mapping[str, Any], state: CephState) -> float | None:
     return weight
 
 
-def _keep_disk(osd: Mapping[str, Any], state: CephState) -> Iterator[CephCommand]:
-    """Undo a removal that was withdrawn."""
-    name = f"osd.{osd['osd']}"
+def disk_weights(disks: Iterable[PoolDiskStatus]) -> dict[str, float]:
+    """Return the share of data for each disk whose size is known, in TiB, by UID.
+
+    A node holds at most one copy, so it cannot use more than all but the two largest nodes have
+    together. With a larger weight, Ceph gives up before it finds the small node for a third copy.
+    """
+    sized = [disk for disk in disks if disk.capacityBytes and not disk.removing]
+    totals: Counter[str] = Counter()
+    for disk in sized:
+        totals[disk.disk.node] += disk.capacityBytes
+    usable = sum(sorted(totals.values())[: 1 - COPIES])
+    return {
+        disk.uid: disk.capacityBytes * min(1, usable / totals[disk.disk.node]) / (1 << 40)
+        for disk in sized
+        if usable
+    }
+
+
+def _keep_disk(
+    osd: Mapping[str, Any], weight: float | None, state: CephState
+) -> Iterator[CephCommand]:
+    """Give a disk its weight. This also undoes a removal that was withdrawn."""
+    name, current = f"osd.{osd['osd']}", _weight(osd, state)
     if "noup" in osd["state"]:
         yield CephCommand("osd unset-group", {"flags": "noup", "who": [name]})
-    if osd["up"] and _weight(osd, state) == 0 and (size := state.osd_usage[osd["osd"]]["kb"]):
-        yield CephCommand("osd crush reweight", {"name": name, "weight": size / (1 << 30)})
+    if weight and current is not None and not isclose(current, weight, rel_tol=0.05, abs_tol=2e-5):
+        yield CephCommand("osd crush reweight", {"name": name, "weight": weight})
 
 
 def _remove_disk(
@@ -104,9 +129,10 @@ def _monitors(state: CephState, assignment: StorageAssignment) -> Iterator[CephC
     quorum = set(state.status["quorum_names"])
     for monitor in assignment.monitors:
         is_spare = monitor.name not in quorum or len(quorum) > COPIES
-        if monitor.removing and monitor.name in known and is_spare:
+        if monitor.removing and monitor.name not in known:
             for kind in ("mgr", "mds"):
                 yield CephCommand("auth rm", {"entity": f"{kind}.{monitor.name}"})
+        elif monitor.removing and is_spare:
             yield CephCommand("mon rm", {"name": monitor.name})
             return
     if state.monitor_map["election_strategy"] != _CONNECTIVITY and quorum == known:

@@ -13,6 +13,7 @@ from holdfast.api.features.storagepool import keys, pools
 from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase, PoolSpace
 from holdfast.api.objects.storage import claims, csi, replicated
 from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment
+from holdfast.control.cache.indexes import CLAIM
 
 if TYPE_CHECKING:
     from holdfast.api.storage.v1.storage_pb2 import VolumeAttachment
@@ -52,12 +53,13 @@ def assignment_for(
         assignment.monitors.add(
             name=each.name, node=each.node, address=each.address, removing=each.removing
         )
-    for disk in status.disks:
+    for disk in (*status.disks, *status.unerasedDisks):
         if has_monitor or disk.disk.node == name:
             is_order = disk.state in (PoolDiskState.PREPARING, PoolDiskState.RELEASED)
             added = assignment.disks.add(disk=disk.disk, uid=disk.uid)
             added.state = disk.state if is_order else ""
             added.formatted, added.removing = disk.formatted, disk.removing
+            added.capacityBytes = disk.capacityBytes
         if disk.disk.node == name:
             assignment.disk_keys[disk.uid] = keys.derive(secret, disk.uid)
             if disk.uid in osd_ids:
@@ -79,7 +81,9 @@ def needs_reserve(view: ClusterView, pool: StoragePool, *, has_it: bool) -> bool
             and spec.persistentVolumeReclaimPolicy == "Delete"
         ):
             claim = view.get(claims.CLAIMS, spec.claimRef.namespace, spec.claimRef.name)
-            if entry.message.status.phase == "Released" or (claim and claim.is_deleting):
+            pods = view.by_index("pods", CLAIM, f"{spec.claimRef.namespace}/{spec.claimRef.name}")
+            is_leaving = claim and claim.is_deleting and all(pod.is_deleting for pod in pods)
+            if entry.message.status.phase == "Released" or is_leaving:
                 return True
     return False
 

@@ -69,6 +69,7 @@ class PoolKeeper:
         osd_ids = dict(self.reports.observation.osd_ids) if self.reports.observation else {}
         assignment = assignments.assignment_for(node.message, pool, self._secret(pool), osd_ids)
         assignment.interval_s = interval_s
+        assignment.operates = name == min(self.reports.observed_at, default="")
         if self._uses_reserve:
             assignment.reserve_percent = max(4, assignment.reserve_percent // 2)
         return assignment

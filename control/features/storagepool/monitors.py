@@ -32,11 +32,7 @@ def update(
 ) -> None:
     """Change `status.monitors` in place."""
     observation = reports.observation
-    had_quorum = any(monitor.inQuorum for monitor in status.monitors)
-    for monitor in status.monitors:
-        in_quorum = observation is not None and monitor.name in observation.quorum
-        if in_quorum != monitor.inQuorum or (observation and not had_quorum):
-            monitor.inQuorum, monitor.stateTime.seconds = in_quorum, int(now)
+    _update_quorum(status, reports, now)
     with_disks = {disk.disk.node for disk in status.disks if not disk.removing}
     able = {
         name
@@ -66,6 +62,17 @@ def update(
         label = "m" + hashlib.sha256(f"{name} {now}".encode()).hexdigest()[:8]
         added = status.monitors.add(name=label, node=name, address=addresses[name])
         added.stateTime.seconds = int(now)
+
+
+def _update_quorum(status: StoragePoolStatus, reports: StorageReports, now: float) -> None:
+    """Record who is in the quorum, and restart the wait for a monitor that has a new chance."""
+    observation = reports.observation
+    has_recovered = observation and not any(monitor.inQuorum for monitor in status.monitors)
+    returned = {node.name for node in status.nodes if not node.bootID} & reports.by_node.keys()
+    for monitor in status.monitors:
+        in_quorum = observation is not None and monitor.name in observation.quorum
+        if in_quorum != monitor.inQuorum or has_recovered or monitor.node in returned:
+            monitor.inQuorum, monitor.stateTime.seconds = in_quorum, int(now)
 
 
 def _may_add(status: StoragePoolStatus) -> bool:

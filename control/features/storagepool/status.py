@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from holdfast.control.features.storagepool.reports import StorageReports
 
 OTHER_NODES_MAX = 20
+UNERASED_MAX = 50
 MESSAGE_BYTES_MAX = 512
 USAGE_STEP = 0.02
 """A size is written only when it has changed by this share, so an idle pool causes no writes."""
@@ -56,7 +57,7 @@ def next_status(
             node.okToStop = False
         return status
     status.initialized |= observation is not None
-    remove_where(status.disks, lambda disk: _is_gone(disk, reports))
+    _forget_released(status, reports)
     for disk in status.disks:
         _update_disk(disk, reports, now, is_initialized=status.initialized)
     monitors.update(status, reports, addresses, now)
@@ -89,12 +90,21 @@ def _reported(disk: PoolDiskStatus, reports: StorageReports) -> PoolDiskStatus:
     return next(found, PoolDiskStatus())
 
 
-def _is_gone(disk: PoolDiskStatus, reports: StorageReports) -> bool:
-    """Return whether a released disk has been erased, or nobody is there to erase it."""
-    report = reports.by_node.get(disk.disk.node)
-    is_erased = _reported(disk, reports).state == PoolDiskState.RELEASED
-    cannot_erase = report is None or (bool(report.problem) and not disk.formatted)
-    return disk.state == PoolDiskState.RELEASED and (is_erased or cannot_erase)
+def _forget_released(status: StoragePoolStatus, reports: StorageReports) -> None:
+    """Drop the disks that have been erased, and set aside those whose nodes cannot do that now."""
+
+    def is_erased(disk: PoolDiskStatus) -> bool:
+        return _reported(disk, reports).state == PoolDiskState.RELEASED
+
+    def is_done(disk: PoolDiskStatus) -> bool:
+        report = reports.by_node.get(disk.disk.node)
+        cannot_erase = report is None or bool(report.problem)
+        return disk.state == PoolDiskState.RELEASED and (is_erased(disk) or cannot_erase)
+
+    status.unerasedDisks.extend(filter(is_done, status.disks))
+    remove_where(status.disks, is_done)
+    remove_where(status.unerasedDisks, is_erased)
+    del status.unerasedDisks[:-UNERASED_MAX]
 
 
 def _update_disk(

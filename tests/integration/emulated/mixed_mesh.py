@@ -47,6 +47,7 @@ def exercise(lab: MeshLab) -> list[str]:
         lab.stop(2)
         exchange()
         lab.start(2)
+        until(lambda: "n3" in lab.measure(2), "the restarted proxy knows its peers")
         cut = "INPUT", "-t", "mangle", "-i", "eth0", "-s", "10.99.0.3", "-j", "DROP"
         two.host.run("iptables", "-A", *cut)
         until(lambda: lab.measure(2)["n3"].relay == "n1", "the first node relays")

@@ -1,0 +1,168 @@
+"""The life of a pool: its keys, outages, a lost disk, a replaced machine, and turning it off."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+
+import pytest
+
+from holdfast.api import storage_files
+from holdfast.api.features.storagepool.pools import PoolPhase
+from tests.machines.light import storage_pools
+from tests.machines.light.clusters import HOLDFAST
+from tests.machines.light.storage_pools import POLL_S, WAIT_S, status, wait_for_phase
+from tests.machines.light.waiting import until
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(2400)]
+
+WORKLOAD = """
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: NAME}
+spec:
+  selector: {matchLabels: {app: NAME}}
+  template:
+    metadata: {labels: {app: NAME}}
+    spec:
+      nodeSelector: {kubernetes.io/hostname: node-4}
+      terminationGracePeriodSeconds: 1
+      containers:
+        - name: main
+          image: localhost/holdfast-demo:1
+          command: [sleep, "86400"]
+          volumeMounts: [{name: data, mountPath: /data}]
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        storageClassName: replicated
+        accessModes: [MODE]
+        resources: {requests: {storage: 40Mi}}
+"""
+MODES = {"block": "ReadWriteOnce", "shared": "ReadWriteMany"}
+
+
+def test_the_life_of_a_pool(tmp_path):
+    with storage_pools.cluster_with_pool(tmp_path, nodes=4) as lab:
+        for name, mode in MODES.items():
+            manifest = WORKLOAD.replace("NAME", name).replace("MODE", mode)
+            lab.holdfast("apply", "-f", "-", stdin=manifest)
+            fill = "head -c 5000000 /dev/urandom >file && md5sum file >sum && sync file sum ."
+            eventually(lambda name=name, fill=fill: succeeds(lab, name, fill), "the pod writes")
+            assert not succeeds(lab, name, "dd if=/dev/zero of=large bs=1M count=80 conv=fsync")
+            assert succeeds(lab, name, "rm large")
+        for step in (
+            a_node_without_disks_reaches_only_its_volumes,
+            servers_restart_without_the_control_plane,
+            pods_with_broken_mounts_are_replaced,
+            a_wiped_disk_waits_to_be_replaced,
+            a_machine_is_replaced_with_its_monitor,
+            the_cluster_stops_and_starts,
+        ):
+            print(step.__name__, flush=True)  # noqa: T201
+            step(lab)
+            wait_for_phase(lab, PoolPhase.HEALTHY)
+            check = "md5sum -c sum && date >now && sync now"
+            eventually(lambda c=check: all(succeeds(lab, n, c) for n in MODES), "the data is whole")
+        turning_it_off_leaves_nothing(lab)
+
+
+def a_node_without_disks_reaches_only_its_volumes(lab):
+    admin = storage_pools.ceph_config(lab)
+    (key,) = (line for line in admin.read_text().splitlines() if line.startswith("key ="))
+    directory = storage_dir(lab, "node-4")
+    assert not (directory / "ceph.conf").exists()
+    (conf,) = directory.glob("volumes/block-*/ceph.conf")
+    assert key not in conf.read_text()
+    assert conf.stat().st_mode & 0o077 == 0
+    lab.run("rbd", "--conf", str(admin), "namespace", "create", "block/other")
+    lab.run("rbd", "--conf", str(admin), "create", "--size=1", "block/other/data")
+    user = ("--conf", str(conf), "--id", conf.parent.name)
+    lab.run("rbd", *user, "info", f"block/{conf.parent.stem}/data")
+    assert "not permitted" in lab.attempt("rbd", *user, "info", "block/other/data").stderr
+    for command in (("auth", "ls"), ("osd", "blocklist", "add", "192.0.2.1")):
+        assert "access denied" in lab.attempt("ceph", *user, *command).stderr
+
+
+def servers_restart_without_the_control_plane(lab):
+    (control,) = lab.pids("holdfast.control")
+    nodes = lab.data_dir / "nodes"
+    servers = [*nodes.glob("*/storage/disks/*/pid"), *nodes.glob("*/storage/monitors/*/mon/pid")]
+    records = storage_dir(lab, "node-4").glob("volumes/*/record.json")
+    mounts = [json.loads(record.read_text())["path"] for record in records]
+    assert (len(servers), len(mounts)) == (6, 2)
+    os.kill(control, signal.SIGSTOP)
+    try:
+        for pid in (*lab.pids("holdfast.storaged"), *(int(path.read_text()) for path in servers)):
+            os.kill(pid, signal.SIGKILL)
+        for mount in mounts:
+            write = ("if=/dev/zero", f"of={mount}/alone", "count=1", "conv=fsync")
+            lab.run("dd", *write, timeout_s=WAIT_S)
+    finally:
+        os.kill(control, signal.SIGCONT)
+
+
+def pods_with_broken_mounts_are_replaced(lab):
+    def uids():
+        return set(lab.holdfast("get", "pods", "-o", "jsonpath={..metadata.uid}").split())
+
+    before, admin = uids(), ("--conf", str(storage_pools.ceph_config(lab)))
+    (block,) = storage_dir(lab, "node-4").glob("volumes/block-*")
+    address = lab.run("rbd", *admin, "image-meta", "get", f"block/{block.stem}/data", block.name)
+    lab.run("ceph", *admin, "osd", "blocklist", "add", address.strip())
+    (shared,) = storage_dir(lab, "node-4").glob("volumes/shared-*")
+    lab.run("ceph", *admin, "tell", "mds.shared:0", "client", "evict", f"auth_name={shared.name}")
+    eventually(lambda: len(uids() - before) == 2, "both pods are new")
+    assert "VolumeBroken" in lab.holdfast("events")
+
+
+def a_wiped_disk_waits_to_be_replaced(lab):
+    (block,) = storage_dir(lab, "node-2").glob("disks/*/block")
+    with block.open("r+b") as file:
+        file.write(bytes(1 << 20))
+    eventually(lambda: "Lost" in {disk["state"] for disk in status(lab)["disks"]}, "it is lost")
+    assert "holdfast storage replace" in lab.holdfast("storage", "status")
+    assert not any(
+        node.get("okToStop") for node in status(lab)["nodes"] if node["name"] != "node-2"
+    )
+    lab.run(HOLDFAST, "storage", "replace", "node-2", timeout_s=WAIT_S)
+    assert not block.exists()
+
+
+def a_machine_is_replaced_with_its_monitor(lab):
+    lab.run(HOLDFAST, "storage", "replace", "node-1", "node-4=3Gi", timeout_s=WAIT_S)
+    directory = storage_dir(lab, "node-1")
+    eventually(lambda: not (directory / "ceph.conf").exists(), "node-1 has given up its key")
+    assert not [*directory.glob("disks/*"), *directory.glob("monitors/*")]
+    assert {each["node"] for each in status(lab)["monitors"]} == {"node-2", "node-3", "node-4"}
+
+
+def the_cluster_stops_and_starts(lab):
+    lab.run(HOLDFAST, "down", timeout_s=WAIT_S)
+    lab.run(HOLDFAST, "up", "--detach", timeout_s=WAIT_S)
+
+
+def turning_it_off_leaves_nothing(lab):
+    assert "volume" in lab.refused("storage", "disable").lower()
+    lab.run(HOLDFAST, "delete", "statefulsets,pvc", "--all", timeout_s=WAIT_S)
+    eventually(lambda: not lab.holdfast("get", "pv", "-o", "name"), "the volumes are deleted")
+    lab.run(HOLDFAST, "storage", "disable", timeout_s=WAIT_S)
+    eventually(lambda: not lab.pids("holdfast.storaged"), "the daemons have exited")
+    assert not list(lab.data_dir.glob(f"nodes/*/{storage_files.DIRECTORY}"))
+    left = lab.holdfast("get", "storageclasses,csidrivers,secrets", "-A", "-o", "name")
+    assert "replicated" not in left
+    assert "storage-pool" not in left
+
+
+def storage_dir(lab, node):
+    return lab.data_dir / "nodes" / node / storage_files.DIRECTORY
+
+
+def succeeds(lab, name, script):
+    command = ("exec", f"{name}-0", "--", "sh", "-c", f"cd /data && {script}")
+    return lab.attempt(HOLDFAST, *command, timeout_s=WAIT_S).returncode == 0
+
+
+def eventually(condition, description):
+    until(condition, description, WAIT_S / 2, POLL_S)
