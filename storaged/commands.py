@@ -39,7 +39,12 @@ def ignoring(*codes: int) -> Iterator[None]:
 
 def environment() -> dict[str, str]:
     """Return the environment of all programs, which has no settings for another Ceph cluster."""
-    return {"PATH": f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin", "LC_ALL": "C.UTF-8"}
+    return {
+        "PATH": f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin",
+        "LC_ALL": "C.UTF-8",
+        # Otherwise Ceph tells a server's runs apart by process ID, which can repeat after a boot.
+        "CEPH_USE_RANDOM_NONCE": "1",
+    }
 
 
 async def run(

@@ -90,13 +90,15 @@ def _data(state: CephState) -> PoolDataStatus | None:
     up = [osd for osd in state.osd_map["osds"] if osd["up"]]
     if len(up) >= COPIES - 1 and state.percent(lambda flags: "unknown" in flags) == 100:
         return None  # A new manager has yet to hear from the OSDs.
-    space = _space(state)
+    space, is_stuck = _space(state), "PG_AVAILABILITY" in state.status["health"]["checks"]
     data = PoolDataStatus(
         usedBytes=sum(pool["stored"] for pool in usage.values()),
         availableBytes=0 if space is PoolSpace.FULL else usage[config.BLOCK_POOL]["max_avail"],
         space=space,
         degradedPercent=state.percent(_lacks_copies),
-        unavailablePercent=state.percent(_is_unavailable),
+        unavailablePercent=state.percent(
+            lambda flags: _is_unavailable(flags) or (is_stuck and "active" not in flags)
+        ),
         movingPercent=state.percent(lambda flags: "remapped" in flags and not _lacks_copies(flags)),
         rebuilding=bool(state.percent({"recovering", "backfilling"}.intersection)),
         rebuildNeedsSpace=bool(
