@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 CACHE = Path("/var/cache/holdfast/machines")
-IMAGES_MAX = 6
+IMAGES_MAX = 8
 BUILD_S = 2400.0
 _RECIPE = Path(__file__).with_name("image.sh")
 _EMULATED_RECIPE = Path(__file__).with_name("emulated.sh")

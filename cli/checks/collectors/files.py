@@ -38,6 +38,7 @@ NODE = {
     "gateway/credentials/set-*/tls.key": SECRET,
     "join-token": SECRET,
     "pods": PRIVATE,
+    "storage": PRIVATE,
     "logs": PRIVATE,
     "containerd/containerd.sock": 0o660,
     "netproxy.snapshot": SECRET,

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from holdfast.api import codec, kinds
+from holdfast.api import codec, kinds, storage_files
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import programs, session
 from holdfast.cli.features.support.redaction import BundleRedactor
@@ -30,6 +30,8 @@ LOG_BYTES_MAX = 4 << 20
 LOG_FILES_MAX = 50
 JOURNAL_LINES_MAX = 10_000
 COMMAND_TIMEOUT_S = 60
+_STORAGE_LOGS = ("monitors/*/*/log", "disks/*/log", "volumes/*/log")
+"""Ceph's logs in a node's storage directory. The files beside them hold keys."""
 _PAGE_SIZE = 250
 _CLUSTER_COMMANDS = {
     "problems": "why --all-namespaces",
@@ -88,6 +90,15 @@ class SupportCollector:
         with self._noting("logs"):
             for path in sorted(self._data_dir.glob("logs/*.log"))[:LOG_FILES_MAX]:
                 self._files[f"logs/{path.name}"] = _tail(path)
+        with self._noting("storage logs"):
+            paths = [
+                path
+                for pattern in _STORAGE_LOGS
+                for node in ("node", "nodes/*")
+                for path in self._data_dir.glob(f"{node}/{storage_files.DIRECTORY}/{pattern}")
+            ]
+            for path in paths[:LOG_FILES_MAX]:
+                self._files[f"logs/{path.parent.relative_to(self._data_dir)}.log"] = _tail(path)
 
     async def _collect_objects(self, client: Client) -> None:
         await discovery.load_custom_kinds(client)

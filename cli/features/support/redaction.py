@@ -34,6 +34,7 @@ _SENSITIVE = re.compile("pass|secret|token|key|credential|auth", re.IGNORECASE)
 _CREDENTIALS = re.compile(
     r"-----BEGIN [A-Z ]{0,30}PRIVATE KEY-----[\w\s\\+/=]*"
     r"|\b(?:hf\d\.|eyJ)[\w.-]{20,}"
+    r"|\bAQ[A-Za-z0-9+/]{36}=="  # a key of Ceph
     r"|(?<=://)[^\s/\"]{1,512}(?=@)"
     r"|(?<=\w\?)[\w-]{1,64}=[^\s\"\\]*"
     r"|(?P<name>\b(?:Bearer|Basic) (?=[\w+/=.-]{16})"

@@ -46,6 +46,9 @@ def test_a_bundle_has_the_state_and_no_secret(local_cluster: Cluster, tmp_path: 
     local_cluster.run("apply", "-f-", stdin=OBJECTS.replace("NAMESPACE", local_cluster.namespace))
     (tmp_path / "logs").mkdir()
     (tmp_path / "logs/node.log").write_text("cannot log in with hush-in-env\n")
+    (disk := tmp_path / "node/storage/disks/1").mkdir(parents=True)
+    (disk / "keyring").write_text("hush")
+    (disk / "log").write_text(f"bad AQ{'a/+1' * 9}==\n")
     path = tmp_path / "bundle.tar.gz"
     local_cluster.run(
         "support-bundle", str(path), f"--data-dir={tmp_path}", "-n", local_cluster.namespace
@@ -55,6 +58,7 @@ def test_a_bundle_has_the_state_and_no_secret(local_cluster: Cluster, tmp_path: 
     assert "shop-image" in str(json.loads(files["objects/statefulsets.apps.json"]))
     assert "the probe printed" in files["objects/events.json"]
     assert files["logs/node.log"] == "cannot log in with [redacted]\n"
+    assert files["logs/node/storage/disks/1.log"] == "bad [redacted]\n"
     assert "format" in files["cluster/status.txt"].lower()
     for secret in ("hush-in", base64.b64encode(b"hush-in-s").decode()):
         assert [name for name, text in files.items() if secret in text] == []

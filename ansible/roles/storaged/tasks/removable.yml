@@ -6,7 +6,9 @@
       - /usr/local/bin/holdfast
       - get
       - storagepools.holdfast.dev
-      - --output=jsonpath={.items[*].status.disks[*].disk.node} {.items[*].status.monitors[*].node}
+      - >-
+        --output=jsonpath={.items[*].status.disks[?(@.state!="Released")].disk.node}
+        {.items[*].status.monitors[*].node}
   check_mode: false
   changed_when: false
   register: storaged_listed
