@@ -32,6 +32,7 @@ nav:
       - guides/workloads.md
       - guides/images.md
       - guides/storage.md
+      - guides/replicated-volumes.md
       - guides/rollouts.md
       - guides/configuration.md
       - guides/dependencies.md

@@ -6,6 +6,7 @@ sections:
     prefix: holdfast.dev/
     rows:
       accept-data-loss: Claim | `true` lets the node recreate a [lost volume](../guides/storage.md) empty, once.
+      former-storage-classes: Claim | The classes from which it was [moved](../guides/storage.md#changing-the-class). An update that names one of them keeps the present class.
       auto-rollback: Workload | `true` undoes a [rollout](../guides/rollouts.md) that fails.
       backup: Claim | `false` leaves its data out of [backups](../guides/backup.md).
       canary-steps: Workload | A [canary's](../guides/rollouts.md) shares of the requests and their durations, such as `5%:30s, 25%:manual`.
@@ -116,6 +117,9 @@ sections:
       denied-client denied-server denied-protocol denied-port denied-direction denied-by: Event | The ends, protocol, port, direction and policies of a [denied connection](../guides/network-policy.md#denied-connections).
       dependency-status: Pod | What it waits for.
       directory size-limit grows-on-node: PersistentVolume | The state of its directory, size limit and expansion.
+      rebound-to: Claim | The volume by which a move or a standby has replaced its own.
+      helps-move: Pod, claim | The VolumeMove that it serves.
+      storage-pool: Node | The ID of the storage pool, which starts the node's storage daemon.
       gateway-annotations gateway-labels: Service | The keys that its Gateway asked for.
       gateway-defaulted: Node | `up` no longer sets its gateway label.
       held-by-move restored-for: PersistentVolume | The move that holds it, and the claim for which it was filled.
@@ -182,6 +186,7 @@ others: >
   holdfast.dev/cluster holdfast.dev/container-hash holdfast.dev/data holdfast.dev/data-on-node
   holdfast.dev/dependencies holdfast.dev/federation holdfast.dev/gateway-for holdfast.dev/grpc
   holdfast.dev/has-available-replicas holdfast.dev/imported holdfast.dev/init-container
+  holdfast.dev/erase-disks
   holdfast.dev/lease-over holdfast.dev/leaving holdfast.dev/local holdfast.dev/on-node
   holdfast.dev/operation holdfast.dev/operation-result holdfast.dev/placed-from
   holdfast.dev/placed-revision holdfast.dev/pod-priority holdfast.dev/pod-routing
