@@ -140,7 +140,8 @@ class NetworkCluster(Cluster):
         self.start(*(node.agent for node in self.nodes))
         self.start(*(node.netproxy for node in self.nodes))
         names = [f"node/{node.name}" for node in self.nodes]
-        self.holdfast("wait", "--for=condition=Ready", *names, TIMEOUT)
+        # An agent first reports readiness when it has credentials, before it registers its Node.
+        self.holdfast("wait", "--for=create", "--for=condition=Ready", *names, TIMEOUT)
 
     def start_gateway(self) -> None:
         """Run the gateway on ports 80 and 443 of the server, as `init` does. It needs a route."""
