@@ -3,6 +3,8 @@
 Routes send the peers' pod ranges to the device. The table adds what routes cannot do:
 
 - It drops pod traffic that would leave or arrive by another way.
+- It records which ends of a connection lie behind WireGuard, and sends them nothing by another way.
+  Otherwise an open connection would continue in the clear once its peer is removed.
 - It marks the connections to other nodes' own addresses that belong in WireGuard, and a routing
   rule sends marked packets there. SSH, Raft and the agents' connections are not marked where the
   network carries them, so they do not depend on WireGuard.
@@ -46,6 +48,8 @@ HOLD_UNKNOWN_SEGMENTS = "\n".join(
 )
 """Commands that drop TCP segments without a conntrack entry, until the table is next replaced."""
 
+_CLIENT_BIT, _SERVER_BIT = 0x2000_0000, 0x4000_0000
+"""The bits of the connection mark which say that this end lies behind WireGuard."""
 _MARK_PACKET = f"meta mark set meta mark | {MARK_BIT:#x}"
 _MARK_CONNECTION = f"ct mark set ct mark | {MARK_BIT:#x}"
 _HOOKS = {
@@ -63,14 +67,23 @@ def build_table(device: str, plan: MeshPlan, links: MeshLinks) -> str:
     own_links = f"{link_address(link_id(plan.pod_ranges), 0)}/31"
     rules: dict[str, list[str]] = {
         "arrive": [f'ip daddr {own_links} iifname != {{ "{device}", "lo" }} drop'],
-        "route-forwarded": [f'iifname "{device}" {_MARK_CONNECTION}'],
+        "route-forwarded": [
+            f'iifname "{device}" {_MARK_CONNECTION}'
+            f" ct direction original ct mark set ct mark | {_CLIENT_BIT:#x}"
+        ],
         "route-own": [f"udp sport {WIREGUARD_PORT} accept"],
         "leave": [
             f'oifname "{device}" tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu',
+            f'oifname "{device}" ct direction original ct mark set ct mark | {_SERVER_BIT:#x}',
             f'oifname "{device}" accept',
         ],
         "snat-to-router": [f"ip saddr {own_links} return"],
     }
+    if plan.own.stage >= EncryptionStage.SENDING:
+        rules["leave"] += [
+            f"ct direction reply ct mark & {_CLIENT_BIT:#x} != 0 drop",
+            f"ct direction original ct mark & {_SERVER_BIT:#x} != 0 drop",
+        ]
     commands, sets = [f"{REMOVE}add table {TABLE}"], _sets(plan, links)
     for pods in plan.pod_ranges:
         for name, members in sets.items():

@@ -134,11 +134,16 @@ def test_it_fails_closed_and_recovers_without_the_control_plane() -> None:
             connections[0].exchange()
             until(lambda: "wireguard" in one.host.run("nft", "list", "tables"), "the rules return")
 
+        inbound = lab.connect(one.pod, two.pod, network.machines[1].address, NODE_PORT)
+        outbound = lab.connect(two.pod, one.host, network.machines[0].address)
         lab.stop(1)
         lab.has_control_plane = True
         del lab.nodes[1]
         peers = ("wg", "show", device.name_for(two.config.directory), "peers")
         until(lambda: not two.host.run(*peers), "the removed node is no peer")
+        with lab.capturing(2, finds_marker=False):
+            inbound.server.sendall(MARKER)
+            outbound.client.sendall(MARKER)
         with two.pod.socket(socket.SOCK_DGRAM) as receiver:
             receiver.bind(("", PORT))
             send_datagrams(lab, "10.244.2.2")
