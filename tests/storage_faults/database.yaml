@@ -8,7 +8,7 @@ spec:
     spec:
       storageClassName: replicated
       accessModes: [ReadWriteOnce]
-      resources: {requests: {storage: 256Mi}}
+      resources: {requests: {storage: 400Mi}}
   template:
     metadata: {labels: {app: db}}
     spec:

@@ -4,7 +4,7 @@ metadata: {name: filler}
 spec:
   storageClassName: replicated
   accessModes: [ReadWriteOnce]
-  resources: {requests: {storage: 300Mi}}
+  resources: {requests: {storage: 400Mi}}
 ---
 apiVersion: v1
 kind: Pod
