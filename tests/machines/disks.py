@@ -6,6 +6,7 @@ stored directly on the ext4, because overlayfs cannot use another overlay as its
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import os
 import struct
@@ -36,8 +37,7 @@ class Disk:
 
     def make(self) -> None:
         """Create an empty disk."""
-        for path in (self._mount, self.root):
-            path.mkdir(parents=True)
+        self._file.parent.mkdir(parents=True, exist_ok=True)
         _run("truncate", "--size", SIZE, str(self._file))
         _run(
             "mkfs.ext4", "-q", "-E", "lazy_itable_init,lazy_journal_init,nodiscard", str(self._file)
@@ -45,8 +45,14 @@ class Disk:
 
     def attach(self) -> None:
         """Mount the disk and the machine's root."""
-        options = "loop,discard,noinit_itable"
-        _run("mount", "-t", "ext4", "-o", options, str(self._file), str(self._mount))
+        for path in (self._mount, self.root):
+            path.mkdir(exist_ok=True)
+        # `mount -o loop` queries every loop device, and waits for those of a paused machine.
+        device = _run("losetup", "--find", "--show", str(self._file))
+        try:
+            _run("mount", "-t", "ext4", "-o", "discard,noinit_itable", device, str(self._mount))
+        finally:
+            _run("losetup", "--detach", device)  # This takes effect when the disk is unmounted.
         for name in ("upper", "work", *PLAIN):
             (self._mount / name).mkdir(parents=True, exist_ok=True)
         layers = f"lowerdir={self._image},upperdir={self._mount}/upper,workdir={self._mount}/work"
@@ -78,6 +84,9 @@ class Disk:
     def detach(self) -> None:
         """Unmount the disk. The machine's processes must have exited."""
         _unmount(self.root, self._mount)
+        for path in (self.root, self._mount):
+            with contextlib.suppress(OSError):
+                path.rmdir()  # This also ends the mount's copies in private mount namespaces.
         deadline = time.monotonic() + DETACH_S
         while self._in_use():
             if time.monotonic() > deadline:
@@ -85,11 +94,12 @@ class Disk:
             time.sleep(0.01)
 
     def _in_use(self) -> bool:
-        """Return whether a loop device still has the file, which a new mount would reuse."""
-        result = subprocess.run(
-            ["losetup", "--associated", str(self._file)], capture_output=True, check=True
-        )
-        return bool(result.stdout)
+        """Return whether a loop device still has the file."""
+        for path in Path("/sys/block").glob("loop*/loop/backing_file"):
+            with contextlib.suppress(OSError):
+                if path.read_text().strip() == str(self._file):
+                    return True
+        return False
 
 
 def share(directory: Path) -> None:
@@ -118,7 +128,8 @@ def _is_mounted(path: Path) -> bool:
     return str(path) in (line.split()[1] for line in lines)
 
 
-def _run(*command: str) -> None:
+def _run(*command: str) -> str:
     result = subprocess.run(command, capture_output=True, text=True)
     if result.returncode:
         raise RuntimeError(f"{' '.join(command)}: {result.stderr.strip()}")
+    return result.stdout.strip()
