@@ -30,7 +30,8 @@ spec:
               gosu postgres postgres --single
             sync -f /data
           fi
-          exec gosu postgres postgres -k /tmp -h '*' -B 16MB --max-wal-size=16MB
+          exec gosu postgres postgres -k /tmp -h '*' -B 16MB --max-wal-size=16MB \
+            --recovery-init-sync-method=syncfs
         # Unlike a Service, a host port still leads to a pod that has been replaced.
         ports: [{containerPort: 5432, hostPort: 5432}]
         lifecycle: {preStop: {exec: {command: [kill, -INT, "1"]}}}

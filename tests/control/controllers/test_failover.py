@@ -229,6 +229,14 @@ async def test_a_shared_volume_is_taken_from_a_replaced_pod(
     assert not world.all(csi.ATTACHMENTS, "")
 
 
+async def test_a_volume_without_a_pod_is_taken_too(world: World, pool: FakeCsiDriver) -> None:
+    await run(world, "db", "data")
+    await lose_node(world)
+    await world.delete("pods", "db", grace_period_s=0)
+    await taint(world, taints.LEASE_OVER, "NoSchedule")  # Every lost node gets it.
+    assert not pool.attached
+
+
 @pytest.mark.usefixtures("pool")
 async def test_plan_replaces_a_pod_that_will_fail_over(world: World) -> None:
     manifest = replica_set("db", replicas=1)
