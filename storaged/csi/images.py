@@ -7,7 +7,7 @@ only when it is complete (I12).
 from __future__ import annotations
 
 import errno
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from holdfast.storaged.ceph.config import BLOCK_POOL, IMAGE
 from holdfast.storaged.commands import EngineError, ignoring
@@ -39,7 +39,7 @@ class BlockVolumes:
         existing = await self._images(volume.id)
         if IMAGE in existing:
             return volume.id
-        if _INCOMPLETE in existing and not await self._can_open(image):
+        if _INCOMPLETE in existing and not await self._list("info", image):
             await rbd("rm", "--no-progress", image, timeout_s=None)
             existing.remove(_INCOMPLETE)
         if _INCOMPLETE not in existing and volume.source:
@@ -50,11 +50,6 @@ class BlockVolumes:
             await rbd("image-meta", "set", image, BLANK, "true")
         await rbd("rename", image, image_of(volume.id))
         return volume.id
-
-    async def _can_open(self, image: str) -> bool:
-        with ignoring(errno.ENOENT):
-            return bool(await self._admin.rbd("info", image))
-        return False
 
     async def _clone(self, volume: NewVolume, image: str) -> None:
         if not volume.snapshot:
@@ -136,11 +131,14 @@ class BlockVolumes:
         return bool(addresses)
 
     async def _images(self, volume_id: str) -> list[str]:
-        with ignoring(errno.ENOENT):
-            return list(await self._admin.query_rbd("ls", f"{BLOCK_POOL}/{volume_id}"))
-        return []
+        return await self._list("ls", f"{BLOCK_POOL}/{volume_id}")
 
     async def _snapshots(self, image: str) -> list[object]:
+        return await self._list("snap", "ls", "--all", image)
+
+    async def _list(self, *arguments: str) -> list[Any]:
+        """Return the items that `rbd` prints, or none if their subject does not exist."""
+        items: list[Any] = []
         with ignoring(errno.ENOENT):
-            return list(await self._admin.query_rbd("snap", "ls", "--all", image))
-        return []
+            items += await self._admin.query_rbd(*arguments)
+        return items

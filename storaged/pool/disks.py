@@ -107,13 +107,13 @@ class LocalDisk:
         server.configure(assignment)
         if not await self._has_label():
             await server.process.stop(kill=True)
-            found = disk.device and await asyncio.to_thread(
-                devices.find, self._uid, Path(disk.device)
-            )
+            found = None
+            if disk.device:
+                found = await asyncio.to_thread(devices.find, self._uid, Path(disk.device))
             if not found:
                 subject = disk.device or "its file"
                 return PoolDiskState.LOST, f"{subject} is missing, unreadable or overwritten"
-            self._link(Path(found))
+            self._link(found)
         if (number := assignment.osd_ids.get(self._uid)) is None:
             return PoolDiskState.DOWN, ""
         self._write_key(number, assignment)

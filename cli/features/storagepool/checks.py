@@ -1,4 +1,4 @@
-"""The check of the storage pool."""
+"""Adds the health of the storage pool to `holdfast check`."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""The objects through which claims use the pool. They are deleted with it.
-
-Pure module: no I/O, clock or randomness.
-"""
+"""The objects through which claims use the pool. They are deleted with it."""
 
 from __future__ import annotations
 
@@ -17,6 +14,7 @@ from holdfast.control.cache import served_kinds
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
+    from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
     from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool
     from holdfast.control.cache import Cache
 
@@ -49,13 +47,13 @@ def creations(cache: Cache, pool: StoragePool) -> Iterator[Intent]:
                 ]
             except ApiError:
                 continue  # The snapshot API has been removed.
-            set_owner(message, pool)
+            set_owner(message.metadata, pool)
             yield Intent(IntentVerb.CREATE, resource, "", name, message)
 
 
-def set_owner(message: Any, pool: StoragePool) -> None:
+def set_owner(metadata: ObjectMeta, pool: StoragePool) -> None:
     """Have the garbage collector delete an object after the pool."""
     owner = pool.metadata
-    message.metadata.ownerReferences.add(
+    metadata.ownerReferences.add(
         apiVersion="holdfast.dev/v1", kind="StoragePool", name=owner.name, uid=owner.uid
     )

@@ -51,8 +51,8 @@ def next_status(
         return status
     _follow_spec(pool, status, now)
     observation = reports.observation
-    has_heard_all = observation is not None and members(status) <= reports.by_node.keys()
-    if status.initialized and not (reports.is_complete or has_heard_all):
+    has_all_reports = observation is not None and members(status) <= reports.by_node.keys()
+    if status.initialized and not (reports.is_complete or has_all_reports):
         for node in status.nodes:
             node.okToStop = False
         return status

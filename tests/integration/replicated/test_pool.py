@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
+import shutil
 import signal
+import subprocess
 
 import pytest
 
 from holdfast.api import storage_files
 from holdfast.api.features.storagepool.pools import PoolPhase
+from holdfast.cli.cluster.settings import LocalClusterSettings
+from holdfast.storaged.pool import devices
+from tests.integration.node.test_pool_devices import device  # noqa: F401
 from tests.machines.light import storage_pools
 from tests.machines.light.clusters import HOLDFAST
 from tests.machines.light.storage_pools import POLL_S, WAIT_S, status, wait_for_phase
@@ -40,6 +46,7 @@ spec:
         accessModes: [MODE]
         resources: {requests: {storage: 40Mi}}
 """
+SELECTOR = "nodeSelector: {kubernetes.io/hostname: node-4}"
 MODES = {"block": "ReadWriteOnce", "shared": "ReadWriteMany"}
 
 
@@ -153,6 +160,47 @@ def turning_it_off_leaves_nothing(lab):
     left = lab.holdfast("get", "storageclasses,csidrivers,secrets", "-A", "-o", "name")
     assert "replicated" not in left
     assert "storage-pool" not in left
+
+
+def test_machines_are_lost_and_reinstalled_on_ipv6(tmp_path, device):  # noqa: F811
+    flags = ("--pod-cidr", "fd00:244::/56", "--service-cidr", "fd00:96::/112")
+    with storage_pools.cluster_with_pool(tmp_path / "logs", nodes=4, flags=flags) as lab:
+        assert ":" in status(lab)["monitors"][0]["address"]
+        toleration = "{key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute"
+        manifest = WORKLOAD.replace("NAME", "shared").replace("MODE", "ReadWriteMany")
+        manifest = manifest.replace(
+            SELECTOR, f"tolerations: [{toleration}, tolerationSeconds: 5}}]"
+        )
+        others = ("node-2", "node-3", "node-4")
+        lab.holdfast("cordon", *others)
+        lab.holdfast("apply", "-f", "-", stdin=manifest)
+        eventually(lambda: succeeds(lab, "shared", "echo old >file; sync file ."), "the pod writes")
+        lab.holdfast("uncordon", *others)
+        old = storage_dir(lab, "node-1")
+        (record,) = old.glob("volumes/*/record.json")
+        path = json.loads(record.read_text())["path"]
+        link = f"hf{LocalClusterSettings(lab.data_dir).tag}1"
+
+        lab.run("ip", "link", "set", link, "down")
+        late = subprocess.Popen(["dd", "if=/dev/zero", f"of={path}/file", "count=1", "conv=fsync"])
+        eventually(lambda: succeeds(lab, "shared", "echo new >>file"), "the pod has failed over")
+        lab.run(HOLDFAST, "storage", "replace", "node-1", f"node-4={device}", timeout_s=WAIT_S)
+        wait_for_phase(lab, PoolPhase.HEALTHY)
+        lab.run("ip", "link", "set", link, "up")
+        assert late.wait(WAIT_S / 2) != 0
+        eventually(lambda: not list(old.glob("*/*")), "node-1 has no mount, disk or monitor")
+
+        lab.run(HOLDFAST, "down", timeout_s=WAIT_S)
+        shutil.rmtree(storage_dir(lab, "node-4"))  # It keeps its device, and loses its monitor.
+        lab.run(HOLDFAST, "up", "--detach", timeout_s=WAIT_S)
+        eventually(lambda: list(storage_dir(lab, "node-4").glob("disks/*/pid")), "its disk starts")
+        eventually(
+            lambda: all(node.get("okToStop") for node in status(lab)["nodes"]), "all is back"
+        )
+        wait_for_phase(lab, PoolPhase.HEALTHY)
+        eventually(lambda: succeeds(lab, "shared", "true"), "the pod runs")
+        assert lab.holdfast("exec", "shared-0", "--", "cat", "/data/file") == "old\nnew\n"
+    asyncio.run(devices.check_empty(device))
 
 
 def storage_dir(lab, node):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -22,11 +22,11 @@ POLL_S = 3.0
 
 @contextlib.contextmanager
 def cluster_with_pool(
-    logs: Path, nodes: int = pools.COPIES, disk_size: str = DISK_SIZE
+    logs: Path, nodes: int = pools.COPIES, disk_size: str = DISK_SIZE, flags: Sequence[str] = ()
 ) -> Iterator[Cluster]:
     """Yield a cluster with a healthy pool. When it ends, its logs are saved in `logs`."""
     with cluster() as lab:
-        lab.run(HOLDFAST, "up", "--detach", "--nodes", str(nodes), timeout_s=WAIT_S)
+        lab.run(HOLDFAST, "up", "--detach", "--nodes", str(nodes), *flags, timeout_s=WAIT_S)
         try:
             enable(lab, disk_size)
             yield lab
