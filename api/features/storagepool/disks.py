@@ -109,7 +109,9 @@ def replace(pool: StoragePool, name: str, new: Sequence[PoolDisk]) -> None:
     old = [disk for disk in chosen if disk in pool.spec.disks]
     leaving = [disk for disk in chosen if disk not in old]
     failed = {item.disk.name for item in pool.status.disks if item.state in FAILED}
-    if leaving and not lacking(pool, new or leaving) and failed.isdisjoint(d.name for d in old):
+    successors = [_key(disk) for disk in new or leaving]
+    is_replaced = all(_key(disk) in successors and disk.name not in failed for disk in old)
+    if leaving and is_replaced and not lacking(pool, new or leaving):
         return  # The command is repeated while the old disks are being removed.
     working = {item.disk.name for item in pool.status.disks if item.state == PoolDiskState.UP}
     for disk in old:

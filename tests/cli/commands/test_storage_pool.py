@@ -62,6 +62,14 @@ def test_a_replacement_gets_a_new_name_and_can_be_repeated() -> None:
         assert _spec(pool) == "1:n1=/dev/sdb 2:n2=/dev/sdb 4:n3=/dev/sdb"
 
 
+def test_a_node_is_replaced_although_one_of_its_disks_is_already_leaving() -> None:
+    pool = healthy((*NODES, "n1"))
+    disks.remove(pool, "disk-4")
+    disks.add(pool, _given("n4=2Gi"))
+    disks.replace(pool, "n1", _given("n4=2Gi"))
+    assert "n1" not in _spec(pool)
+
+
 def test_a_removal_needs_three_nodes_and_room() -> None:
     pool = healthy((*NODES, "n4"), usedBytes=9 * GI)
     disks.remove(pool, "n4")
