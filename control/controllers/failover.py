@@ -20,8 +20,9 @@ import math
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.objects import affinity, readiness, taints
-from holdfast.api.objects.storage import csi, replicated
+from holdfast.api.kinds.columns.storage import node_of
+from holdfast.api.objects import affinity, owners, readiness, taints
+from holdfast.api.objects.storage import claims, colocation, csi, fencing, replicated
 from holdfast.control.controllers import tainteviction
 from holdfast.control.controllers.tainteviction import DefaultTolerations, UnreachableFate
 
@@ -36,6 +37,8 @@ class ReplicatedVolumeUser(NamedTuple):
 
     entry: CacheEntry[core.Pod]
     fails_over: bool
+    is_removable: bool
+    """Whether step 3 applies. It also frees the claims of a deleted pod that has no controller."""
     attachments: tuple[str, ...]
     """The names of its replicated volumes' VolumeAttachments, whether or not they exist."""
     keeps_until: float
@@ -96,9 +99,10 @@ def _users(
 ) -> Iterator[ReplicatedVolumeUser]:
     for entry in view.by_index("pods", "spec.nodeName", node.metadata.name):
         pod: core.Pod = entry.message
+        volumes = list(tainteviction.claimed_volumes(view, pod))
         attachments = tuple(
             csi.attachment_name(volume, node.metadata.name)
-            for _, volume in tainteviction.claimed_volumes(view, pod)
+            for _, volume in volumes
             if volume is not None and replicated.is_replicated(volume)
         )
         if not attachments or readiness.pod_finished(pod):
@@ -109,7 +113,9 @@ def _users(
         if not entry.is_deleting and not (fails_over and _has_destination(view, pod)):
             evicted_at = tainteviction.due_at(pod, node, fate, defaults)
             until = math.inf if evicted_at is None else max(until, evicted_at)
-        yield ReplicatedVolumeUser(entry, fails_over, attachments, until)
+        is_bare = owners.controller_of(pod.metadata) is None
+        is_removable = fails_over or (is_bare and fencing.is_fenced_by_storage(pod, volumes))
+        yield ReplicatedVolumeUser(entry, fails_over, is_removable, attachments, until)
 
 
 def _has_destination(view: ClusterView, pod: core.Pod) -> bool:
@@ -117,11 +123,13 @@ def _has_destination(view: ClusterView, pod: core.Pod) -> bool:
 
     Free resources do not count, because a pending replacement can preempt pods or get a new node.
     """
+    tied_to = _colocated_data_nodes(view, pod)
     for entry in view.list("nodes"):
         node: core.Node = entry.message
         csi_node = view.get(csi.NODES, "", entry.key.name)
         if (
-            csi_node is not None
+            (not tied_to or entry.key.name in tied_to)
+            and csi_node is not None
             and csi.find_node_driver(csi_node.message, replicated.DRIVER) is not None
             and readiness.node_ready(node)
             and taints.find_untolerated(node.spec.taints, pod.spec.tolerations) is None
@@ -129,3 +137,14 @@ def _has_destination(view: ClusterView, pod: core.Pod) -> bool:
         ):
             return True
     return False
+
+
+def _colocated_data_nodes(view: ClusterView, pod: core.Pod) -> set[str]:
+    """Return the nodes with the local volumes that the pod's claims are colocated with."""
+    peers = (
+        view.get(claims.CLAIMS, pod.metadata.namespace, name)
+        for claim, _ in tainteviction.claimed_volumes(view, pod)
+        for name in colocation.peers(claim.metadata.annotations)
+    )
+    volumes = (view.get(claims.VOLUMES, "", peer.message.spec.volumeName) for peer in peers if peer)
+    return {node_of(volume.message) for volume in volumes if volume} - {""}

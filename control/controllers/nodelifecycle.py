@@ -78,7 +78,7 @@ class NodeLifecycleController:
         self._evicts_from: float | None = None  # Unix seconds; set by the first reconcile
         self._was_ready: dict[str, bool] = {}  # whether each node was Ready at its last reconcile
         self._returning: set[str] = set()  # nodes that are back but have not reported every pod
-        self._seen_alive: set[str] = set()  # nodes that have not been lost for this whole term
+        self._seen_alive: set[str] = set()  # nodes that were not lost at some time in this term
         self.event_handlers: Mapping[str, EventHandler] = {
             RESOURCE: _node_changed,
             "pods": self._pod_changed,
@@ -236,14 +236,13 @@ def _failover_steps(failover: NodeFailover, now: float) -> Iterable[WriteAction]
     for attachment in failover.to_detach(now):
         yield WriteAction(Intent.deletion_of(attachment)._replace(drop_finalizer=csi.ON_NODE))
     for user in failover.users.values():
-        if not user.fails_over or failover.last_to_leave(user).keeps_until > now:
+        if not user.is_removable or failover.last_to_leave(user).keeps_until > now:
             continue
         entry = user.entry
-        if not entry.is_deleting:
+        waits_for_node = entry.message.metadata.deletionGracePeriodSeconds > 0
+        if user.fails_over and not entry.is_deleting:
             yield _failover_eviction(entry)
-        elif entry.message.metadata.deletionGracePeriodSeconds and not failover.attachments_of(
-            user
-        ):
+        elif waits_for_node and not failover.attachments_of(user):
             text = "is unreachable and can no longer write to the pod's replicated volumes"
             yield _eviction(entry, text, forced=True)
 

@@ -83,6 +83,7 @@ def _outlive_failover(lab: StorageLab, inject: Callable[[], None], undo: Callabl
     """Keep the old server alive past its failover, and have a new row waiting when it returns."""
     victim = lab.primary
     with lab.writers.session(victim) as session:
+        lab.writers.insert(victim, session)  # The next row then needs no reads from the volume.
         began_at = time.monotonic()
         inject()
         outcome = _wait_for_writes_without(lab, victim, began_at)

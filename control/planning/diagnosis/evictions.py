@@ -15,7 +15,7 @@ from holdfast.api.kinds.cells import duration
 from holdfast.api.objects import readiness, taints, unreachable
 from holdfast.api.objects.storage import fencing
 from holdfast.control.controllers import tainteviction
-from holdfast.control.controllers.failover import NodeFailover
+from holdfast.control.controllers.failover import NodeFailover, ReplicatedVolumeUser
 from holdfast.control.controllers.tainteviction import UnreachableFate
 from holdfast.control.planning.diagnosis import storage
 
@@ -82,6 +82,8 @@ def _add_unreachable_outlook(
             "other nodes still reach that node's pods, so it keeps getting traffic",
         )
     eviction_text = "" if due_at is None else f"it will be evicted {_when(context, due_at)}"
+    failover = NodeFailover(context.cluster, node, context.tolerations)
+    user = failover.users.get(pod.metadata.uid)
     if fate is UnreachableFate.SELF_FENCED:
         tainted_at = max(
             t.timeAdded.seconds for t in node.spec.taints if t.key == taints.UNREACHABLE
@@ -91,8 +93,14 @@ def _add_unreachable_outlook(
             f"it fences itself ({fencing.ANNOTATION}), and will be replaced "
             f"{_when(context, tainted_at + fencing.FENCED_AFTER_S)}, when it has certainly stopped",
         )
-    elif fate is UnreachableFate.FAILED_OVER:
-        _add_failover_outlook(context, pod, node, diagnosis)
+    elif user and user.fails_over:
+        _add_failover_outlook(context, failover, user, node, diagnosis)
+    elif user and user.is_removable and user.entry.is_deleting and user.keeps_until < math.inf:
+        diagnosis.note(
+            "Fencing",
+            "it is removed when the storage pool has shut that node out of its volumes, which can "
+            f"begin {_when(context, user.keeps_until)}",
+        )
     elif pod.metadata.HasField("deletionTimestamp"):
         diagnosis.note(
             "WaitingForNode", "it stays Terminating until the node confirms that it has stopped"
@@ -126,13 +134,13 @@ def _add_unreachable_outlook(
 
 
 def _add_failover_outlook(
-    context: DiagnosisContext, pod: core.Pod, node: core.Node, diagnosis: Diagnosis
+    context: DiagnosisContext,
+    failover: NodeFailover,
+    user: ReplicatedVolumeUser,
+    node: core.Node,
+    diagnosis: Diagnosis,
 ) -> None:
     """Add the next step of the failover of a pod with replicated volumes, or what delays it."""
-    failover = NodeFailover(context.cluster, node, context.tolerations)
-    user = failover.users.get(pod.metadata.uid)
-    if user is None:
-        return
     last = failover.last_to_leave(user)
     never = last.keeps_until == math.inf
     if last is not user and last.keeps_until > context.now:
@@ -147,7 +155,7 @@ def _add_failover_outlook(
         diagnosis.note(
             "FailoverBlocked",
             "it does not fail over, because no other node is Ready, can mount replicated volumes, "
-            "and matches its node selector, node affinity and tolerations",
+            "and matches its node selector, node affinity, tolerations and colocated claims",
         )
         diagnosis.suggest("bring the node back, or add or uncordon a node that can run the pod")
     elif user.entry.is_deleting and last.keeps_until <= context.now:

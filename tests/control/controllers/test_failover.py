@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from holdfast.api.objects import taints
-from holdfast.api.objects.storage import claims, csi, fencing, replicated
+from holdfast.api.objects.storage import claims, colocation, csi, fencing, replicated
 from holdfast.api.rpc.v1 import planning_pb2, resources_pb2
 from holdfast.control.controllers.csi import CsiAttacher, CsiProvisioner
 from holdfast.control.controllers.nodelifecycle import (
@@ -148,10 +148,14 @@ async def test_a_node_that_returns_during_fencing_stops_the_pod_itself(
     assert [node for _, node in pool.attached] == ["id-of-n1"]
 
 
-async def test_deleting_the_pod_does_not_hasten_fencing(world: World, pool: FakeCsiDriver) -> None:
-    await run(world, "db", "data")
+@pytest.mark.parametrize(("kind", "when"), [("Job", "fail over in 65s"), ("", "begin in 65s")])
+async def test_deleting_the_pod_does_not_hasten_fencing(
+    world: World, pool: FakeCsiDriver, kind: str, when: str
+) -> None:
+    await run(world, "db", "data", kind=kind)
     await lose_node(world)
     await world.delete("pods", "db")
+    assert when in await why(world, "pods", "db")
     assert await after(world, 60) == {"db": "terminating"}
     assert pool.attached
     assert await after(world, FAILOVER_S - 60) == {}
@@ -204,6 +208,17 @@ async def test_a_pod_is_evicted_only_when_another_node_can_take_it(
     assert not pool.attached
 
 
+async def test_a_pod_stays_with_a_colocated_local_volume(world: World, pool: FakeCsiDriver) -> None:
+    await world.create(claims.VOLUMES, volume("local", node="n1"))
+    await world.create(claims.CLAIMS, claim("local", storageClassName="", volumeName="local"))
+    peers = {colocation.ANNOTATION: "local"}
+    await world.change(claims.CLAIMS, "data", lambda data: data.metadata.annotations.update(peers))
+    await run(world, "db", "data")
+    await lose_node(world)
+    assert await after(world, 3600) == {"db": "kept"}
+    assert pool.attached
+
+
 async def test_pods_that_share_volumes_leave_together(world: World, pool: FakeCsiDriver) -> None:
     await run(world, "db", "data", tolerations=[SHORT])
     await run(world, "archiver", "data", "logs")
@@ -212,7 +227,7 @@ async def test_pods_that_share_volumes_leave_together(world: World, pool: FakeCs
     assert "its failover waits for pod bare" in await why(world, "pods", "db")
     assert set((await after(world, 299)).values()) == {"kept"}
     assert len(pool.attached) == 2
-    assert await after(world, 1) == {"bare": "terminating"}
+    assert await after(world, 1) == {}
     assert not pool.attached
 
 
