@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from pathlib import Path
+from typing import Any
 
 import click
 
@@ -46,18 +47,9 @@ def main() -> None:
 )
 @click.option("--prepared", is_flag=True, help="Preinstall the dependencies of Holdfast's package.")
 @click.option("--storage", is_flag=True, help="Add loop devices and, with --prepared, Ceph.")
-def up(
-    directory: Path,
-    control: int,
-    nodes: int,
-    same: bool,
-    suite: str,
-    networks: int,
-    prepared: bool,
-    storage: bool,
-) -> None:
+def up(directory: Path, control: int, nodes: int, same: bool, networks: int, **system: Any) -> None:
     """Boot new machines and write DIR/inventory.yaml. DIR must be new or empty."""
-    machines = sets.up(directory, control, nodes, same, suite, networks, prepared, storage)
+    machines = sets.up(directory, control, nodes, same, networks, sets.MachineSystem(**system))
     click.echo(machines.inventory)
 
 

@@ -18,6 +18,7 @@ import shutil
 import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from tests.machines import disks, images, inventories, loop_devices
 from tests.machines.boots import Boot
@@ -38,6 +39,20 @@ STORAGE_LOOP_DEVICES = 8
 _DEVICES = "etc/tmpfiles.d/devices.conf"
 """The device files that a machine creates at each boot."""
 _FUSE = "c /dev/fuse 0666 - - - 10:229\n"
+
+
+class MachineSystem(NamedTuple):
+    """What the machines of a set start with."""
+
+    suite: str = "bookworm"
+    """The Debian release."""
+    prepared: bool = False
+    """Whether the dependencies of Holdfast's package are installed."""
+    storage: bool = False
+    """Whether they have loop devices for replicated volumes and, if they are `prepared`, Ceph."""
+
+
+_BARE = MachineSystem()
 
 
 class Machines:
@@ -259,18 +274,14 @@ def up(
     control: int = 1,
     nodes: int = 0,
     colocated: bool = False,
-    suite: str = "bookworm",
     networks: int = 1,
-    prepared: bool = False,
-    storage: bool = False,
+    system: MachineSystem = _BARE,
 ) -> Machines:
     """Create and boot a set in a directory, which must be new or empty.
 
     `control` and `nodes` are the numbers of control nodes and worker nodes. With `colocated`, the
-    control nodes also run pods. `suite` is the Debian release. With two `networks`, the machines
-    alternate between two subnets that a router connects. `prepared` machines already have the
-    dependencies of Holdfast's package. For replicated volumes, `storage` gives them loop devices,
-    and also Ceph if they are `prepared`.
+    control nodes also run pods. With two `networks`, the machines alternate between two subnets
+    that a router connects.
     """
     directory = directory.resolve()
     if os.geteuid():
@@ -282,6 +293,7 @@ def up(
     directory.mkdir(parents=True, exist_ok=True)
     if any(directory.iterdir()):
         raise RuntimeError(f"{directory} is not empty: `down` removes machines, `add` boots more")
+    suite, prepared, storage = system
     image = images.prepared_image(suite, storage) if prepared else images.image(suite)
     content = {"image": str(image), "members": [], "networks": networks, "storage": storage}
     inventories.replace(directory / "set.json", json.dumps(content))
@@ -310,12 +322,13 @@ def booted(
 ) -> Iterator[Machines]:
     """Boot a temporary set for a test, and check that it leaves nothing behind.
 
-    The arguments are those of `up`, where `same` is called `colocated`.
+    The arguments are those of `up` and `MachineSystem`, where `same` is called `colocated`.
     """
     from tests.machines import claims, leftovers  # imported late, so that power-off starts quickly
 
+    system = MachineSystem(suite, prepared, storage)
     with claims.claim() as directory:
-        machines = up(directory / "set", control, nodes, same, suite, networks, prepared, storage)
+        machines = up(directory / "set", control, nodes, same, networks, system)
         try:
             yield machines
         finally:

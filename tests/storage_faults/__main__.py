@@ -53,7 +53,8 @@ def main(
         elif (kept / "set.json").exists():
             machines = sets.Machines(kept)
         else:
-            machines = sets.up(kept, 3, colocated=True, prepared=True, storage=True)
+            system = sets.MachineSystem(prepared=True, storage=True)
+            machines = sets.up(kept, 3, colocated=True, system=system)
         lab = StorageLab(machines, None if default_toleration else TOLERATION_S)
         steps = list(enumerate(names or faults.plan(seed, count), 1))[first - 1 :]
         try:

@@ -33,7 +33,8 @@ def cluster() -> Iterator[InstalledCluster]:
         elif Path(kept, "set.json").exists():
             machines = sets.Machines(Path(kept))
         else:
-            machines = sets.up(Path(kept), 3, colocated=True, prepared=True)
+            system = sets.MachineSystem(prepared=True)
+            machines = sets.up(Path(kept), 3, colocated=True, system=system)
         installed = InstalledCluster(machines)
         for name, step in (
             ("installed", lambda _: packages.install(machines, installed.names)),
