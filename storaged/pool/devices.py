@@ -19,8 +19,8 @@ from holdfast.storaged import commands
 
 END_BYTES = 1 << 20
 """How much of each end of a new device must be zeros. Raw data has no signature to find."""
-FREE_SHARE_MIN = 0.1
-"""What a new file must leave of its file system. Below this, nodes evict pods by default."""
+FREE_SHARE_MIN = 0.15
+"""What a new file must leave of its file system. Nodes evict pods when a tenth is left."""
 _GIB = 1 << 30
 _LABEL_COPIES = (_GIB, 10 * _GIB, 100 * _GIB, 1000 * _GIB)
 """Where newer versions of Ceph repeat the label."""
@@ -85,11 +85,11 @@ def _has_data(path: Path) -> bool:
 def check_room(directory: Path, size_bytes: int) -> None:
     """Raise DiskRejectedError unless a file of this size fits into a directory."""
     usage = shutil.disk_usage(directory)
-    room = max(0.0, usage.free - FREE_SHARE_MIN * usage.total)
+    room = max(0.0, usage.free - FREE_SHARE_MIN * (usage.used + usage.free))
     if size_bytes > room:
         raise DiskRejectedError(
-            f"the node's disk has room for a file of {room / _GIB:.1f}Gi, because a tenth of it"
-            " must stay free"
+            f"the node's disk has room for a file of {room // _GIB:.0f}Gi, because"
+            f" {FREE_SHARE_MIN:.0%} of it must stay free"
         )
 
 
