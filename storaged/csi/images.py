@@ -18,8 +18,12 @@ from holdfast.storaged.csi.requests import MIB, NewVolume
 if TYPE_CHECKING:
     from holdfast.storaged.ceph.user import CephUser
 
-BLANK = "blank"
-"""The metadata entry of an image that no pod has had. No other image is ever formatted."""
+BLANK, USED = "blank", "used"
+"""The metadata entries that say that an image was created empty, and that a node has mounted it.
+
+Their value is the volume's ID, because a clone inherits them. Neither is ever removed, so a late
+repetition of `create` cannot have a volume formatted again.
+"""
 _INCOMPLETE = "incomplete"
 _DELETED = "deleted"
 """The name of a deleted volume's image, which stays, without any size, until its last snapshot."""
@@ -45,10 +49,10 @@ class BlockVolumes:
         if _INCOMPLETE not in existing and volume.source:
             await self._clone(volume, image)
         elif _INCOMPLETE not in existing:
-            await rbd("create", image, f"--size={volume.size_bytes // MIB}")
+            await rbd("create", image, f"--size={volume.size_bytes // MIB}", timeout_s=None)
         if not volume.source or not await self._copy_data(volume, image):
-            await rbd("image-meta", "set", image, BLANK, "true")
-        await rbd("rename", image, image_of(volume.id))
+            await rbd("image-meta", "set", image, BLANK, volume.id)
+        await rbd("rename", image, image_of(volume.id), timeout_s=None)
         return volume.id
 
     async def _clone(self, volume: NewVolume, image: str) -> None:
@@ -56,7 +60,7 @@ class BlockVolumes:
             await self.create_snapshot(volume.source, volume.id)
         name = _DELETED if _DELETED in await self._images(volume.source) else IMAGE
         parent = f"{image_of(volume.source, name)}@{volume.snapshot or volume.id}"
-        await self._admin.rbd("clone", parent, image)
+        await self._admin.rbd("clone", parent, image, timeout_s=None)
 
     async def _copy_data(self, volume: NewVolume, image: str) -> bool:
         """Make a clone independent of its source, and return whether it holds anything."""
@@ -78,7 +82,7 @@ class BlockVolumes:
                 continue
             deleted = image_of(volume_id, _DELETED)
             if image != deleted:
-                await rbd("rename", image, deleted)
+                await rbd("rename", image, deleted, timeout_s=None)
             with ignoring(errno.EINVAL):  # It has that size already.
                 flags = ("--no-progress", "--allow-shrink", "--size=0")
                 await rbd("resize", *flags, deleted, timeout_s=None)

@@ -161,9 +161,11 @@ class ReplicatedDriver:
             return _Failure(grpc.StatusCode.INVALID_ARGUMENT, str(error))
         except (ApiError, EngineError, OSError) as error:
             log.warning("CSI call failed", method=method, subject=subject, why=str(error))
-            is_missing = isinstance(error, EngineError) and error.code == errno.ENOENT
+            code = error.code if isinstance(error, EngineError) else 0
+            if code == errno.ETIMEDOUT:  # After UNAVAILABLE, the leader would try the next node.
+                return _Failure(grpc.StatusCode.DEADLINE_EXCEEDED, str(error))
             # For the other methods, NOT_FOUND would mean that there is nothing left to undo.
-            if is_missing and method.startswith(("Create", "ControllerPublish")):
+            if code == errno.ENOENT and method.startswith(("Create", "ControllerPublish")):
                 return _Failure(grpc.StatusCode.NOT_FOUND, str(error))
             return _Failure(grpc.StatusCode.UNAVAILABLE, str(error))
         took_s = round(time.monotonic() - started_at, 1)

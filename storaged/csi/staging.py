@@ -25,7 +25,7 @@ from holdfast.storaged.clients.fuse import FuseClient
 from holdfast.storaged.clients.kernel import KernelClient
 from holdfast.storaged.commands import EngineError
 from holdfast.storaged.csi import fencing, file_systems, handles
-from holdfast.storaged.csi.images import BLANK
+from holdfast.storaged.csi.images import BLANK, USED
 
 if TYPE_CHECKING:
     from holdfast.api.csi.v1 import csi_pb2 as csi
@@ -121,10 +121,11 @@ class StagedVolume:
         volume_id = self.record.volume_id
         await fencing.shut_out_earlier_clients(self.user, volume_id)
         device = await self._client.map(volume_id)
-        if BLANK in await fencing.register(self.user, volume_id):
+        metadata = await fencing.register(self.user, volume_id)
+        if metadata.get(BLANK) == volume_id != metadata.get(USED):
             if not self.record.is_raw:
                 await file_systems.create(device, mount.fs_type, self.path)
-            await self.user.rbd("image-meta", "remove", fencing.image_of(volume_id), BLANK)
+            await self.user.rbd("image-meta", "set", fencing.image_of(volume_id), USED, volume_id)
         if not self.record.is_raw:
             await file_systems.mount(device, self.path, mount.mount_flags)
             try:  # A copy can be larger than its source.

@@ -1,7 +1,8 @@
 """Sends the calls to the pool's controller service to a node that can reach the monitors.
 
-A failover waits for these calls, so a node that falls silent is given up within seconds. Every call
-can be repeated on another node.
+A failover waits for attaching and detaching, so those calls leave a node that no longer reaches the
+monitors. Other calls stay with their node while it is ready, because repeating slow work elsewhere
+only adds load. Every call can be repeated on another node.
 """
 
 from __future__ import annotations
@@ -32,7 +33,8 @@ async def call_controller(
     view: ClusterView, reports: StorageReports, drivers: CsiCaller, method: str, request: Any
 ) -> Any:
     """Make a call and return its response. Raises CsiDriverError."""
-    if method in ("ControllerPublishVolume", "ControllerUnpublishVolume"):
+    is_urgent = method in ("ControllerPublishVolume", "ControllerUnpublishVolume")
+    if is_urgent:
         request = _for_attachment(view, request)
     clock = asyncio.get_running_loop().time
     deadline, failed = clock() + PATIENCE_S, set[str]()
@@ -45,7 +47,7 @@ async def call_controller(
         # A repeated call goes to the same node, where a long copy may still be running.
         if node := min(able() - failed, default=""):
             async with in_background(drivers.call(node, DRIVER, method, request)) as call:
-                while not call.done() and node in able():
+                while not call.done() and (node in able() if is_urgent else _is_ready(view, node)):
                     await asyncio.wait([call], timeout=_POLL_S)  # noqa: TID251  # One task.
                 try:
                     if call.done():
