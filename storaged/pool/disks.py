@@ -118,7 +118,7 @@ class LocalDisk:
             return PoolDiskState.DOWN, ""
         self._write_key(number, assignment)
         if not server.has("formatted"):  # The machine was reinstalled, and has kept the device.
-            flags = ("--dev", _BLOCK, "--path", "data", "--no-mon-config", "--conf", "ceph.conf")
+            flags = ("--dev", _BLOCK, "--path", "data", "--no-mon-config", "--conf=ceph.conf")
             await server.run_tool("ceph-bluestore-tool", "prime-osd-dir", *flags)
             await server.run_tool("ln", "-sfn", _BLOCK, "data/block")
             server.write("formatted", b"")
