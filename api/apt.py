@@ -20,7 +20,7 @@ _OPTIONS = ("--no-install-recommends", "--no-remove", "-oDpkg::Options::=--force
 
 
 class AptError(Exception):
-    """apt-get failed. The message is its last error."""
+    """apt-get failed. The message is its first error."""
 
 
 def satisfy(relations: Sequence[str], *, in_own_unit: bool = False) -> None:
@@ -45,5 +45,5 @@ def _apt_get(arguments: Sequence[str], in_own_unit: bool) -> str:
         quiet = subprocess.DEVNULL
         code = subprocess.call(command, stdin=quiet, stdout=quiet, stderr=errors)
         lines = Path(errors.name).read_text(errors="replace").strip().splitlines()
-    reasons = [line.removeprefix("E: ") for line in lines if line.startswith("E: ")] or lines
-    return [f"exit code {code}", *reasons][-1] if code else ""
+    reasons = [line.removeprefix("E: ") for line in lines if line.startswith("E: ")]
+    return [*reasons, *lines[-1:], f"exit code {code}"][0] if code else ""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -18,6 +19,13 @@ if TYPE_CHECKING:
 USER = "ceph"
 FORMAT_S = 600.0
 _UNPRIVILEGED = ("setpriv", "--reuid", USER, "--regid", USER, "--clear-groups", "--no-new-privs")
+
+
+@cache
+def _class_settings() -> config.Settings:
+    """Locate the code that serves block volumes. Debian 13's default is a relative path."""
+    found = Path("/usr/lib").glob("*-linux-gnu/rados-classes")
+    return {"osd_class_dir": path} if (path := next(found, None)) else {}
 
 
 class CephServer:
@@ -37,7 +45,12 @@ class CephServer:
             if path.stat().st_mode & 0o777 != 0o750:
                 shutil.chown(path, owner, USER)
                 path.chmod(0o750)
-        self.write("ceph.conf", config.render(assignment, config.SERVER))
+        settings = {**config.SERVER, **(_class_settings() if self.kind == "osd" else {})}
+        self.write("ceph.conf", config.render(assignment, settings))
+        if self.kind == "mgr":
+            # All of the manager's modules import bcrypt, but only Ceph's dashboard calls it. That
+            # of Debian 13 refuses to load in their subinterpreters, so an empty one hides it.
+            self.write("bcrypt.py", b"")
 
     def has(self, name: str) -> bool:
         """Return whether the directory has this file."""
@@ -70,7 +83,8 @@ class CephServer:
             await self.process.stop()
         self.write("address", address.encode())
         listen = ("--public-addr", f"v2:{config.host(address)}")
-        argv = (*_UNPRIVILEGED, *self._argv(name), "-f", *listen, *flags)
+        modules = ("env", f"PYTHONPATH={config.HERE}") if self.kind == "mgr" else ()
+        argv = (*_UNPRIVILEGED, *modules, *self._argv(name), "-f", *listen, *flags)
         return await self.process.keep_running(argv)
 
     async def remove(self) -> None:
