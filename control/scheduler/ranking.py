@@ -14,7 +14,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Sequence, Set
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from holdfast.control.scheduler.affinity_terms import PodTraits, SpreadConstraint
     from holdfast.control.scheduler.interpod import InterPodResult, SpreadDomains
     from holdfast.control.scheduler.shapes import PodShape
-    from holdfast.control.scheduler.table import NodeTable
+    from holdfast.control.scheduler.table import NodeTable, PodKey
 
 NO_CONSTRAINTS = VolumeConstraints()
 ONE_BY_ONE_MAX = 16
@@ -50,6 +50,7 @@ class NodeRanking:
     """The ranking of a table's nodes for one shape.
 
     `rng` draws the tie-breakers, and `demand` holds the constraints of the shape's volumes.
+    Those assume that `rivals`, the users of its ReadWriteOncePod claims, are preempted.
     """
 
     def __init__(
@@ -58,9 +59,11 @@ class NodeRanking:
         table: NodeTable,
         rng: np.random.Generator,
         demand: VolumeConstraints = NO_CONSTRAINTS,
+        rivals: Set[PodKey] = frozenset(),
     ) -> None:
         self.shape = shape
         self.volume_constraints = demand
+        self.rivals = rivals
         self._table = table
         self._rng = rng
         self._reasons: dict[str, int] = {"": 0}  # the code of each failure reason

@@ -96,17 +96,15 @@ def find(
     lookup_victim: PreemptibleLookup,
     allowed: dict[BudgetKey, int],
     hints: Iterable[int] = (),
-    rivals: Set[PodKey] = frozenset(),
 ) -> list[PreemptionCandidate]:
     """Return candidates, on different nodes, for up to `pod_count` pods of the ranking's shape.
 
     Pass the pod's `traits` if inter-pod rules apply to it, which limits the result to one
     candidate. `lookup_victim` looks up a potential victim. `allowed` holds the disruptions allowed
     by each victim's budgets, and is decremented for the chosen victims. The slots in `hints` are
-    evaluated in addition to the shortlisted ones, if preemption can help there. The pods in
-    `rivals` must be among the victims.
+    evaluated in addition to the shortlisted ones, if preemption can help there.
     """
-    evaluator = _Evaluator(table, ranking, traits, lookup_victim, allowed, rivals)
+    evaluator = _Evaluator(table, ranking, traits, lookup_victim, allowed)
     # The priorities below that of the preempting pod, lowest first.
     levels = table.priority_usage.below(ranking.shape.priority)
     for level in levels:
@@ -189,8 +187,6 @@ class _Evaluator(NamedTuple):
     """Looks up a potential victim."""
     allowed: dict[BudgetKey, int]
     """The disruptions that each PodDisruptionBudget still allows."""
-    rivals: Set[PodKey]
-    """The pods that cannot be reprieved, because they use one of its ReadWriteOncePod claims."""
 
     def select_victims(self, slot: int) -> PreemptionCandidate | None:
         """Return a node's candidate, or None if removing all lower-priority pods is not enough."""
@@ -203,7 +199,8 @@ class _Evaluator(NamedTuple):
             for pod, pod_shape in table.on(name).items()
             if pod_shape.priority < shape.priority and (info := self.known(pod)) is not None
         ]
-        if self.rivals and not self.rivals <= {lower.pod for lower in lower_pods}:
+        rivals = self.ranking.rivals
+        if rivals and not rivals <= {lower.pod for lower in lower_pods}:
             return None
         lower_pods.sort(key=lambda lower: (-lower.shape.priority, lower.who.since))
         violating = _violating_budgets(lower_pods, self.allowed)
@@ -211,11 +208,9 @@ class _Evaluator(NamedTuple):
         # terminating.
         lower_pods.sort(key=lambda lower: (lower.who.leaving, lower.pod not in violating))
         if self.traits is None:
-            victims = _victims_by_resources(table, shape, slot, lower_pods, self.rivals)
+            victims = _victims_by_resources(table, shape, slot, lower_pods, rivals)
         else:
-            victims = _victims_by_trial(
-                table, self.ranking, self.traits, slot, lower_pods, self.rivals
-            )
+            victims = _victims_by_trial(table, self.ranking, self.traits, slot, lower_pods)
         if victims is None:
             return None
         return PreemptionCandidate(
@@ -287,7 +282,6 @@ def _victims_by_trial(
     traits: PodTraits,
     slot: int,
     lower_pods: list[_PotentialVictim],
-    rivals: Set[PodKey],
 ) -> list[_PotentialVictim] | None:
     """Return the victims for a pod with inter-pod rules, or None if none suffice.
 
@@ -303,7 +297,7 @@ def _victims_by_trial(
             return None
         for lower, pod_traits in pods_with_traits:
             table.assume(lower.pod, node, lower.shape, pod_traits)
-            if lower.pod in rivals or not ranking.fits(slot, traits):
+            if lower.pod in ranking.rivals or not ranking.fits(slot, traits):
                 table.forget(lower.pod)
                 victims.append(lower)
     finally:

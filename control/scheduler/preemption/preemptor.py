@@ -135,12 +135,11 @@ class Preemptor:
         """
         table = self._view.table
         ranking = self._view.rankings.of(shape, rng)
-        rivals: set[PodKey] = set()
         if ranking.volume_constraints.obstacle == volumebinding.IN_USE:
             rivals, constraints = volumebinding.constraints_after_preemption(
                 self._objects, shape, table.claimed
             )
-            ranking = NodeRanking(ranking.shape, table, rng, constraints)
+            ranking = NodeRanking(ranking.shape, table, rng, constraints, rivals)
         hints = [
             slot
             for pod, _ in group[:CANDIDATES_MAX]
@@ -148,7 +147,7 @@ class Preemptor:
         ]
         wanted = min(len(group), CANDIDATES_MAX)
         options = candidates.find(
-            table, ranking, shape.traits, wanted, self._preemptible, self._allowed, hints, rivals
+            table, ranking, shape.traits, wanted, self._preemptible, self._allowed, hints
         )
         if not options:
             result.failures.extend(group)
