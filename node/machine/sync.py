@@ -257,8 +257,6 @@ def _maybe_finish(state: PodState, now: float, out: Out) -> None:
     if state.failure is not None and state.failure.reason == EVICTED:
         state.sandbox_stopped = True
         out.append(instructions.CleanPod())  # The node needs the pod's disk space.
-    elif not state.sandbox_id and any(map(is_claim, state.pod.spec.volumes)):
-        out.append(instructions.StopSandbox(""))  # There is no sandbox: only release the volumes.
     else:
         _stop_sandbox(state, now, out)
 
@@ -269,9 +267,19 @@ def _stop_sandbox(state: PodState, now: float, out: Out) -> None:
     Even an exited sandbox may still hold its IP address, if it crashed or the agent was killed
     while stopping it. Stopping it again releases the address.
     """
-    if state.sandbox_id and not state.sandbox_stopped and now >= state.close_retry.at:
+    if _needs_stop(state) and now >= state.close_retry.at:
         state.sandbox_stopped = True
         out.append(instructions.StopSandbox(state.sandbox_id))
+
+
+def _needs_stop(state: PodState) -> bool:
+    """Return whether StopSandbox is due. Without a sandbox, it only releases the volumes."""
+    if state.sandbox_stopped:
+        return False
+    if state.sandbox_id:
+        return True
+    is_starting = state.mounting or state.sandbox_state is SandboxState.STARTING
+    return not is_starting and any(map(is_claim, state.pod.spec.volumes))
 
 
 def _maybe_clean(state: PodState, now: float, out: Out) -> None:
@@ -298,7 +306,7 @@ def next_deadline(state: PodState) -> float:
                 if record.stage is ContainerStage.WAITING:
                     times.append(record.next_at)
                 times.append(record.next_probe_at())
-    elif state.lifecycle is PodLifecycle.OVER and state.sandbox_id and not state.sandbox_stopped:
+    elif state.lifecycle is PodLifecycle.OVER and _needs_stop(state):
         times.append(state.close_retry.at)
     elif state.lifecycle is PodLifecycle.ENDING and not state.busy():
         times.append(state.clean_retry.at or math.inf)

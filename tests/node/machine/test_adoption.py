@@ -87,6 +87,17 @@ def test_a_sandbox_that_could_not_be_stopped_is_stopped_again_later():
     assert driver.machine.deadline() == math.inf
 
 
+def test_the_claims_of_a_finished_pod_without_a_sandbox_are_released_until_that_works():
+    test_pod = pod()
+    test_pod.status.phase = "Failed"
+    test_pod.spec.volumes.add(name="data").volumeSource.persistentVolumeClaim.claimName = "data"
+    driver = adopted(test_pod, [], [])
+    assert driver.begin() == ["StopSandbox"]
+    assert driver.send(events.SandboxStopFailed()) == []
+    assert driver.wait() == ["StopSandbox"]
+    assert driver.machine.deadline() == math.inf
+
+
 def test_pod_starts_from_scratch_if_there_is_nothing_to_adopt():
     driver = adopted(pod(), [], [])
     assert driver.begin() == ["sandbox 0", "image main"]
