@@ -36,6 +36,7 @@ CEPH_PACKAGES = (
     "ceph-mds:ceph-mds",
     "ceph-fuse:ceph-fuse",
     "qemu-storage-daemon:qemu-system-common",
+    "qemu-storage-daemon:qemu-utils",
     "/usr/share/doc/qemu-block-extra:qemu-block-extra",
 )
 """What replicated volumes need on a host whose kernel has no Ceph clients."""
@@ -324,6 +325,13 @@ SUITES = (
         "replicated volumes and their pool, with Ceph and real pods on three nodes",
         tests=("tests/integration/replicated",),
         packages=CEPH_PACKAGES,
+    ),
+    LongSuite(
+        "storage-faults",
+        120,
+        "PostgreSQL on a replicated volume through 200 seeded faults of three booted machines",
+        commands=("python -m tests.storage_faults",),
+        packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
     ),
     LongSuite(
         "credentials",

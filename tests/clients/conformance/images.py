@@ -74,7 +74,8 @@ def _recipes() -> dict[str, Recipe]:
             packages=("etcd-server",),
             files=(LayerEntry("usr/local/bin/etcd", link="/usr/bin/etcd"),),
         ),
-        "glibc-dns-testing": Recipe(packages=("bind9-dnsutils", "libc-bin")),
+        # The storage tests use it for GNU dd.
+        "glibc-dns-testing": Recipe(packages=("bind9-dnsutils", "coreutils", "libc-bin")),
         "kitten": _web_server_recipe(agnhost, "kitten"),
         "nautilus": _web_server_recipe(agnhost, "nautilus"),
         "nginx": public_images.RECIPES["nginx:1.28"],

@@ -34,10 +34,11 @@ _SELF_SKIPPED = {
         "needs a block device, ext4 or XFS, which a shared volume is not"
     ),
     r"replicated\W.*ROX access mode": "needs a ReadOnlyMany copy of a ReadWriteOnce volume",
-    r"CSIInlineVolume|support ext3|topology|volume limits|storage capacity|SELinuxMount"
+    r"CSIInlineVolume|support ext3|topology|storage capacity|SELinuxMount"
     r"|VolumeAttributesClass|volume modify|group snapshot|snapshot metadata": (
         "needs a capability that the driver does not have"
     ),
+    r"volume limits": "belongs to a pair that mounts a node's limit of 100 volumes",
     r"performance test options": "needs a target for the rate of provisioning",
 }
 """The tests that skip themselves, as patterns of their names followed by their messages."""
