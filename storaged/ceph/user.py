@@ -12,6 +12,7 @@ import errno
 import json
 import os
 import re
+import sys
 import weakref
 from ctypes import byref, c_char_p, c_size_t, c_uint64, c_void_p
 from functools import cache
@@ -20,7 +21,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import atomic_files
 from holdfast.storaged import commands
-from holdfast.storaged.ceph import config
+from holdfast.storaged.ceph import config, mds_command
 from holdfast.storaged.commands import EngineError
 
 if TYPE_CHECKING:
@@ -66,6 +67,12 @@ class CephUser:
         """Send a command, and return its decoded output."""
         output = await self.send(prefix, format="json", **arguments)
         return json.loads(_NOT_JSON.sub(b'":0', output))
+
+    async def tell(self, prefix: str, /, **arguments: object) -> str:
+        """Send a command to the active file server, and return its output."""
+        program = (sys.executable, "-I", "-S", mds_command.__file__, self.name, self.path)
+        command = json.dumps({"prefix": prefix, **arguments})
+        return await commands.run(*program, f"{config.FILE_SYSTEM}:0", command)
 
     async def rbd(self, *arguments: str, timeout_s: float | None = commands.TIMEOUT_S) -> str:
         """Run `rbd`, and return its output."""

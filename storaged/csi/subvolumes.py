@@ -132,11 +132,11 @@ class SharedVolumes:
 
     async def shut_out(self, _volume_id: str, user: str) -> bool:
         """See `VolumeBackend.shut_out`. The file server blocklists the clients that it evicts."""
-        command = ("ceph", *self._admin.flags, "tell", f"mds.{FILE_SYSTEM}:0", "client")
+        filters = [f"auth_name={user}"]
         server = await self._active_server()
-        sessions = json.loads(await commands.run(*command, "ls", f"auth_name={user}"))
+        sessions = json.loads(await self._admin.tell("client ls", filters=filters))
         if sessions:
-            await commands.run(*command, "evict", f"auth_name={user}")
+            await self._admin.tell("client evict", filters=filters)
         if await self._active_server() != server:
             raise EngineError(errno.EAGAIN, "the pool's file server has restarted")
         return bool(sessions)
