@@ -43,23 +43,36 @@ while [ $# -gt 0 ]; do
 done
 """
 # A lock on a directory holds only within one node. For replicated volumes, the marker is therefore
-# also the lock, and has contents while a copy is incomplete.
+# a lease: the pod that copies adds a numbered directory to it every second. After 30 s without a
+# new one, the pod that adds the next number takes over.
 _SHARED_FILL_SCRIPT = """set -e
 is_empty() { [ -z "`$TOOLS ls -A "$to" | $TOOLS grep -vxF -e lost+found -e .compose-copying`" ]; }
+newest() { $TOOLS ls "$marker" 2>/dev/null | $TOOLS sort -n | $TOOLS tail -n 1; }
+renew() { number=`$TOOLS expr "${number:-0}" + 1`; $TOOLS mkdir "$marker/$number"; }
+has_expired() {
+  number=`newest`
+  for second in `$TOOLS seq 30`; do
+    $TOOLS sleep 1
+    [ -e "$marker" ] && [ "`newest`" = "$number" ] || return 1
+  done
+}
 while [ $# -gt 0 ]; do
   from=$1 to=$2 marker=$2/.compose-copying; shift 2
   [ -d "$from" ] || continue
-  is_empty || [ -e "$marker" ] || continue
-  {
-    $TOOLS flock 9
-    if [ -s "$marker" ] || is_empty; then
-      echo >&9
-      $TOOLS cp -a "$from/." "$to/"
+  while is_empty || [ -e "$marker" ]; do
+    number=
+    $TOOLS mkdir "$marker" || has_expired || continue
+    if [ -n "$number" ] || is_empty; then
+      renew || continue
+      $TOOLS cp -a "$from/." "$to/" &
+      while kill -0 $! 2>/dev/null; do $TOOLS sleep 1; renew; done
+      wait $!
       $TOOLS chown "`$TOOLS stat -Lc %u:%g "$from"`" "$to"
       $TOOLS chmod "`$TOOLS stat -Lc %a "$from"`" "$to"
     fi
-    $TOOLS rm -f "$marker"
-  } 9>>"$marker"
+    $TOOLS rm -rf "$marker"
+    break
+  done
 done
 """
 
