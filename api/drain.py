@@ -154,7 +154,10 @@ def blocking_reason(pod: Any, options: DrainOptions) -> str:
     """Return why a pod blocks the drain, SKIP if it stays on the node, or "" if it can go."""
     from holdfast.api.objects import owners
     from holdfast.api.objects.pods import mirrors
+    from holdfast.api.objects.storage import claims
 
+    if claims.is_move_helper(pod):
+        return SKIP
     if mirrors.is_mirror(pod):
         return SKIP  # A mirror pod stands for a static pod, which the node runs from a file.
     owner = owners.controller_of(pod.metadata)

@@ -12,7 +12,6 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
-from holdfast.api.features.volumes import moves
 from holdfast.api.objects import conditions
 from holdfast.api.objects.storage import claims
 
@@ -46,7 +45,9 @@ FINAL = (RestoreReason.RESTORED, RestoreReason.ABANDONED)
 
 def is_helper(namespace: str, name: str) -> bool:
     """Return whether this names a claim or a pod through which the leader fills a volume."""
-    return namespace == HELPER_NAMESPACE and name.startswith((HELPER_PREFIX, moves.HELPER_PREFIX))
+    return namespace == HELPER_NAMESPACE and name.startswith(
+        (HELPER_PREFIX, claims.MOVE_HELPER_PREFIX)
+    )
 
 
 def source_claim(claim: core.PersistentVolumeClaim) -> tuple[str, str]:

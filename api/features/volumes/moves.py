@@ -17,8 +17,6 @@ FEATURE = "VolumeMoves"
 FINALIZER = "holdfast.dev/volume-move"
 """Keeps a VolumeMove until it holds no volume and its nodes have cleaned up."""
 VOLUMES_MAX = 16
-HELPER_PREFIX = "holdfast-move-"
-"""The name prefix of the claims and pods in kube-system through which a move fills volumes."""
 
 RECONCILING, COMPLETE, FAILED, CLEANED_UP = "Reconciling", "Complete", "Failed", "CleanedUp"
 """The condition types."""

@@ -62,6 +62,8 @@ HELD_BY_MOVE = "holdfast.dev/held-by-move"
 While it is set, no further pod is scheduled with the volume or mounts it, and the volume's node
 affinity may change.
 """
+MOVE_HELPER_PREFIX = "holdfast-move-"
+"""The name prefix of the claims and pods in kube-system through which a move fills volumes."""
 REBOUND_TO = "holdfast.dev/rebound-to"
 """The claim annotation that names the volume by which a move or a standby has replaced its own.
 
@@ -237,6 +239,12 @@ def used_by(pod: core.Pod) -> Iterator[str]:
 def holding_move(volume: core.PersistentVolume) -> str:
     """Return the name of the VolumeMove that holds a volume, or ""."""
     return volume.metadata.annotations.get(HELD_BY_MOVE, "")
+
+
+def is_move_helper(pod: core.Pod) -> bool:
+    """Return whether a move needs this pod on its node, and creates it again if it is deleted."""
+    meta = pod.metadata
+    return meta.namespace == "kube-system" and meta.name.startswith(MOVE_HELPER_PREFIX)
 
 
 def backup_of(claim: core.PersistentVolumeClaim) -> str:

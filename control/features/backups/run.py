@@ -89,6 +89,8 @@ class BackupRun:
         self._hooks = BackupHookRunner(term, self._progress)
         self._node_tasks: dict[str, str] = {}
         """The node of each task that may be running, by the task's ID."""
+        self._wasted_s: dict[str, float] = {}
+        """By namespace, the time spent on idle claims that could not be mounted."""
         self._limit: asyncio.Timeout | None = None
         self._stop_reason = ""
         if backup.status.phase == BackupPhase.RUNNING:  # It keeps its turn.
@@ -325,7 +327,9 @@ class BackupRun:
         """Save a claim through a reader, or skip it: one team must not fail everyone's backup."""
         self._progress.describe(f"mounting claim {namespace}/{name}")
         await self._progress.store()
-        if problem := await idle_claims.mount(self._term, self._backup, namespace, name):
+        wasted_s, began = self._wasted_s.get(namespace, 0.0), self._term.clock()
+        if problem := await idle_claims.mount(self._term, self._backup, namespace, name, wasted_s):
+            self._wasted_s[namespace] = wasted_s + self._term.clock() - began
             skipped = claim_plan.skipped(namespace, name, BackupSkipReason.NOT_MOUNTED)
             text = f"no running pod has it mounted, and {operations.printable(problem)}"
             skipped.message = text[: 2 * WARNING_CHARACTERS_MAX]

@@ -45,7 +45,8 @@ def owner_kind(pod: Pod) -> str:
 
 def is_evictable(pod: Pod) -> bool:
     """Return whether a drain removes the pod. The agent stops the others at the shutdown."""
-    return owner_kind(pod) != "DaemonSet" and not mirrors.is_mirror(pod)
+    stays = mirrors.is_mirror(pod) or claims.is_move_helper(pod)
+    return owner_kind(pod) != "DaemonSet" and not stays
 
 
 def can_move(view: ClusterView, pod: Pod, others: Sequence[Node]) -> bool:

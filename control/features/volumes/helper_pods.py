@@ -10,6 +10,10 @@ from __future__ import annotations
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
+from holdfast.api.objects import taints
+from holdfast.control.cache import CacheEntry
+from holdfast.control.controllers.reconcile import NOTHING, ClusterView, Decision, WriteAction
+from holdfast.control.registry.intents import Intent
 
 VOLUME = "data"
 """The name of the volume in the pod."""
@@ -41,6 +45,19 @@ def has_mounted(pod: core.Pod) -> bool:
         container.state.waiting.reason == "ErrImageNeverPull"
         for container in pod.status.containerStatuses
     )
+
+
+def is_stranded(view: ClusterView, pod: core.Pod) -> bool:
+    """Return whether the pod's node is unreachable."""
+    node = view.get("nodes", "", pod.spec.nodeName)
+    return node is not None and any(t.key == taints.UNREACHABLE for t in node.message.spec.taints)
+
+
+def forced_deletion(entry: CacheEntry[core.Pod]) -> Decision:
+    """Delete a stranded idle pod without its node, lest it keep its volume attached for ever."""
+    if entry.is_deleting and not entry.message.metadata.deletionGracePeriodSeconds:
+        return NOTHING
+    return Decision([WriteAction(Intent.deletion_of(entry)._replace(grace_period_s=0))])
 
 
 def is_shared(claim: core.PersistentVolumeClaim) -> bool:

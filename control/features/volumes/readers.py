@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api import kinds, quantity
 from holdfast.api.kinds.indexes import CLAIM
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
-from holdfast.api.objects import owners, readiness
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects import conditions, owners, readiness
+from holdfast.api.objects.storage import claims, colocation
 from holdfast.control.cache.indexes import CLAIMS_AT
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.reconcile import (
@@ -131,7 +131,7 @@ def creation(
 def _is_in_the_way(view: ClusterView, reader: core.Pod, claim: core.PersistentVolumeClaim) -> bool:
     """Return whether the reader would keep the claim from being used or deleted."""
     meta = claim.metadata
-    if meta.HasField("deletionTimestamp"):
+    if meta.HasField("deletionTimestamp") or helper_pods.is_stranded(view, reader):
         return True
     volume = view.get(claims.VOLUMES, "", claim.spec.volumeName)
     if volume is not None and (move := claims.holding_move(volume.message)):
@@ -139,10 +139,21 @@ def _is_in_the_way(view: ClusterView, reader: core.Pod, claim: core.PersistentVo
             (o.kind, o.name) != ("VolumeMove", move) for o in reader.metadata.ownerReferences
         )
     pods = (item.message for item in view.by_index("pods", CLAIM, f"{meta.namespace}/{meta.name}"))
-    nodes = {pod.spec.nodeName for pod in pods if readiness.pod_active(pod) and not is_reader(pod)}
+    users = [pod for pod in pods if readiness.pod_active(pod) and not is_reader(pod)]
     if "ReadWriteOncePod" in claim.spec.accessModes:
-        return bool(nodes)
-    return not helper_pods.is_shared(claim) and bool(nodes - {"", reader.spec.nodeName})
+        return bool(users)
+    if colocation.peers(meta.annotations) and any(_may_wait_for(reader, pod) for pod in users):
+        return True
+    nodes = {pod.spec.nodeName for pod in users} - {"", reader.spec.nodeName}
+    return bool(nodes) and not helper_pods.is_shared(claim)
+
+
+def _may_wait_for(reader: core.Pod, pod: core.Pod) -> bool:
+    """Return whether a pod may be unschedulable only because it must join the reader's node."""
+    scheduled = conditions.condition(pod.status.conditions, "PodScheduled")
+    since = reader.metadata.creationTimestamp.seconds
+    is_newer = 0 < since <= pod.metadata.creationTimestamp.seconds
+    return is_newer and scheduled is not None and scheduled.status == "False"
 
 
 class ReaderPodController:
@@ -160,7 +171,7 @@ class ReaderPodController:
         self._readers: dict[ReconcileKey, None] = {}
         self.event_handlers: Mapping[str, EventHandler] = {
             "pods": self._pod_changed,
-            **dict.fromkeys((resource, claims.CLAIMS, claims.VOLUMES), self._all_readers),
+            **dict.fromkeys((resource, claims.CLAIMS, claims.VOLUMES, "nodes"), self._all_readers),
         }
 
     def _all_readers(self, _view: ClusterView, _update: CacheUpdate) -> Iterable[ReconcileKey]:
@@ -180,11 +191,13 @@ class ReaderPodController:
         """Delete the reader unless it may stay."""
         entry, kind = view.get("pods", key.namespace, key.name), self._kind
         reference = owners.controller_of(entry.message.metadata) if entry else None
-        if entry is None or entry.is_deleting or not reference or reference.kind != kind.kind:
+        if entry is None or not reference or reference.kind != kind.kind:
             return NOTHING
+        if helper_pods.is_stranded(view, entry.message):
+            return helper_pods.forced_deletion(entry)
         owner = view.get(kind.resource, key.namespace if kind.namespaced else "", reference.name)
         claim = view.get(claims.CLAIMS, key.namespace, next(claims.used_by(entry.message), ""))
-        if (
+        if entry.is_deleting or (
             owner is not None
             and claim is not None
             and self._is_needed(owner.message, key.namespace, claim.key.name)

@@ -294,6 +294,6 @@ def test_a_replicated_claim_needs_a_pool_and_never_gets_its_old_volume(has_data)
     objects[CLAIM_KEY]["spec"]["storageClassName"] = replicated.CLASS
     (claim,) = prepare(objects, RestoreScope(reuse_volumes=True), has_data=has_data).items
     assert "volumeName" not in claim.tree["spec"]
-    assert "--storage-class replicated=standard" in plan.missing_pool_problem([claim])
+    assert plan.needing_pool([claim]) == [CLAIM_KEY] * has_data
     mapped = prepare(objects, RestoreScope(storage_classes={replicated.CLASS: "standard"}))
-    assert not plan.missing_pool_problem(mapped.items)
+    assert not plan.needing_pool(mapped.items)

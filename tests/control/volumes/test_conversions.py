@@ -8,16 +8,20 @@ from typing import Any
 
 import pytest
 
+from holdfast.api import drain
 from holdfast.api.errors import ApiError
 from holdfast.api.features.volumes import moves
 from holdfast.api.identity import AUTHENTICATED, Identity
 from holdfast.api.kinds.columns.storage import node_of
+from holdfast.api.objects import taints
 from holdfast.api.objects.storage import claims, colocation, directories, replicated
 from holdfast.control.access import decide
 from holdfast.control.controllers.csi.deleter import CsiDeleter
 from holdfast.control.controllers.csi.provisioner import CsiProvisioner
 from holdfast.control.controllers.persistentvolume.binder import ClaimBinder
 from holdfast.control.controllers.persistentvolume.lifecycle import VolumeLifecycleController
+from holdfast.control.features.backups import idle_claims
+from holdfast.control.features.backups.term import BackupTerm
 from holdfast.control.features.volumes import plan, readers, rebinding
 from holdfast.control.features.volumes.moves import conversions
 from holdfast.control.features.volumes.moves.controller import StepReport, VolumeMoveController
@@ -25,6 +29,7 @@ from holdfast.control.features.volumes.moves.conversion_steps import ConversionS
 from holdfast.control.features.volumes.moves.move_rules import UnmovableError
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, permit_all
 from holdfast.control.registry import Intent, IntentVerb
+from tests.control.backups.backup_objects import backup
 from tests.control.controllers.csi.fake_driver import FakeCsiDriver, register
 from tests.control.controllers.persistentvolume import storage
 from tests.control.controllers.world import World, pod
@@ -233,3 +238,44 @@ async def test_every_user_may_read_only_the_replicated_class(scenario: Conversio
     assert not may("get", replicated.CLASS)
     assert not may("get", "local", AUTHENTICATED)
     assert not may("delete", replicated.CLASS, AUTHENTICATED)
+
+
+@pytest.mark.parametrize(("spec", "node"), [(TO_POOL, "n1"), (TO_NODE, "n2")])
+async def test_no_idle_pod_stays_on_a_dead_node(
+    scenario: ConversionScenario, spec: Any, node: str
+) -> None:
+    world, taint = scenario.world, {"key": taints.UNREACHABLE, "effect": "NoExecute"}
+    if spec is TO_NODE:
+        await scenario.convert(**TO_POOL)
+    await scenario.advance_to("Stopping", **spec)
+    assert drain.blocking_reason(scenario.helpers()[0], drain.DrainOptions()) in ("", drain.SKIP)
+    await world.ready(node, "Unknown")
+    await world.change("nodes", node, lambda item: item.spec.taints.add(**taint))
+    await world.wait(21)
+    assert (scenario.status.phase, scenario.helpers()) == ("Failed", [])
+
+
+async def test_a_reader_frees_a_pod_that_cannot_join_it(scenario: ConversionScenario) -> None:
+    world, unschedulable = scenario.world, {"type": "PodScheduled", "status": "False"}
+    await scenario.convert(**TO_POOL)
+    await scenario.advance_to("Copy", **TO_NODE)
+    await scenario.perform(scenario.steps.mount(scenario.status.volumes[0], is_final=False))
+    await world.create("pods", pod("job", **storage.mounting("data")))
+    await world.change("pods", "job", lambda p: p.status.conditions.add(**unschedulable), "status")
+    await scenario.settle()
+    assert scenario.helpers()[0].metadata.HasField("deletionTimestamp")
+
+
+@pytest.mark.parametrize(
+    ("wasted_s", "problem"), [(0, "exceeded quota"), (idle_claims.WASTED_S_MAX, "waited too long")]
+)
+async def test_a_backup_says_why_it_skips_an_idle_claim(
+    scenario: ConversionScenario, wasted_s: float, problem: str
+) -> None:
+    world, metadata = scenario.world, {"name": "team", "namespace": "default"}
+    await scenario.convert(**TO_POOL)
+    await world.create("resourcequotas", {"metadata": metadata, "spec": {"hard": {"pods": "0"}}})
+    term = BackupTerm(1, world.cache, world.registry, None, None, None, None, lambda: world.now)
+    owner = backup("nightly")
+    owner.metadata.uid = "uid"
+    assert problem in await idle_claims.mount(term, owner, "default", "data", wasted_s)

@@ -136,20 +136,18 @@ def may_use_claims(resource: str) -> bool:
     return resource in POD_SPEC_PATHS or kinds.is_custom(resource)
 
 
-def missing_pool_problem(items: Sequence[RestoreItem]) -> str:
-    """Return why a cluster without the class `replicated` cannot take these objects, or ""."""
+def needing_pool(items: Sequence[RestoreItem]) -> list[BulkKey]:
+    """Return the claims that cannot get their files unless the class `replicated` exists."""
     name = replicated.CLASS
-    if any(item.key == (claims.CLASSES, "", name) for item in items):
-        return ""  # The user's own class has that name.
-    for item in items:
-        is_claim = item.key.resource == claims.CLAIMS
-        if is_claim and value_at(item.tree, "spec", "storageClassName") == name:
-            return (
-                f'claim {item.key.namespace}/{item.key.name} needs the storage class "{name}",'
-                " which this cluster lacks: run `holdfast storage enable` first, or use"
-                f" `--storage-class {name}=standard`"
-            )
-    return ""
+    classed = [item for item in items if value_at(item.tree, "spec", "storageClassName") == name]
+    has_class = any(item.key == (claims.CLASSES, "", name) for item in items)
+    if has_class or any(item.key.resource == claims.VOLUMES for item in classed):
+        return []  # The user's own class or static volumes have that name.
+    return [
+        item.key
+        for item in classed
+        if item.data_bytes is not None and not value_at(item.tree, "spec", "volumeName")
+    ]
 
 
 def prepare(

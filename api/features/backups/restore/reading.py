@@ -48,10 +48,15 @@ async def make_plan(client: Client, backup: Backup, scope: RestoreScope) -> plan
                 raise
             forbidden.add(group)
     decided = plan.decide(prepared, scope, existing, forbidden)
-    if problem := plan.missing_pool_problem(decided.with_action(plan.RestoreAction.CREATE)):
+    if keys := plan.needing_pool(decided.with_action(plan.RestoreAction.CREATE)):
         with tolerating(Reason.FORBIDDEN):  # The claims then say what they wait for.
             if not await _read_existing(client, [BulkKey(claims.CLASSES, "", replicated.CLASS)]):
-                raise ApiError(Reason.BAD_REQUEST, problem)
+                message = (
+                    f"claim {keys[0].namespace}/{keys[0].name} needs the storage class"
+                    f' "{replicated.CLASS}", which this cluster lacks: run `holdfast storage'
+                    f" enable` first, or add `--storage-class {replicated.CLASS}=standard`"
+                )
+                raise ApiError(Reason.BAD_REQUEST, message)
     return decided
 
 

@@ -106,13 +106,10 @@ class StandbyVolumes:
         for key in target.sources:
             if (claim := self._claim(key)) and not decisions.owns(self._uid, key, claim):
                 raise _failure(key, f"it {decisions.FOREIGN}")
-        has_pool = self._cache.get(claims.CLASSES, "", replicated.CLASS) is not None
-        if not has_pool and (problem := plan.missing_pool_problem(target.items)):
-            raise ApiError(Reason.NOT_READY, problem)
         await self.remove_unfilled(target)
         classes, own = self.local_classes(target), self.own_claims()
         nodes = {key: self._node(own[key]) for key in classes if key in own}
-        warnings = await self._choose_nodes(target, classes, nodes)
+        warnings = self._pool_warnings(target) + await self._choose_nodes(target, classes, nodes)
         items = [item for item in target.items if item.key in classes]
         for item in items:
             if self._claim(item.key) is None:
@@ -145,10 +142,17 @@ class StandbyVolumes:
         return warnings
 
     async def scheduling_warnings(self, target: StandbyTarget) -> list[str]:
-        """Return a warning for each pod that does not fit on the node of its volumes."""
+        """Return a warning for each claim without a pool, and each pod that does not fit."""
         classes, own = self.local_classes(target), self.own_claims()
         nodes = {key: self._node(own[key]) for key in classes if key in own}
-        return await self._choose_nodes(target, classes, nodes)
+        return self._pool_warnings(target) + await self._choose_nodes(target, classes, nodes)
+
+    def _pool_warnings(self, target: StandbyTarget) -> list[str]:
+        if self._cache.get(claims.CLASSES, "", replicated.CLASS):
+            return []
+        text = "is replicated, and gets no volume until you run `holdfast storage enable` here"
+        keys = plan.needing_pool(target.items)
+        return [f"{claim_text(key)} {text}" for key in keys if self._claim(key) is None]
 
     async def remove_unfilled(self, target: StandbyTarget) -> None:
         """Delete the claims that still wait for the files of another backup."""

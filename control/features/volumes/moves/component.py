@@ -38,7 +38,7 @@ async def run_moves(dependencies: MoveDependencies, term: int) -> None:
     """Carry out all moves until cancelled."""
     cache = dependencies.cache
     helpers = cache.list(claims.CLAIMS, "kube-system")
-    has_helper = any(entry.key.name.startswith(moves.HELPER_PREFIX) for entry in helpers)
+    has_helper = any(entry.key.name.startswith(claims.MOVE_HELPER_PREFIX) for entry in helpers)
     if not has_helper and not await _has_held_volume(cache):
         await wait_until(cache, lambda: cache.count(moves.RESOURCE), moves.RESOURCE)
     from holdfast.control.features.volumes.moves.dispatcher import MoveDispatcher

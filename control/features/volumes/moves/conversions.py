@@ -45,12 +45,14 @@ NAMESPACE = "kube-system"
 MOVE = "holdfast.dev/helps-move"
 """The annotation of a helper: its VolumeMove, as NAMESPACE/NAME."""
 HELPER_RESOURCES = ("pods", claims.CLAIMS)
+RECHECK_S = 5.0
+"""How often the node of a terminating helper pod is checked."""
 
 
 def helper_name(move: VolumeMove, moved: MovedVolume) -> str:
     """Return the name of a claim's helper claim and helper pod."""
     digest = hashlib.sha256(f"{move.metadata.uid}/{moved.claimName}".encode())
-    return moves.HELPER_PREFIX + digest.hexdigest()[:16]
+    return claims.MOVE_HELPER_PREFIX + digest.hexdigest()[:16]
 
 
 def needs_mounts(move: VolumeMove, *_claim: str) -> bool:
@@ -173,17 +175,21 @@ class MoveHelperController:
             **dict.fromkeys(HELPER_RESOURCES, _helper_itself),
         }
 
-    def reconcile(self, view: ClusterView, key: ReconcileKey, _now: float) -> Decision:
+    def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
         """Delete a helper unless its move needs it. An incomplete copy is never retained."""
         entry = view.get(key.resource, NAMESPACE, key.name)
-        if entry is None or entry.is_deleting or MOVE not in entry.message.metadata.annotations:
+        if entry is None or MOVE not in entry.message.metadata.annotations:
             return NOTHING
         namespace, _, name = entry.message.metadata.annotations.get(MOVE, "").partition("/")
         owner = view.get(moves.RESOURCE, namespace, name)
-        if owner is not None and key in _helper_keys(owner.message):
-            is_claim = key.resource == claims.CLAIMS
-            if needs_mounts(owner.message) or (is_claim and not moves.is_finished(owner.message)):
+        is_pod = key.resource == "pods"
+        if owner and key in _helper_keys(owner.message) and not moves.is_finished(owner.message):
+            if needs_mounts(owner.message) or not is_pod:
                 return NOTHING
+        elif is_pod and helper_pods.is_stranded(view, entry.message):
+            return helper_pods.forced_deletion(entry)
+        if entry.is_deleting:
+            return Decision(requeue_at=now + RECHECK_S) if is_pod else NOTHING
         volume = view.get(claims.VOLUMES, "", claims.volume_name_for(entry.message))
         is_own = volume is not None and claims.refers_to(volume.message, entry.message)
         actions = updates.update_object(volume, _discard).actions if volume and is_own else ()
@@ -208,5 +214,5 @@ def _helpers_of_move(_view: ClusterView, update: CacheUpdate) -> Iterable[Reconc
 
 def _helper_itself(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
     resource, namespace, name = update.entry.key
-    is_helper = namespace == NAMESPACE and name.startswith(moves.HELPER_PREFIX)
+    is_helper = namespace == NAMESPACE and name.startswith(claims.MOVE_HELPER_PREFIX)
     return [ReconcileKey(namespace, name, resource=resource)] if is_helper else ()
