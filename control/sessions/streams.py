@@ -143,6 +143,8 @@ class StreamBroker:
             if isinstance(error, TimeoutError):
                 message = f'node "{node}" did not open the stream within {LIFETIME_S:g} s'
                 raise ApiError(Reason.TIMEOUT, message) from None
+            if isinstance(error, asyncio.InvalidStateError | ConnectionError):  # The session ended.
+                raise ApiError(Reason.UNAVAILABLE, f'node "{node}" is not connected') from None
             raise
         finally:
             self._tickets.withdraw(ticket.id)

@@ -290,3 +290,14 @@ async def test_a_node_may_not_use_the_service(control: Control) -> None:
         await call.write(wire.ExecMessage(request=request))
         error = await stream_error(call)
         assert 'cannot create resource "pods/exec"' in error.message
+
+
+async def test_a_node_whose_session_has_just_ended_is_unavailable() -> None:
+    class EndedSession:
+        async def send(self, _message: wire.ControlMessage) -> None:
+            raise asyncio.InvalidStateError("the call has ended")
+
+    broker = streams_module.StreamBroker({"n1": EndedSession()}, bytes)
+    with pytest.raises(ApiError) as caught:
+        await broker.open("n1", wire.Ticket())
+    assert caught.value.reason is Reason.UNAVAILABLE
