@@ -16,8 +16,8 @@ from pathlib import Path
 from holdfast.api.rpc.v1.volume_files_pb2 import FileMetadata
 
 HANDLE = os.O_PATH | os.O_NOFOLLOW
-_OWN_ATTRIBUTES = "trusted.holdfast."
-"""The prefix of the extended attributes that describe a volume, and not its data."""
+_HIDDEN_ATTRIBUTES = ("trusted.holdfast.", "trusted.SGI_ACL_")
+"""The prefixes of the attributes that describe a volume, and of XFS's second names for ACLs."""
 _REMOVABLE_ATTRIBUTES = (b"user.", b"trusted.", b"system.posix_acl_")
 """Security modules and NFS give every file attributes of their own."""
 _NS_PER_S = 10**9
@@ -43,7 +43,7 @@ def attribute_names(handle: int) -> list[bytes]:
     names = []
     with _ignoring(errno.ENOTSUP):
         names = os.listxattr(path_of(handle))
-    return [os.fsencode(name) for name in names if not name.startswith(_OWN_ATTRIBUTES)]
+    return [os.fsencode(name) for name in names if not name.startswith(_HIDDEN_ATTRIBUTES)]
 
 
 def read_metadata(handle: int) -> FileMetadata:

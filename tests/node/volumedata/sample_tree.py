@@ -18,6 +18,8 @@ LATIN_1 = os.fsdecode(b"caf\xe9")
 LARGE_SPARSE = f"sparse/[{LATIN_1}]*\\.img"
 LARGE_SPARSE_BYTES = 24 << 20
 _BLOCK_BYTES = 4096
+_SYSTEM_ATTRIBUTES = ("trusted.holdfast.", "security.selinux", "trusted.SGI_ACL_")
+"""No program has written these. The last is a second name under which XFS shows ACLs."""
 _NET_BIND_SERVICE = struct.pack("<5I", 0x02000001, 1 << 10, 0, 0, 0)
 """A value of security.capability."""
 
@@ -88,7 +90,7 @@ def describe(root: Path) -> dict[tuple[str, str], Any]:
             "first name": first_names.setdefault(status.st_ino, name),
         }
         for attribute in os.listxattr(path, follow_symlinks=False):
-            if not attribute.startswith(("trusted.holdfast.", "security.selinux")):
+            if not attribute.startswith(_SYSTEM_ATTRIBUTES):
                 properties[ascii(attribute)] = os.getxattr(path, attribute, follow_symlinks=False)
         if stat.S_ISLNK(status.st_mode):
             properties["target"] = os.fsencode(path.readlink())
