@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from holdfast.api import codec
 from holdfast.api.errors import ApiError
@@ -14,6 +14,7 @@ from holdfast.control.cache import served_kinds
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
+    from holdfast.api.messages import ApiObject
     from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
     from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool
     from holdfast.control.cache import Cache
@@ -42,11 +43,10 @@ def creations(cache: Cache, pool: StoragePool) -> Iterator[Intent]:
         name = tree["metadata"]["name"]
         if cache.get(resource, "", name) is None:
             try:
-                message = codec.from_json(served_kinds.by_resource(cache, resource).message, tree)[
-                    0
-                ]
+                kind = served_kinds.by_resource(cache, resource)
             except ApiError:
                 continue  # The snapshot API has been removed.
+            message = cast("ApiObject", codec.from_json(kind.message, tree)[0])
             set_owner(message.metadata, pool)
             yield Intent(IntentVerb.CREATE, resource, "", name, message)
 
