@@ -30,6 +30,7 @@ LIBRARY = {
     "results",
     "slo_load",
     "slo_prometheus",
+    "storage_by_hand",
 }
 """The modules of this package that are not benchmarks."""
 PARTS_OF_OTHERS = {"apiserver"}
