@@ -115,6 +115,18 @@ def short_pause(lab: StorageLab, rng: random.Random) -> str:
     return f"{victim} for {lasts_s:.1f} s"
 
 
+def short_cut(lab: StorageLab, _: random.Random) -> str:
+    """Cut PostgreSQL's machine off for less than the toleration, which includes reconnecting."""
+    victim, lasts_s = lab.primary, lab.toleration_s / 2 if lab.toleration_s else HARMLESS_S
+    with lab.undisturbed():
+        heals_at = time.monotonic() + lasts_s
+        for other in lab.others(victim):
+            lab.machines.cut(victim, other)
+        time.sleep(max(0, heals_at - time.monotonic()))
+        lab.machines.heal()
+    return f"{victim} for {lasts_s:.1f} s"
+
+
 def power_cut(lab: StorageLab, _: random.Random) -> str:
     """Cut the power of all machines at once."""
     lab.machines.power_off(*lab.names)
@@ -178,7 +190,8 @@ FAULTS: dict[str, tuple[Callable[[StorageLab, random.Random], str], int]] = {
     "cut-outgoing": (functools.partial(isolate, outgoing=True), 10),
     "cut-incoming": (functools.partial(isolate, outgoing=False), 10),
     "cut-link": (cut_link, 13),
-    "short-pause": (short_pause, 12),
+    "short-pause": (short_pause, 9),
+    "short-cut": (short_cut, 3),
     "power-cut": (power_cut, 5),
     "wipe": (functools.partial(wipe, reboot=False), 3),
     "wipe-reboot": (functools.partial(wipe, reboot=True), 2),
