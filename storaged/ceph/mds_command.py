@@ -1,4 +1,4 @@
-"""Sends a command to a file server, and prints its output. Run it with `CephUser.tell`.
+"""Sends a command to a file server, and prints its output. See `CephUser.ask_file_server`.
 
 It makes the same call as `ceph tell`, in a fraction of the CPU time. It is a program because that
 call has no time limit, and it imports nothing of Holdfast so that it starts quickly.

@@ -68,7 +68,7 @@ class CephUser:
         output = await self.send(prefix, format="json", **arguments)
         return json.loads(_NOT_JSON.sub(b'":0', output))
 
-    async def tell(self, prefix: str, /, **arguments: object) -> str:
+    async def ask_file_server(self, prefix: str, /, **arguments: object) -> str:
         """Send a command to the active file server, and return its output."""
         program = (sys.executable, "-I", "-S", mds_command.__file__, self.name, self.path)
         command = json.dumps({"prefix": prefix, **arguments})

@@ -134,9 +134,9 @@ class SharedVolumes:
         """See `VolumeBackend.shut_out`. The file server blocklists the clients that it evicts."""
         filters = [f"auth_name={user}"]
         server = await self._active_server()
-        sessions = json.loads(await self._admin.tell("client ls", filters=filters))
+        sessions = json.loads(await self._admin.ask_file_server("client ls", filters=filters))
         if sessions:
-            await self._admin.tell("client evict", filters=filters)
+            await self._admin.ask_file_server("client evict", filters=filters)
         if await self._active_server() != server:
             raise EngineError(errno.EAGAIN, "the pool's file server has restarted")
         return bool(sessions)

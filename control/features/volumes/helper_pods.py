@@ -8,12 +8,16 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 from holdfast.api.objects import taints
-from holdfast.control.cache import CacheEntry
 from holdfast.control.controllers.reconcile import NOTHING, ClusterView, Decision, WriteAction
 from holdfast.control.registry.intents import Intent
+
+if TYPE_CHECKING:
+    from holdfast.control.cache import CacheEntry
 
 VOLUME = "data"
 """The name of the volume in the pod."""
