@@ -334,6 +334,13 @@ SUITES = (
         packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
     ),
     LongSuite(
+        "storage-machines",
+        20,
+        "replicated volumes on booted Debian 13 machines: Ansible, spare disks, reboots, reset",
+        tests=("tests/integration/ansible/test_storage.py",),
+        packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
+    ),
+    LongSuite(
         "credentials",
         15,
         "rotations under faults, and machines that return after 3 and 400 days",
@@ -370,10 +377,10 @@ SUITES = (
     ),
     LongSuite(
         "emulated",
-        30,
+        45,
         "Debian 13 in QEMU (cgroup v2, systemd driver, AppArmor); select with `-- -k NAME`",
         tests=("tests/integration/emulated",),
-        packages=(*MACHINE_PACKAGES, "qemu-system-x86_64:qemu-system-x86"),
+        packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS, "qemu-system-x86_64:qemu-system-x86"),
     ),
     LongSuite(
         "storage",

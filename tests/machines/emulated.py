@@ -22,6 +22,7 @@ from pathlib import Path
 
 from tests.machines import images, inventories
 from tests.machines.inventories import ROOT, Member
+from tests.machines.light.waiting import until
 from tests.machines.namespaces import Namespace
 from tests.machines.sets import MEMBERS_MAX, Machines
 
@@ -69,6 +70,23 @@ class EmulatedMachine:
         result = self.attempt(script, stdin)
         assert result.returncode == 0, f"{NAME}: {script}\n{result.stdout}\n{result.stderr}"
         return result.stdout
+
+    def forward(self, local: Path, remote: Path) -> None:
+        """Connect a new Unix socket here to one on the machine, until the machine shuts down."""
+        local.unlink(missing_ok=True)
+        subprocess.run([*self._ssh, "-O", "forward", "-L", f"{local}:{remote}"], check=True)
+
+    def reboot(self) -> None:
+        """Shut the machine down, and wait until it has booted again."""
+        boot_id = "cat /proc/sys/kernel/random/boot_id"
+        old = self.run(f"{boot_id}; systemd-run --on-active=3 systemctl reboot")
+        subprocess.run([*self._ssh, "-O", "exit"], capture_output=True, check=False)
+        probe = ["ssh", "-S", "none", "-o", "ServerAliveCountMax=3", *self._ssh[1:], boot_id]
+
+        def has_booted() -> bool:
+            return subprocess.run(probe, capture_output=True, text=True).stdout not in ("", old)
+
+        until(has_booted, f"{NAME} has rebooted", BOOT_S, 10)
 
 
 @contextlib.contextmanager

@@ -27,7 +27,7 @@ DEBIAN_FRONTEND=noninteractive http_proxy=${proxy:-${http_proxy:-}} chroot "$roo
     apt-get install --yes --no-install-recommends -o Dpkg::Options::=--force-confold \
     -o Dpkg::Options::=--force-unsafe-io \
     linux-image-cloud-amd64 initramfs-tools udev apparmor curl haproxy python3-venv \
-    nftables wireguard-tools wireguard-go \
+    nftables wireguard-tools wireguard-go ceph-common e2fsprogs xfsprogs \
     $(tr ' ' '\n' <"$here/../../bin/packages" | sed 's/.*://')
 umount "$root/proc"
 mv "$root/etc/hosts.image" "$root/etc/hosts"

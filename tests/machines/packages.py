@@ -87,6 +87,15 @@ def install(machines: Machines, names: Sequence[str], package: Path | None = Non
         list(pool.map(install_on, names))
 
 
+def offer(machines: Machines, *wanted: str) -> None:
+    """Make a directory with these packages the only source of apt on all machines."""
+    repository = dependencies(machines.image, wanted)
+    for member in machines.members:
+        root = machines.root(member.name)
+        shutil.copytree(repository, root / "srv/offer")
+        (root / "etc/apt/sources.list").write_text("deb [trusted=yes] file:/srv/offer ./\n")
+
+
 def dependencies(image: Path, extra: Sequence[str] = ()) -> Path:
     """Return an apt repository with what the package depends on or recommends and `image` lacks.
 

@@ -66,10 +66,11 @@ def run_playbook(
     inventory: Path | None = None,
     bundles: Mapping[str, Path] | None = None,
     checkout: Path = ROOT,
+    package: Path | None = None,
 ) -> PlaybookResult:
     """Run a playbook on the machines and return its result, even if it fails.
 
-    `bundles` maps each machine to its bundle. By default, all machines get `bundle()`.
+    `bundles` maps each machine to its bundle. By default, all machines get `package` or `bundle()`.
     """
     for host, path in (bundles or {}).items():
         (machines.directory / "host_vars").mkdir(exist_ok=True)
@@ -81,7 +82,8 @@ def run_playbook(
             str(inventory or machines.inventory),
         ),
         str(checkout / f"ansible/playbooks/{playbook}.yml"),
-        *(() if bundles else ("-e", f"holdfast_bundle={bundle()}")),
+        *(("-e", f"holdfast_package={package}") if package else ()),
+        *(() if bundles or package else ("-e", f"holdfast_bundle={bundle()}")),
         *arguments,
     ]
     # Silence deprecation warnings from the libraries that Ansible imports.
