@@ -71,6 +71,16 @@ def mark_outdated(root: Path, previous: bytes, current: bytes) -> int:
     return size_bytes
 
 
+def remove_large_outdated(root: Path, previous: bytes, current: bytes, bytes_max: int) -> None:
+    """Remove the files of a copy that may have changed, and use more than `bytes_max`."""
+    old_versions, new_versions = _Versions(previous), _Versions(current)
+    for file in _regular_files(root):
+        if _used_bytes(file.status) > bytes_max:
+            version = new_versions.get(file.path_hash)
+            if not version or version != old_versions.get(file.path_hash):
+                os.unlink(file.name, dir_fd=file.parent)
+
+
 class _Versions:
     """Looks up a manifest's entries, in a tenth of the memory that a dictionary would need."""
 

@@ -85,12 +85,16 @@ async def receive(
     on_data: Callable[[int], None],
     *,
     is_final: bool,
+    in_place: bool = True,
 ) -> None:
     """Make a directory equal to the one that is sent. Raises ApiError or OSError.
 
-    `on_data` gets the size of each frame, and can end the transfer by raising.
+    `on_data` gets the size of each frame, and can end the transfer by raising. Without `in_place`,
+    a changed file is written beside its old version. That is much faster on network storage,
+    because in place rsync punches a hole for each run of zeros, and waits for the disk each time.
     """
-    await _run((str(mountpoint), str(copy), "rw", *_RECEIVE), stream, is_final, on_data)
+    command = (word for word in _RECEIVE if in_place or word != "--inplace")
+    await _run((str(mountpoint), str(copy), "rw", *command), stream, is_final, on_data)
     await stream.write(wire.Frame(end=True))
 
 

@@ -152,8 +152,9 @@ class VolumeMover:
         async with self._mounted(request) as copy:
             record = self._context.data / "pods" / request.mount.pod_uid / "move-manifest"
             await run_to_end(lambda: _prepare_mounted_copy(copy, record, manifest, request))
-            is_final = request.final
-            await move_rsync.receive(copy, mountpoint, stream, lambda _: None, is_final=is_final)
+            await move_rsync.receive(
+                copy, mountpoint, stream, lambda _: None, is_final=request.final, in_place=False
+            )
             await run_to_end(lambda: directories.flush_mounted(copy))
         await run_to_end(lambda: record.write_bytes(manifest))
 
@@ -278,6 +279,9 @@ def _prepare_mounted_copy(
         message = f'claim "{request.mount.claim}" holds {size}, but its new volume has room for'
         advice = "raise its spec.resources.requests.storage, and start another move"
         raise ApiError(Reason.BAD_REQUEST, f"{message} {room}: {advice}")
+    # A file must fit beside its old version, or else it is sent again as a whole.
+    spare_bytes = room_bytes - max(request.size_bytes, present_bytes)
+    move_manifests.remove_large_outdated(copy, previous, manifest, spare_bytes // 2)
 
 
 def _record_copy(paths: _MovePaths, manifest: bytes, *, is_final: bool) -> None:
