@@ -121,6 +121,7 @@ SUITES = (
         60,
         "two teams' databases, charts and Compose projects through every pair of operations",
         commands=("python -m tests.year",),
+        packages=CEPH_PACKAGES,
     ),
     LongSuite(
         "year-installed",

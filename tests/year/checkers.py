@@ -60,6 +60,12 @@ def workloads_run(user: NamespaceUser) -> None:
     assert names == WORKLOADS and all(states.values()), f"ready in {user.namespace}: {states}"
 
 
+def runs_elsewhere(user: NamespaceUser, workload: str, node: str) -> bool:
+    """Return whether a workload has a ready pod on another node than this one."""
+    pods = (pod for pod in user.objects("pods") if pod.metadata.name.startswith(workload))
+    return any(readiness.pod_ready(pod) and pod.spec.nodeName != node for pod in pods)
+
+
 def nodes_serve(team: YearTeam) -> None:
     """Check that the team's nodes run commands in its pods, and that all nodes are Ready."""
     for pod in {pod.spec.nodeName: pod for pod in team.objects("pods")}.values():

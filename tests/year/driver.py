@@ -11,9 +11,9 @@ from functools import partial
 from pathlib import Path
 
 from tests.clients import conda
-from tests.machines.light import public_images
+from tests.machines.light import public_images, storage_pools
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.year import checkers, installed, operations
+from tests.year import checkers, installed, operations, pool_operations
 from tests.year.checkers import eventually
 from tests.year.operations import OPERATIONS, MayAffect
 from tests.year.plan import TEAMS, YearStep
@@ -25,6 +25,7 @@ IMAGE = public_images.Recipe(
 EVIDENCE = {
     "why.txt": ("why", "-A"),
     "pods.txt": ("get", "pods", "-A", "-o", "wide"),
+    "storage.txt": ("storage", "status"),
     "events.txt": ("events", "-A"),
     "objects.yaml": ("get", "deploy,rs,sts,pods,pvc,ingress,configmaps", "-A", "-o", "yaml"),
 }
@@ -82,7 +83,8 @@ def _start(lab: Cluster, image: Path, stack: contextlib.ExitStack) -> Path:
         return installed.REPOSITORY / "year"
     # With this many pods, it can take longer than `cluster` waits.
     stack.callback(lab.attempt, HOLDFAST, "down", "--purge", timeout_s=COMMAND_S)
-    lab.run(HOLDFAST, "up", "--detach", "--nodes=2", timeout_s=COMMAND_S)
+    lab.run(HOLDFAST, "up", "--detach", "--nodes=3", timeout_s=COMMAND_S)
+    storage_pools.enable(lab, pool_operations.DISK_SIZE)
     lab.run(HOLDFAST, "image", "import", str(image), timeout_s=COMMAND_S)
     lab.holdfast("annotate", "namespace", "kube-system", "holdfast.dev/gateway-host-ports=80,443")
     return lab.data_dir.parent / "backups"
@@ -114,11 +116,12 @@ def _install(
 
 
 def _run_step(count: int, step: YearStep, teams: Sequence[YearTeam]) -> None:
-    perform, may_affect = (OPERATIONS | installed.OPERATIONS)[step.operation][step.variant]
+    perform, may_affect, prepare = (OPERATIONS | installed.OPERATIONS)[step.operation][step.variant]
     (actor,) = (team for team in teams if team.namespace == step.team)
     affected = teams if MayAffect.BOTH_TEAMS in may_affect else [actor]
     allowed = {team: may_affect if team in affected else MayAffect.NOTHING for team in teams}
     with _checking(count, "the operation"):
+        prepare(actor)
         before = {
             team: checkers.fingerprint(team, with_pods=MayAffect.PODS not in allowed[team])
             for team in teams

@@ -103,5 +103,6 @@ OTHER_OPERATIONS = {
     name: variants
     for name, variants in operations.OPERATIONS.items()
     if name not in ("kill", "restart")  # They act on the processes of `holdfast up`.
+    and name not in ("convert", "pool")  # A storage pool needs three nodes.
 }
 OPERATIONS = MACHINE_OPERATIONS | OTHER_OPERATIONS

@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 
 from tests.machines.light.clusters import HOLDFAST, haproxy_pids
 from tests.machines.light.waiting import until
-from tests.year import checkers
+from tests.year import checkers, pool_operations
 from tests.year.teams import APPLY_SITE, COMMAND_S, TIMEOUT, RecoveryPoint, YearTeam
 
 KEPT = 2
@@ -48,6 +48,8 @@ class OperationVariant(NamedTuple):
 
     perform: Callable[[YearTeam], None]
     may_affect: MayAffect = MayAffect.NOTHING
+    prepare: Callable[[YearTeam], None] = lambda _: None
+    """Brings about the state that the variant needs. `may_affect` does not restrict it."""
 
 
 def release(team: YearTeam) -> None:
@@ -174,7 +176,7 @@ def clone_snapshot(team: YearTeam) -> None:
 
 def _run_clone(team: YearTeam, source: dict[str, str], point: RecoveryPoint) -> None:
     """Start a second PostgreSQL from a data source, check its rows and indexes, and remove it."""
-    team.install("clone", "database", dataSource=source)
+    team.install("clone", "database", dataSource=source, storageClass=point.storage_class)
     team.await_rollout("statefulset/clone")
     script = (
         "export PGHOST=/tmp PGUSER=postgres; pg_amcheck --install-missing --heapallindexed >&2; "
@@ -186,21 +188,34 @@ def _run_clone(team: YearTeam, source: dict[str, str], point: RecoveryPoint) -> 
 
 
 def move(workload: str, team: YearTeam) -> None:
-    pod = team.pod(workload)
-    sources = (volume.volumeSource.persistentVolumeClaim for volume in pod.spec.volumes)
-    (claim,) = (source.claimName for source in sources if source.claimName)
-    team.holdfast("volume", "move", claim)
+    """Take a database to another node. With a replicated volume, only its pod must move."""
+    pod, claim = team.pod(workload), team.claim(workload).metadata.name
+    if team.is_replicated(workload):
+        team.admin.holdfast("cordon", pod.spec.nodeName)
+        team.holdfast("delete", "pod", pod.metadata.name, TIMEOUT)
+        _await_departure(team, workload, pod.spec.nodeName)
+        team.admin.holdfast("uncordon", pod.spec.nodeName)
+    else:
+        team.holdfast("volume", "move", claim)
     checkers.eventually(lambda: checkers.workloads_run(team))
     assert team.pod(workload).spec.nodeName != pod.spec.nodeName, "the pod has not moved"
+
+
+def _await_departure(team: YearTeam, workload: str, node: str) -> None:
+    has_left = partial(checkers.runs_elsewhere, team, workload, node)
+    until(has_left, f"{workload} has left {node}", checkers.SETTLE_S, checkers.POLL_S)
 
 
 def drain(team: YearTeam, *, move_volumes: bool) -> None:
     """Drain the database's node. If its volume stays, the shop is down until the node returns."""
     node, began = team.pod("db").spec.nodeName, time.monotonic()
+    is_replicated = team.is_replicated("db")
     flags = ["--move-volumes"] if move_volumes else []
     team.admin.holdfast("drain", node, "--delete-emptydir-data", "--timeout=300s", *flags)
     if move_volumes:
         checkers.eventually(lambda: checkers.workloads_run(team))
+    elif is_replicated:
+        _await_departure(team, "db", node)
     else:
         checkers.outage_is_reported(team, began)
     team.admin.holdfast("uncordon", node)
@@ -313,6 +328,7 @@ _ANYTHING = MayAffect.ROLLOUT | MayAffect.REQUESTS
 _ALL_RESTART = MayAffect.RESTART | MayAffect.BOTH_TEAMS
 _OUTAGE = MayAffect.OBJECTS | MayAffect.REQUESTS
 _ALL_REQUESTS = MayAffect.REQUESTS | MayAffect.BOTH_TEAMS
+_REPLICATE = pool_operations.replicate_postgres
 
 OPERATIONS: dict[str, dict[str, OperationVariant]] = {
     "release": {"helm": OperationVariant(release, MayAffect.ROLLOUT)},
@@ -351,6 +367,16 @@ OPERATIONS: dict[str, dict[str, OperationVariant]] = {
         "postgres": OperationVariant(partial(move, "db"), MayAffect.RESTART),
         "redis": OperationVariant(partial(move, "redis"), MayAffect.RESTART),
     },
+    "convert": {
+        "postgres": OperationVariant(partial(pool_operations.convert, "db"), _ANYTHING),
+        "redis": OperationVariant(partial(pool_operations.convert, "redis"), _ANYTHING),
+    },
+    # Writes to the pool wait while it is full, and for a moment when a disk joins or leaves.
+    "pool": {
+        "failover": OperationVariant(pool_operations.fail_over, _ALL_RESTART, _REPLICATE),
+        "replace-disk": OperationVariant(pool_operations.replace_disk, _ALL_REQUESTS, _REPLICATE),
+        "full": OperationVariant(pool_operations.fill, _ALL_REQUESTS, _REPLICATE),
+    },
     "drain": {
         "pods": OperationVariant(partial(drain, move_volumes=False), _ALL_RESTART),
         "volumes": OperationVariant(partial(drain, move_volumes=True), _ALL_RESTART),
@@ -375,6 +401,7 @@ OPERATIONS: dict[str, dict[str, OperationVariant]] = {
         "control": OperationVariant(partial(kill_program, "holdfast.control")),
         "agents": OperationVariant(partial(kill_on_nodes, "holdfast.node")),
         "gateways": OperationVariant(partial(kill_program, "holdfast.gateway")),
+        "storage": OperationVariant(partial(kill_program, "holdfast.storaged")),
         "containerd": OperationVariant(partial(kill_on_nodes, "containerd")),
         # The proxies are also the DNS servers.
         "proxies": OperationVariant(partial(kill_program, "holdfast.netproxy"), _ALL_REQUESTS),

@@ -19,6 +19,7 @@ import yaml
 
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client
+from holdfast.api.objects.storage import claims, replicated
 from tests.alert_sinks import WebhookSink
 from tests.clients import conda
 from tests.machines.light.clusters import HOLDFAST, Cluster
@@ -52,6 +53,8 @@ class RecoveryPoint(NamedTuple):
     rows: frozenset[int]
     release: ShopRelease
     edition: int
+    storage_class: str
+    """The class of PostgreSQL's claim, which a clone must have too."""
 
 
 class NamespaceUser:
@@ -205,9 +208,19 @@ class YearTeam(NamespaceUser):
     def recovery_point(self) -> RecoveryPoint:
         """Return a new name, with what a backup or snapshot that starts now must contain."""
         name, rows = f"{self.namespace}-{self.number()}", frozenset(self.load.acknowledged)
-        return RecoveryPoint(name, rows, self.releases[-1], self.edition)
+        storage_class = self.claim("db").spec.storageClassName
+        return RecoveryPoint(name, rows, self.releases[-1], self.edition, storage_class)
 
     def pod(self, prefix: str) -> Any:
         """Return the pod whose name begins with `prefix`."""
         (pod,) = (pod for pod in self.objects("pods") if pod.metadata.name.startswith(prefix))
         return pod
+
+    def claim(self, workload: str) -> Any:
+        """Return the claim of a database."""
+        (name,) = claims.used_by(self.pod(workload))
+        return self.call(lambda api: api.get(claims.CLAIMS, name, self.namespace))
+
+    def is_replicated(self, workload: str) -> bool:
+        """Return whether a database is in the storage pool."""
+        return self.claim(workload).spec.storageClassName == replicated.CLASS

@@ -8,6 +8,7 @@ apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: {{ .Release.Name }}, namespace: {{ .Release.Namespace }}}
 spec:
+  storageClassName: {{ .Values.storageClass }}
   accessModes: [ReadWriteOnce]
   resources: {requests: {storage: 1Gi}}
   {{- with .Values.dataSource }}
