@@ -124,9 +124,9 @@ def test_reordered_or_missing_frames_are_detected() -> None:
 
 
 def test_newer_data_format_is_rejected() -> None:
-    data = MAGIC + struct.pack("<H", 9) + FILE[10:]
+    data = MAGIC + struct.pack("<H", 999) + FILE[10:]
     assert corruption_message(data) == (
-        f"is a backup of format 9, and this program (holdfast {build_info.version()}) "
+        f"is a backup of format 999, and this program (holdfast {build_info.version()}) "
         f"knows formats 1 to {release.KNOWN}: use the program that wrote it"
     )
 

@@ -42,7 +42,7 @@
 - kind: ClusterUpgrade
   metadata: {name: upgrade-1}
   spec:
-    {clusterID: other, release: 0.4.0, dataFormat: 8, packages: [{architecture: amd64, sha256: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa}]}
+    {clusterID: other, release: 0.4.0, dataFormat: 999, packages: [{architecture: amd64, sha256: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa}]}
 - {kind: NamespaceAlert, spec: {key: "a"}}
 - {kind: ClusterAlert, spec: {key: "a"}}
 - {kind: AlertReceiver, spec: {secretName: "missing"}}
