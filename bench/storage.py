@@ -145,9 +145,10 @@ def report_memory(node_dir: Path) -> None:
     """
     anonymous: Counter[str] = Counter()
     files: Counter[str] = Counter()
-    for process in psutil.process_iter(["cmdline"]):
+    for process in psutil.process_iter(["cmdline", "cwd"]):
         line = " ".join(process.info["cmdline"] or ())
-        if str(node_dir) in line and (program := _STORAGE_PROGRAM.search(line)):
+        is_own = str(node_dir) in f"{line} {process.info['cwd']}"  # Ceph's servers name no path.
+        if is_own and (program := _STORAGE_PROGRAM.search(line)):
             with contextlib.suppress(psutil.NoSuchProcess):
                 maps = process.memory_maps()
                 anonymous[program[0]] += sum(entry.anonymous for entry in maps)
