@@ -186,6 +186,6 @@ async def test_format_is_raised_and_older_releases_are_rejected(
             local_cluster.newcomer().start(older_build)
         first.stop()
         with pytest.raises(
-            AssertionError, match=r"store\.db (is of version|has format) \d, .*newer"
+            AssertionError, match=r"store\.db (is of version|has format) \d+, .*newer"
         ):
             first.start(older_build)
