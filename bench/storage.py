@@ -53,7 +53,7 @@ class MeasuredVolume(NamedTuple):
 
     def pgbench(self, *flags: str) -> str:
         """Run pgbench in the pod, and return its report."""
-        argv = ("exec", self.pod, "--", "pgbench", "--username=postgres", *flags)
+        argv = ("exec", self.pod, "--", "pgbench", "--username=postgres", *flags, "postgres")
         return self.lab.run(HOLDFAST, *argv, timeout_s=WAIT_S)
 
 
@@ -109,7 +109,7 @@ def prepared(lab: Cluster, name: str, source: dict[str, Any]) -> Iterator[Measur
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
     lab.holdfast("apply", "-f", "-", stdin=json.dumps(pod))
     try:
-        probe = (HOLDFAST, "exec", name, "--", "pg_isready")
+        probe = (HOLDFAST, "exec", name, "--", "pg_isready", "--host=127.0.0.1")
         until(lambda: lab.attempt(*probe).returncode == 0, f"pod {name} serves", WAIT_S, POLL_S)
         uid = lab.holdfast("get", "pod", name, "-o", "jsonpath={.metadata.uid}")
         (pid,) = lab.processes_of(uid, b"checkpointer")
