@@ -185,6 +185,8 @@ async def remove_network(settings: LocalClusterSettings) -> None:
     """
     if settings.hollow:
         return
+    for node in settings.node_names if settings.has_namespaces else ():
+        await _end_wireguard_go(network.namespace_name(settings, node))
     if settings.has_lan:  # The cluster has its own bridge for the nodes' addresses.
         await run(["ip", "-force", "-batch", "-"], network.removal_script(settings))
     if settings.node_cidr:
@@ -206,6 +208,13 @@ async def remove_network(settings: LocalClusterSettings) -> None:
     if not settings.has_namespaces:
         await _run_program("holdfast.runtime", "remove-host-ports", failure=failure)
         await run(["ip", "link", "delete", BRIDGE])
+
+
+async def _end_wireguard_go(namespace: str) -> None:
+    """Delete the devices of wireguard-go, which then exits. It would keep the namespace alive."""
+    code, output = await run(["ip", "-n", namespace, "-brief", "link", "show", "type", "tun"])
+    for line in () if code else filter(None, output.splitlines()):
+        await run(["ip", "-n", namespace, "link", "delete", line.split()[0]])
 
 
 async def build_network(settings: LocalClusterSettings) -> None:

@@ -1,0 +1,18 @@
+"""An encrypted `holdfast up` cluster can be stopped and started again."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.machines.light.clusters import cluster
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+
+
+def test_an_encrypted_cluster_starts_again_after_down():
+    with cluster() as lab:
+        lab.holdfast("up", "--detach", "--nodes", "2")
+        lab.holdfast("network", "encryption", "wireguard")
+        lab.holdfast("down")
+        lab.holdfast("up", "--detach")
+        assert "Encrypted" in lab.holdfast("get", "clusternetwork")
