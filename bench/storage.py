@@ -1,7 +1,7 @@
 """Run fio and pgbench on a local volume, on Ceph set up by hand, and on a replicated volume.
 
-Each volume is mounted by a PostgreSQL pod on the same node. For each workload, the two Ceph volumes
-take turns, and each pair of turns gives one ratio.
+Each volume is mounted by a PostgreSQL pod on the same node. For each workload, the Ceph volumes
+take turns, and each round gives one ratio for each of the two volumes that were set up by hand.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ from tests.machines.light.clusters import HOLDFAST, Cluster
 from tests.machines.light.storage_pools import POLL_S, WAIT_S, cluster_with_pool
 from tests.machines.light.waiting import until
 
-ROUNDS, LOCAL_ROUNDS = 8, 2
+ROUNDS, LOCAL_ROUNDS = 9, 2
 RUN_S = 2
-DISK_GIB, VOLUME_GIB = 2, 2
+DISK_GIB, VOLUME_GIB = 3, 2
 FILE_MIB = 512
 PGBENCH_SCALE, PGBENCH_CLIENTS = 8, 8
 IMAGE = "postgres:18"
@@ -122,19 +122,22 @@ def prepared(lab: Cluster, name: str, source: dict[str, Any]) -> Iterator[Measur
         lab.holdfast("delete", "pod", name)
 
 
-def compare(name: str, ours: MeasuredVolume, theirs: MeasuredVolume, rounds: int) -> None:
-    """Run a workload on the replicated volume and on the one set up by hand, in turns."""
+def compare(
+    name: str, ours: MeasuredVolume, default: MeasuredVolume, uncached: MeasuredVolume, rounds: int
+) -> None:
+    """Run a workload on the replicated volume and on those set up by hand, in turns."""
     measure, unit = WORKLOADS[name]
-    results: dict[MeasuredVolume, list[float]] = {ours: [], theirs: []}
-    order = [ours, theirs]
+    order = [default, ours, uncached]
+    results: dict[MeasuredVolume, list[float]] = {volume: [] for volume in order}
     for _ in range(rounds):
         for volume in order:
             results[volume].append(measure(volume))
-        order.reverse()
-    emit(f"storage.{name}.by_hand", results[theirs], unit)
+        order.append(order.pop(0))
     emit(f"storage.{name}.replicated", results[ours], unit)
-    pairs = zip(results[ours], results[theirs], strict=True)
-    emit(f"storage.{name}.ratio", [advantage(*pair, unit) or 0.0 for pair in pairs], "x")
+    for suffix, theirs in (("", default), ("_uncached", uncached)):
+        emit(f"storage.{name}.by_hand{suffix}", results[theirs], unit)
+        pairs = zip(results[ours], results[theirs], strict=True)
+        emit(f"storage.{name}.ratio{suffix}", [advantage(*p, unit) or 0.0 for p in pairs], "x")
 
 
 def report_memory(node_dir: Path) -> None:
@@ -161,7 +164,9 @@ def report_memory(node_dir: Path) -> None:
 def main() -> None:
     """Run the benchmark."""
     parser = argparse.ArgumentParser("bin/bench storage --", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=ROUNDS, help="pairs of turns per workload")
+    parser.add_argument(
+        "--rounds", type=int, default=ROUNDS, help="each volume's runs per workload"
+    )
     rounds = parser.parse_args().rounds
     with contextlib.ExitStack() as stack:
         logs = Path(stack.enter_context(tempfile.TemporaryDirectory()))
@@ -173,11 +178,13 @@ def main() -> None:
         claim = claim_of(storageClassName=replicated.CLASS)
         ours = stack.enter_context(prepared(lab, "replicated", claim))
         kernel_client = "/dev/rbd" in lab.holdfast("exec", ours.pod, "--", "df", MOUNT_PATH)
-        image = storage_by_hand.mounted_image(DISK_GIB, VOLUME_GIB, kernel_client=kernel_client)
-        host_path = {"hostPath": {"path": str(stack.enter_context(image))}}
-        theirs = stack.enter_context(prepared(lab, "by-hand", host_path))
+        images = storage_by_hand.mounted_images(DISK_GIB, VOLUME_GIB, kernel_client=kernel_client)
+        default, uncached = (
+            stack.enter_context(prepared(lab, path.name, {"hostPath": {"path": str(path)}}))
+            for path in stack.enter_context(images)
+        )
         for name in WORKLOADS:
-            compare(name, ours, theirs, rounds)
+            compare(name, ours, default, uncached, rounds)
         for node_dir in sorted((lab.data_dir / "nodes").iterdir()):
             report_memory(node_dir)
 

@@ -19,7 +19,7 @@ from tests.machines.namespaces import Namespace, command
 from tests.machines.networks import topologies
 from tests.machines.networks.internet import MachineNetwork, NetworkMachine
 
-IMAGE = "rbd/bench"
+POOL = "rbd"
 _UNIT_ENVIRONMENT = "TCMALLOC_MAX_TOTAL_THREAD_CACHE_BYTES=134217728"
 """What Ceph's systemd units read from /etc/default/ceph."""
 _CONFIG = """
@@ -41,20 +41,34 @@ osd_data = {directory}/$name
 
 
 @contextlib.contextmanager
-def mounted_image(disk_gib: int, image_gib: int, *, kernel_client: bool) -> Iterator[Path]:
-    """Yield the mount point of an RBD image with XFS, whose client runs on the first machine."""
+def mounted_images(
+    disk_gib: int, image_gib: int, *, kernel_client: bool
+) -> Iterator[tuple[Path, Path]]:
+    """Yield the mount points of two RBD images with XFS, whose clients run on the first machine.
+
+    The second is without librbd's cache. The kernel's client never has one.
+    """
     with topologies.lan() as network, contextlib.ExitStack() as stack:
         ceph = _ManualCeph(network, stack)
         ceph.start_monitors()
         for machine in network.machines:
             ceph.add_osd(machine, disk_gib)
-        ceph.create_image(image_gib)
-        device = ceph.map_with_kernel() if kernel_client else ceph.map_with_qemu()
-        path = network.directory / "volume"
-        command("mkfs.xfs", "-q", "-s", "size=4096", device)
-        command("mount", "--mkdir", device, str(path))
-        stack.callback(command, "umount", str(path))
-        yield path
+        ceph.create_pool()
+
+        def mount(name: str, *, cache: bool) -> Path:
+            ceph.create_image(name, image_gib)
+            device = (
+                ceph.map_with_kernel(name)
+                if kernel_client
+                else ceph.map_with_qemu(name, cache=cache)
+            )
+            path = network.directory / name
+            command("mkfs.xfs", "-q", "-s", "size=4096", device)
+            command("mount", "--mkdir", device, str(path))
+            stack.callback(command, "umount", str(path))
+            return path
+
+        yield mount("default", cache=True), mount("uncached", cache=False)
 
 
 class _ManualCeph:
@@ -99,30 +113,33 @@ class _ManualCeph:
         location = f"--crush-location=root=default host={machine.name}"
         self._start_daemon(machine.namespace, "ceph-osd", number, location)
 
-    def create_image(self, size_gib: int) -> None:
-        """Create a pool with an image, and wait until all its data has three copies."""
+    def create_pool(self) -> None:
+        """Create the pool, and wait until all its data has three copies."""
 
         def is_clean() -> bool:
             groups = json.loads(self._run("ceph", "status", "--format=json"))["pgmap"]
             return [entry["state_name"] for entry in groups["pgs_by_state"]] == ["active+clean"]
 
-        self._run("ceph", "osd", "pool", "create", "rbd")
-        self._run("rbd", "pool", "init", "rbd")
-        self._run("rbd", "create", f"--size={size_gib}G", IMAGE)
+        self._run("ceph", "osd", "pool", "create", POOL)
+        self._run("rbd", "pool", "init", POOL)
         until(is_clean, "all placement groups are clean", WAIT_S, POLL_S)
 
-    def map_with_kernel(self) -> str:
+    def create_image(self, image: str, size_gib: int) -> None:
+        """Create an image with the default features."""
+        self._run("rbd", "create", f"--size={size_gib}G", image)
+
+    def map_with_kernel(self, image: str) -> str:
         """Return a device of the kernel's client."""
-        device = self._run("rbd", "map", "--options=ms_mode=secure,noudev", IMAGE).strip()
+        device = self._run("rbd", "map", "--options=ms_mode=secure,noudev", image).strip()
         self._stack.callback(self._run, "rbd", "unmap", "--options=noudev", device)
         return device
 
-    def map_with_qemu(self) -> str:
+    def map_with_qemu(self, image: str, *, cache: bool) -> str:
         """Return a loop device on a FUSE export of qemu-storage-daemon."""
-        export = self._directory / "export"
+        export = self._directory / f"{image}.export"
         export.touch()
-        pool, image = IMAGE.split("/")
-        source = f"driver=rbd,pool={pool},image={image},conf={self._config}"
+        direct = "off" if cache else "on"
+        source = f"driver=rbd,pool={POOL},image={image},conf={self._config},cache.direct={direct}"
         self._start(
             self._first,
             "qemu-storage-daemon",

@@ -43,7 +43,7 @@ _COMMON: Settings = {
 }
 CLIENT: Settings = {
     "admin_socket": '""',
-    # A write is complete when the copies have it, as with the kernel's client.
+    # With the cache, a client that has just been shut out reports lost writes as flushed (I5).
     "rbd_cache": "false",
     "rbd_default_clone_format": 2,
     # With exclusive-lock, taking a snapshot could shut out a node that has only paused (I11).

@@ -32,6 +32,8 @@ def cluster_with_pool(
             yield lab
         finally:
             shutil.copytree(lab.data_dir / "logs", logs, dirs_exist_ok=True)
+            # Unmounting volumes and stopping Ceph can take longer than `cluster` waits.
+            lab.attempt(HOLDFAST, "down", "--purge", timeout_s=WAIT_S)
 
 
 def enable(lab: Cluster, disk_size: str = DISK_SIZE) -> None:
