@@ -2,7 +2,8 @@
 
 A watcher has a cursor (a revision) and reads what lies above it in its topic, so it pays only for
 its own changes. The ring is complete above `base`; a watcher below that reads the store's history
-first. The ring is limited in records and bytes, and evicts the oldest first.
+first. The ring is limited in records and bytes, and evicts the oldest first. It remembers the last
+change that it has evicted for each node, so the watches of quiet nodes resume without the history.
 
 A topic is the set of changes to one resource, optionally narrowed to a namespace or node.
 
@@ -25,6 +26,8 @@ FRESH_MAX = 2_048
 
 Few watchers read older records, whose events would take 14 MB in a ring full of pods.
 """
+NODE_TOPICS_MAX = 65_536
+"""The most topics whose last evicted change is remembered. Beyond that, all are forgotten."""
 
 
 class ChangeRing:
@@ -42,6 +45,9 @@ class ChangeRing:
         self._records: deque[ChangeRecord] = deque()
         self._fresh: deque[ChangeRecord] = deque()  # the newest part of `_records`
         self._topics: dict[Topic, deque[ChangeRecord]] = {}
+        # For the topics of nodes: the last revision above `_evicted_since` that has been evicted.
+        self._evicted: dict[Topic, int] = {}
+        self._evicted_since = revision
 
     def add(self, commit: Sequence[ChangeRecord]) -> dict[Topic, None]:
         """Add the records of one commit, and return the topics that they touch."""
@@ -72,12 +78,22 @@ class ChangeRing:
             topic_records.popleft()
             if not topic_records:
                 del self._topics[topic]
+            if topic[1] == NODE:
+                self._evicted[topic] = record.revision
+        if len(self._evicted) > NODE_TOPICS_MAX:
+            self._evicted, self._evicted_since = {}, self.base
+
+    def covers(self, topic: Topic, after: int) -> bool:
+        """Return whether the ring has all of a topic's changes after the revision `after`."""
+        if topic[1] == NODE:
+            return after >= self._evicted.get(topic, self._evicted_since)
+        return after >= self.base
 
     def read(self, topic: Topic, after: int, limit: int) -> tuple[list[ChangeRecord], int]:
         """Return a topic's records after the revision `after`, and the revision that they reach.
 
-        The result has about `limit` records and never splits a commit. `after` must not be below
-        `base`.
+        The result has about `limit` records and never splits a commit. The ring must cover the
+        topic from `after` on.
         """
         records: list[ChangeRecord] = []
         for record in reversed(self._topics.get(topic, ())):

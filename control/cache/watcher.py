@@ -371,7 +371,7 @@ class CacheWatcher:
     async def _read(self, cursor: int) -> tuple[Sequence[ChangeRecord], int]:
         """Return the records of whole commits above `cursor`, and the revision that they reach."""
         ring = self._hub.ring
-        if cursor >= ring.base:
+        if ring.covers(self._filter.topic, cursor):
             return ring.read(self._filter.topic, cursor, SLICE_RECORDS)
         try:
             async with self._hub.history_readers:

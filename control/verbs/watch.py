@@ -15,6 +15,7 @@ from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import resources_pb2
 from holdfast.control.access.attributes import AccessAttributes
 from holdfast.control.cache.hub import WatchHub
+from holdfast.control.cache.indexes import NODE, ON_NODES
 from holdfast.control.cache.watcher import DirectOutput
 from holdfast.control.verbs.flowcontrol.controller import FlowController, SeatReservation
 from holdfast.control.verbs.read import ReadHandler
@@ -138,4 +139,7 @@ def _is_listing_cheaper(hub: WatchHub, selection: RequestSelection, after: int) 
     if after <= 0 or excess <= 0:
         return False
     resource = selection.kind.resource
+    node = selection.required.get(NODE) if resource in ON_NODES else None
+    if node and hub.ring.covers((resource, NODE, node), after):
+        return False
     return excess > len(hub.cache.candidates(resource, selection.namespace, selection.required))

@@ -473,3 +473,20 @@ async def test_equal_watches_evaluate_their_selector_once_per_change(store: Cach
     assert describe(await next_batch(late_watch)) == ["ADDED a", "MODIFIED a"]
     assert describe(await next_batch(coalescing)) == ["ADDED a"]
     assert describe(await next_batch(equal[1])) == ["MODIFIED a"]
+
+
+@pytest.mark.parametrize("topics_max", [2, 100])
+async def test_watch_of_a_quiet_node_resumes_from_the_ring(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, topics_max: int
+) -> None:
+    monkeypatch.setattr("holdfast.control.cache.ring.NODE_TOPICS_MAX", topics_max)
+    async with open_store(tmp_path, records_max=2) as store:
+        for name, node in zip("abcdef", "mnmmmn", strict=True):
+            await store.commit(put(pod(name, node)))
+        await store.commit(drop("b"))
+        topic = ("pods", "spec.nodeName", "n")
+        assert store.hub.ring.base == 5
+        assert [store.hub.ring.covers(topic, after) for after in (1, 2)] == [False, True]
+        for after, missed in ((1, ["ADDED b"]), (2, [])):
+            watch = store.hub.watch("pods", fields=on_node("n"), after=after)
+            assert describe(await next_batch(watch)) == [*missed, "ADDED f", "DELETED b"]
