@@ -104,6 +104,7 @@ class NodeSession:
         "proxy_running_since",
         "refreshed",
         "shutting_down",
+        "status_delay_s",
         "subscription",
     )
 
@@ -124,6 +125,8 @@ class NodeSession:
         self.greeting = hello_message
         self._gate = gate
         self.interval_s = 0.0
+        self.status_delay_s = 0.0
+        """How long the agent may wait before it repeats the statuses that it has written."""
         self.endpoints: tuple[str, ...] = ()
         self._sent_endpoints: tuple[str, ...] = ()
         self._stream = stream
@@ -174,6 +177,7 @@ class NodeSession:
         self._sent_endpoints = self.endpoints
         interval_ms = round(interval_s * 1000)
         welcome = wire.Welcome(beat_interval_ms=interval_ms, endpoints=self.endpoints)
+        welcome.status_delay_ms = round(self.status_delay_s * 1000)
         if self.greeting.waits_for_policies:
             welcome.policies.CopyFrom(self._policy_status())
         await self.send(wire.ControlMessage(welcome=welcome))

@@ -26,7 +26,7 @@ from holdfast.api import ip_families
 from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason, not_leader
 from holdfast.api.identity import NODE_PREFIX, Identity
-from holdfast.api.objects import network_policy
+from holdfast.api.objects import network_policy, readiness
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1.usage_pb2 import Followed
 from holdfast.control.cache.entries import CacheEventType, CacheUpdate
@@ -64,6 +64,8 @@ CHECK_S_MIN = 0.1
 """The shortest time between evaluations. With a thousand nodes, some deadline is always near."""
 BEGIN_S = 1.0
 """How long a connecting node waits for `run`, which starts after the new leader's first writes."""
+STATUSES_PER_S = 250
+"""How fast the Ready nodes repeat their statuses to a new leader."""
 
 _log = structlog.get_logger()
 
@@ -340,8 +342,21 @@ class NodeSessions:
         session.progress = self.progress
         session.interval_s = self._interval_s
         session.endpoints = self._endpoints
+        session.status_delay_s = self._status_delay_s(node)
         self._on_heartbeat(session, wire.Beat())
         return session
+
+    def _status_delay_s(self, node: str) -> float:
+        """Return how long a connecting node may put off its status. Call this before its heartbeat.
+
+        A Ready node that this leader has not assessed yet has nothing to correct. It waits for a
+        time that lets the other nodes connect, and then for the nodes that connected before it.
+        """
+        entry = self._cache.get("nodes", "", node)
+        is_expected = self._liveness.state_of(node) is liveness.NodeLiveness.EXPECTED
+        if entry is None or not is_expected or not readiness.node_ready(entry.message):
+            return 0.0
+        return (self._cache.count("nodes") / 2 + len(self._open)) / STATUSES_PER_S
 
     def _finish(self, session: NodeSession) -> None:
         """Unregister an ended session, and report to the failure detector how it ended.

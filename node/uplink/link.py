@@ -9,7 +9,8 @@ Except for static pods, the node gets its pods only from the watch, which feeds 
 directly. After each Welcome the node's status is sent again, and so is each pod's unless the watch
 shows it unchanged, because the control plane may have marked the node unreachable meanwhile.
 Without a session the node does not report Ready: the leader would miss its heartbeats and
-immediately mark it unreachable again.
+immediately mark it unreachable again. A new leader may let a Ready node put off these repetitions,
+but never a change.
 """
 
 from __future__ import annotations
@@ -94,6 +95,7 @@ class Uplink:
         self._pods = pods
         self._milestones = milestones
         self._status_changed = asyncio.Event()
+        self._is_status_written = False  # whether the latest attempt to write it has succeeded
         self._usage: NodeUsage | None = None
         # The latest unsent report of each type. `_send_usage` takes them.
         self._unsent_usage: dict[str, sessions_pb2.NodeMessage] = {}
@@ -191,9 +193,16 @@ class Uplink:
 
     def _on_session_opened(self) -> None:
         """Resend the node's status, its usage and pod statuses when a session opens."""
-        self._status_changed.set()
         if self._usage is not None:
             self.report(self._usage)
+        if self._is_status_written and (delay_s := self.session.status_delay_s):
+            self.writer.resend([])  # Failed writes are retried at once.
+            self._timers.at(self._timers.now() + delay_s, self._resend_statuses)
+        else:
+            self._resend_statuses()
+
+    def _resend_statuses(self) -> None:
+        self._status_changed.set()
         self.writer.resend(list(self._pods.machines.values()))
 
     def _on_ticket(self, ticket: sessions_pb2.Ticket) -> None:
@@ -260,6 +269,7 @@ class Uplink:
         while True:
             await wait_for_event(self._status_changed, STATUS_EVERY_S)
             self._status_changed.clear()
+            self._is_status_written = False
             if not self.session.connected:
                 continue  # The next Welcome triggers the write.
             try:
@@ -285,6 +295,7 @@ class Uplink:
             if outcome.error is not None and outcome.error.reason is not Reason.ALREADY_EXISTS:
                 raise outcome.error
         if written.error is None:
+            self._is_status_written = True
             return
         if written.error.reason is Reason.NOT_FOUND and not create:
             await self._write_node(create=True)

@@ -117,6 +117,8 @@ class UplinkSession:
         Neither may block.
         """
         self.connected = False
+        self.status_delay_s = 0.0
+        """How long the latest Welcome lets the node wait before it repeats its status."""
         self._client = client
         self._identity = identity
         self._opened = opened
@@ -398,6 +400,7 @@ class UplinkSession:
                     self._client.learn(message.welcome.endpoints)
                     if not self.connected:
                         self.connected = True
+                        self.status_delay_s = message.welcome.status_delay_ms / 1000
                         self._opened()
                 else:
                     self._dispatch(message)

@@ -182,3 +182,18 @@ async def test_longer_interval_applies_as_soon_as_it_is_sent(
         assert (await call.read()).welcome.beat_interval_ms == 8000
         record = control.sessions._liveness._nodes["n1"]
         assert record.limit_s == liveness.limit_s(8.0)
+
+
+@pytest.mark.parametrize("ready", ["True", "Unknown"])
+async def test_only_a_ready_node_may_put_off_its_status_and_only_once(
+    control: Control, ready: str
+) -> None:
+    node = _node("n1")
+    await control.create("nodes", node)
+    node.status.conditions.add(type="Ready", status=ready)
+    await control.update("nodes", node, "status")
+    async with control.agent("n1") as stub:
+        for may_wait in (ready == "True", False):
+            call = stub.Open()
+            await call.write(hello("n1"))
+            assert bool((await call.read()).welcome.status_delay_ms) is may_wait

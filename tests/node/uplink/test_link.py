@@ -8,9 +8,13 @@ served by its static pod, and that the node writes its status only while it has 
 from __future__ import annotations
 
 import asyncio
+from contextlib import asynccontextmanager
+
+import pytest
 
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.errors import ApiError
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.rpc.v1 import (
     resources_pb2,
@@ -25,7 +29,7 @@ from holdfast.node.timers import SteadyClock, TimerHeap
 from holdfast.node.uplink.link import StartupMilestones, Uplink, UplinkHandlers
 from holdfast.node.uplink.recorder import NodeEventRecorder
 from holdfast.node.uplink.writer import StatusWriter
-from tests.node.uplink.test_session import FakeSessionsService
+from tests.node.uplink.test_session import FakeSessionsService, write
 
 
 class FakeResourcesService(resources_pb2_grpc.ResourcesServicer):
@@ -69,11 +73,10 @@ async def test_ticket_for_a_mirror_pod_targets_the_static_pod(tmp_path):
     assert served[2].driver.driver == "disk.example.com"
 
 
-async def test_node_without_a_session_does_not_report_status(tmp_path):
-    """Without a session no heartbeats arrive, so the node would become Ready and then be lost."""
-    server, service, resources = GrpcServer(), FakeSessionsService(), FakeResourcesService()
-    # While `service.leader` is set, the service answers "not the leader", so no session opens.
-    service.leader = address = f"unix:{tmp_path}/control.sock"
+@asynccontextmanager
+async def running_uplink(address, service):
+    """Yield an uplink, its timers and the Resources service that gets its writes."""
+    server, resources = GrpcServer(), FakeResourcesService()
     sessions_pb2_grpc.add_SessionsServicer_to_server(service, server)
     resources_pb2_grpc.add_ResourcesServicer_to_server(resources, server)
     await server.listen(address)
@@ -92,13 +95,46 @@ async def test_node_without_a_session_does_not_report_status(tmp_path):
             StartupMilestones(),
         )
         running = asyncio.create_task(uplink.run())
-        uplink.set_conditions("the runtime is down")
-        async with asyncio.timeout(5):
-            while service.streams < 2:  # noqa: ASYNC110 — the service has no event for it
-                await asyncio.sleep(0.02)
-            assert not resources.came.is_set()
-            service.leader = None
-            await resources.came.wait()
+        yield uplink, timers, resources
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
     await server.stop(0)
+
+
+async def until(holds):
+    async with asyncio.timeout(5):
+        while not holds():  # noqa: ASYNC110 — there is no event for it
+            await asyncio.sleep(0.02)
+
+
+async def test_node_without_a_session_does_not_report_status(tmp_path):
+    """Without a session no heartbeats arrive, so the node would become Ready and then be lost."""
+    service = FakeSessionsService()
+    # While `service.leader` is set, the service answers "not the leader", so no session opens.
+    service.leader = f"unix:{tmp_path}/control.sock"
+    async with running_uplink(service.leader, service) as (uplink, _, resources):
+        uplink.set_conditions("the runtime is down")
+        await until(lambda: service.streams >= 2)
+        assert not resources.came.is_set()
+        service.leader = None
+        await until(resources.came.is_set)
+
+
+@pytest.mark.parametrize("has_changed", [False, True])
+async def test_only_an_unchanged_status_is_put_off(tmp_path, has_changed):
+    service = FakeSessionsService()
+    service.welcome.status_delay_ms = 1
+    async with running_uplink(f"unix:{tmp_path}/s", service) as (uplink, timers, resources):
+        await until(uplink._milestones.registered.is_set)
+        resources.came.clear()
+        with pytest.raises(ApiError):
+            await uplink.session.batch([write()])  # The service ends the session.
+        if has_changed:
+            uplink.set_conditions("the runtime is down")
+        else:
+            await until(lambda: uplink.session.connected)
+            await asyncio.sleep(0.05)
+            assert not resources.came.is_set()
+            timers.run_on_loop()
+        await until(resources.came.is_set)
+        timers.stop()

@@ -28,6 +28,7 @@ class FakeSessionsService(sessions_pb2_grpc.SessionsServicer):
 
     def __init__(self):
         self.received = []
+        self.welcome = wire.Welcome(beat_interval_ms=INTERVAL_MS)
         self.streams = 0
         self.leader = None  # If set, clients are redirected to this leader.
         self.may_welcome = asyncio.Event()
@@ -41,7 +42,7 @@ class FakeSessionsService(sessions_pb2_grpc.SessionsServicer):
         if self.leader is not None:
             await abort(context, not_leader("another leads", [self.leader]))
         await self.may_welcome.wait()
-        await context.write(wire.ControlMessage(welcome={"beat_interval_ms": INTERVAL_MS}))
+        await context.write(wire.ControlMessage(welcome=self.welcome))
         while (message := await context.read()) is not grpc.aio.EOF:
             self.received.append(message)
             if message.beat.leaving:
