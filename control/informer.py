@@ -4,7 +4,7 @@ The cache calls its listeners inside a commit, where nothing may take long, so u
 until the consumer (the controller runner, the scheduler loop or the simulated node agents) runs.
 The consumer first receives every existing object as an ADDED update, then every change exactly
 once and in order. The queue is drained before each step of the consumer, so it only ever holds
-what was committed during one step.
+what was committed during one step. With `warm_up`, the deliveries begin before the first step.
 """
 
 from __future__ import annotations
@@ -68,11 +68,33 @@ class Informer:
         self._cache = cache
         self._resources = tuple(resources)
         self._handler = handler
+        self.has_synced = False
+        """Whether the objects that existed at the start have all been delivered."""
         # The objects that existed at the start. They precede `_waiting`.
         self._existing: Iterator[_Batch] = iter(())
         self._waiting: deque[_Batch] = deque()
-        self._unsubscribes: list[Callable[[], None]] = []  # empty unless the loop runs
+        self._unsubscribes: list[Callable[[], None]] = []  # empty until a loop starts
+        self._is_warm = False  # whether `run` continues where `warm_up` has stopped
         self._tasks: dict[asyncio.Task[None], None] = {}
+
+    @property
+    def backlog(self) -> int:
+        """The number of changes that wait to be delivered."""
+        return sum(len(updates) for _, updates in self._waiting)
+
+    async def warm_up(self) -> None:
+        """Deliver updates until cancelled. Later ones queue up, so then call `run` or `close`."""
+        self._subscribe()
+        self._is_warm = True
+        while True:
+            self._wake.clear()
+            await self._drain()
+            await self._wake.wait()
+
+    def close(self) -> None:
+        """Deliver nothing more, and drop the handler, which forms a cycle with its consumer."""
+        self._unsubscribe()
+        self._resources, self._handler = (), lambda _resource, _updates: None
 
     async def run(
         self,
@@ -86,7 +108,9 @@ class Informer:
         `timeout_s()` seconds have passed (None means no timeout). Spawned tasks are cancelled when
         the loop ends.
         """
-        self._subscribe()
+        if not self._is_warm:
+            self._subscribe()
+        self._is_warm = False
         try:
             while True:
                 self._wake.clear()
@@ -145,7 +169,10 @@ class Informer:
                 until = time() + SLICE_S
 
     def _queued_batches(self) -> Iterator[_Batch]:
-        yield from self._existing
+        # `yield from` would close `_existing` when a warmup is cancelled.
+        while batch := next(self._existing, None):
+            yield batch
+        self.has_synced = True
         while self._waiting:
             yield self._waiting.popleft()
 

@@ -235,7 +235,7 @@ class ControlNode:
         manager = register_features("control", "setup", self._build_manager())
         leader = await self._build_leader(manager)
         await self._components.add(
-            *manager.hooks.components, *leader.components(), *self._core_components(manager)
+            *manager.hooks.components, *leader.components(), *self._core_components(manager, leader)
         )
         await self._components.add(
             *self._serving_components(manager, leader),
@@ -263,8 +263,8 @@ class ControlNode:
             Component("peer-server", start=lambda: store.listen(self._certificate)),
         ]
 
-    def _core_components(self, manager: ControlManager) -> list[Component]:
-        elector = LeaderElector(self._components.lead)
+    def _core_components(self, manager: ControlManager, leader: TermComponents) -> list[Component]:
+        elector = LeaderElector(self._components.lead, leader.standby.run)
         watch_leadership = partial(self._watch_leadership, elector)
 
         async def wait_for_leadership_if_sole_voter() -> None:

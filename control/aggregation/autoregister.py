@@ -71,7 +71,8 @@ class AutoRegisterController:
     interval_s = 0.1
 
     def __init__(self) -> None:
-        self._metrics_deleted = False
+        self._metrics_deleted = False  # in this term, so not while it was a standby
+        self._has_reconciled = False
         self._served = Counter(_built_in_priorities().keys())
         """The number of CRDs that serve each (group, version), plus one if it is built in."""
         self.event_handlers: Mapping[str, EventHandler] = {
@@ -82,6 +83,7 @@ class AutoRegisterController:
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
         """Create, repair or delete the APIService."""
+        self._has_reconciled = True
         version, _, group = key.name.partition(".")
         wanted = _desired_api_service(group, version) if self._served[group, version] else None
         entry = view.get(RESOURCE, "", key.name)
@@ -94,7 +96,7 @@ class AutoRegisterController:
     def _on_api_service(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         """Enqueue a changed APIService, and remember if the built-in metrics one was deleted."""
         is_metrics = update.entry.key.name == name_of(*_METRICS)
-        if is_metrics and update.new is None and update.old:
+        if is_metrics and self._has_reconciled and update.new is None and update.old:
             self._metrics_deleted = not update.old.message.spec.HasField("service")
         return own_key(view, update)
 

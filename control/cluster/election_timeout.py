@@ -1,9 +1,9 @@
 """The election timeout, which grows with the size of the cluster.
 
-A new leader must reconnect every node and read every pod. In a large cluster that takes far longer
-than a pause of the present leader, and it makes the new leader pause too. A fixed timeout would
-then cause one election after another. A leader whose process has exited is replaced at once at any
-size, because its peers see that it refuses connections.
+A new leader must reconnect every node. In a large cluster that takes far longer than a pause of the
+present leader, and it makes the new leader pause too. A fixed timeout would then cause one election
+after another. A leader whose process has exited is replaced at once at any size, because its peers
+see that it refuses connections.
 
 Pure module: no I/O, clock or randomness.
 """

@@ -2,7 +2,8 @@
 
 `control.manager` runs them in each term that this control node leads. The controllers, the
 scheduler and the Event recorder are built again for each term, so that no state from one term leaks
-into the next. Events that a term has not written are dropped when it ends.
+into the next. A follower builds them in advance (see `standby`). Events that a term has not written
+are dropped when it ends.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from holdfast.control.aggregation.autoregister import REGISTRATION as AUTOREGIST
 from holdfast.control.aggregation.reconciler import ApiServiceReconciler
 from holdfast.control.cluster.format_upgrade import FormatUpgrader
 from holdfast.control.cluster.manager import ControllerInputs, ControlManager, LeaderTerm, Running
+from holdfast.control.cluster.standby import ControlLoops, WarmStandby
 from holdfast.control.controllers import create_controllers
 from holdfast.control.controllers.registration import ControllerCredentials
 from holdfast.control.controllers.runner import ControllerRunner
@@ -67,6 +69,8 @@ class TermComponents:
             manager.hooks.format_holds,
         )
         self._recorder = manager.new_recorder()
+        self.standby = WarmStandby(manager.cache, self._build_loops, manager.rng)
+        self._loops: ControlLoops | None = None
         self._term: LeaderTerm | None = None
         self.scheduler: SchedulerLoop | None = None
         """The scheduler of the latest term that this control node led, for /metrics."""
@@ -120,23 +124,26 @@ class TermComponents:
     # can use what an earlier one has built.
 
     def _run_recorder(self, number: int) -> Running:
-        self._recorder = self._manager.new_recorder()
+        if self._loops is not None:
+            self._loops.close()
+        self._loops = self.standby.take()
+        self._recorder, self.scheduler = self._loops.recorder, self._loops.scheduler
         return self._recorder.run(number)
 
     def _with_recorder(self, run: Callable[[int, EventRecorder], Running], number: int) -> Running:
         return run(number, self._recorder)
 
     def _run_controllers(self, number: int) -> Running:
-        manager = self._manager
-        inputs = ControllerInputs(manager.drivers, [AUTOREGISTER])
-        for configure in manager.hooks.controller_inputs:
-            configure(inputs)
-        term = self._term = self._build_term(number, inputs)
+        manager, loops, routing = self._manager, self._loops, self._controller_inputs().routing
+        assert loops is not None, "the Event recorder starts first"
+        term = self._term = LeaderTerm(
+            number, loops.recorder, loops.controllers, loops.runner, loops.scheduler.table
+        )
 
         async def run() -> None:
             manager.term, is_congested = term, manager.sessions.write_gate.is_congested
             try:
-                await term.runner.run(number, inputs.routing, is_congested)
+                await term.runner.run(number, routing, is_congested)
             finally:
                 manager.term = None
 
@@ -163,8 +170,15 @@ class TermComponents:
             manager.cache, manager.registry, term.node_table, manager.new_rng(), manager.clock, rate
         ).run(term.number)
 
-    def _build_term(self, number: int, inputs: ControllerInputs) -> LeaderTerm:
-        manager, recorder, sessions = self._manager, self._recorder, self._manager.sessions
+    def _controller_inputs(self) -> ControllerInputs:
+        inputs = ControllerInputs(self._manager.drivers, [AUTOREGISTER])
+        for configure in self._manager.hooks.controller_inputs:
+            configure(inputs)
+        return inputs
+
+    def _build_loops(self) -> ControlLoops:
+        manager, inputs = self._manager, self._controller_inputs()
+        recorder, sessions = manager.new_recorder(), manager.sessions
         cache, registry, clock = manager.cache, manager.registry, manager.clock
         credentials = ControllerCredentials(
             ca_pem=manager.ca.pem,
@@ -190,10 +204,10 @@ class TermComponents:
             sessions.subscribe_metrics,
         )
         rng, advisor = manager.new_rng(), SmallestChangeAdvisor(manager.new_rng())
-        self.scheduler = SchedulerLoop(
+        scheduler = SchedulerLoop(
             cache, registry, recorder, clock, rng, advisor, packs=manager.config.packs
         )
-        return LeaderTerm(number, recorder, controllers, runner, self.scheduler.table)
+        return ControlLoops(recorder, controllers, runner, scheduler)
 
     async def _bootstrap(self) -> None:
         """Create the built-in objects and keys, retrying transient errors. Raises ApiError."""

@@ -31,10 +31,16 @@ class TermView(Protocol):
 
 
 class LeaderElector:
-    """Runs the leader's work in each term that this member leads."""
+    """Runs the leader's work in each term that this member leads.
 
-    def __init__(self, lead: Lead) -> None:
+    `stand_by` runs at all other times, until it is cancelled. The two never overlap.
+    """
+
+    def __init__(
+        self, lead: Lead, stand_by: Callable[[], Coroutine[Any, Any, None]] | None = None
+    ) -> None:
         self._lead = lead
+        self._stand_by = stand_by
         self._must_restart = False
         self._leading_term = 0  # the term that this member leads, or 0
         self._change = asyncio.Event()  # wakes `run` when leadership changes or the work ends
@@ -46,13 +52,14 @@ class LeaderElector:
         self._change.set()
 
     def restart(self) -> None:
-        """Have the work of the current term, if there is any, stopped and started again."""
+        """Have the current work, if there is any, stopped and started again."""
         self._must_restart = True
         self._change.set()
 
     async def run(self) -> None:
         """Follow leadership changes until cancelled. Raises what the leader's work raises."""
-        term = 0
+        term = self._leading_term
+        self._begin(term)
         try:
             while True:
                 if term != self._leading_term or self._must_restart:
@@ -70,6 +77,9 @@ class LeaderElector:
         if term:
             log.info("leads", term=term)
             self._work_task = asyncio.create_task(self._lead(term))
+        elif self._stand_by is not None:
+            self._work_task = asyncio.create_task(self._stand_by())
+        if self._work_task is not None:
             self._work_task.add_done_callback(lambda _: self._change.set())
 
     def _raise_if_work_ended(self) -> None:
@@ -82,7 +92,6 @@ class LeaderElector:
         work_task, self._work_task = self._work_task, None
         if work_task is None:
             return
-        if not work_task.done():
-            work_task.cancel()
+        if work_task.cancel() and term:
             log.info("lost leadership", term=term)
         await asyncio.gather(work_task, return_exceptions=True)

@@ -113,7 +113,10 @@ class ControlHooks:
         self.before_controllers: dict[str, Callable[[int, EventRecorder], Running]] = {}
         """By name, the leader's components that must run before any controller does."""
         self.controller_inputs: list[Callable[[ControllerInputs], None]] = []
-        """Called in each term, after `before_controllers`."""
+        """Called when controllers are built, which a follower does ahead of its term.
+
+        They are called again in the term, after `before_controllers`, for `routing` alone.
+        """
         self.leader_components: dict[str, Callable[[LeaderTerm], Running]] = {}
         """By name, the leader's components that start after the controllers and the scheduler."""
         self.before_handover: list[Hook] = []

@@ -1,7 +1,8 @@
 """The controller runner: dispatches updates, calls `reconcile` and performs the decisions.
 
-The runner works in short time slices. It runs only in the leader, and starts once that control node
-has applied a Raft entry of its own term, so the cache is up to date. It guarantees the following:
+The runner works in short time slices. It reconciles only in the leader, once that control node has
+applied a Raft entry of its own term, so the cache is up to date. A follower may call the event
+handlers long before that (see `cluster.standby`). The runner guarantees the following:
 
 - Every update reaches every event handler, once and in order, before the next reconcile. Counts
   kept by handlers are therefore as current as the cache.
@@ -145,7 +146,7 @@ class ControllerRunner:
             for worker in self._workers
             if isinstance(worker.controller, RequestObserver)
         ]
-        self._informer = Informer(cache, self._routes, self._dispatch)
+        self.informer = Informer(cache, self._routes, self._dispatch)
         self._term = 0
 
     @property
@@ -179,14 +180,25 @@ class ControllerRunner:
         """
         self._term, self._is_congested = term, is_congested
         self._routing, self._awaits_sync = routing, routing is not None
-        await self._informer.run(self._round, self._timeout_s)
+        for worker in self._workers:
+            worker.queue.demote_ready(self._clock())  # the keys that a warmup has queued
+        await self.informer.run(self._round, self._timeout_s)
+
+    def close(self) -> None:
+        """Detach the runner and its controllers from the cache for good.
+
+        This breaks their reference cycles, which are never collected once they are frozen.
+        """
+        self.informer.close()
+        for worker in self._workers:
+            getattr(worker.controller, "__dict__", {}).pop("event_handlers", None)
 
     def enqueue(self, controller: Controller, keys: Iterable[ReconcileKey]) -> None:
         """Queue keys because of a change outside the cache."""
         worker = next(worker for worker in self._workers if worker.controller is controller)
         for key in keys:
             worker.queue.add(key, self._clock())
-        self._informer.wake()
+        self.informer.wake()
 
     def deliver_requests(self, finished: FinishedRequests) -> None:
         """Pass finished requests to the controllers that count them."""
@@ -194,7 +206,7 @@ class ControllerRunner:
             try:
                 for key in observer.observe_requests(self._cache, finished):
                     worker.queue.add(key, self._clock())
-                    self._informer.wake()
+                    self.informer.wake()
             except Exception:
                 worker.counters.exceptions += 1
                 log.exception("event handler failed", controller=worker.controller.name)
@@ -261,7 +273,7 @@ class ControllerRunner:
             if decision is None:
                 continue
             if decision.csi_call is not None:
-                self._informer.spawn(
+                self.informer.spawn(
                     worker.csi_calls, self._call_driver(worker, key, decision.csi_call)
                 )
                 if len(worker.csi_calls) >= CSI_CALLS_MAX:
@@ -286,7 +298,7 @@ class ControllerRunner:
     def _start_commit(
         self, worker: ControllerWorker, decisions: Sequence[tuple[ReconcileKey, Decision]]
     ) -> None:
-        self._informer.spawn(worker.commits, self._commit(worker, decisions))
+        self.informer.spawn(worker.commits, self._commit(worker, decisions))
 
     def _start_webhook_commit(
         self, worker: ControllerWorker, key: ReconcileKey, decision: Decision
@@ -295,7 +307,7 @@ class ControllerRunner:
         if len(worker.webhook_waits) >= WEBHOOK_WAITS_MAX:
             worker.queue.finish(key, ReconcileResult.FAILED, self._clock())
             return
-        self._informer.spawn(worker.webhook_waits, self._commit(worker, [(key, decision)]))
+        self.informer.spawn(worker.webhook_waits, self._commit(worker, [(key, decision)]))
 
     def _reconcile(
         self, worker: ControllerWorker, key: ReconcileKey, now: float

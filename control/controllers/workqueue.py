@@ -13,6 +13,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import heapq
+from collections import OrderedDict
 from enum import StrEnum
 
 from holdfast.api.backoff import backoff_s
@@ -38,7 +39,9 @@ class WorkQueue:
     def __init__(self, interval_s: float = 0.0) -> None:
         self._interval_s = interval_s
         # The keys that can be taken, oldest first, and since when.
-        self._ready: dict[ReconcileKey, float] = {}
+        self._ready = OrderedDict[ReconcileKey, float]()
+        self._demoted = OrderedDict[ReconcileKey, float]()  # likewise; see `demote_ready`
+        self._took_demoted = True  # whether the latest key came from `_demoted`
         self._taken_at: dict[ReconcileKey, float] = {}  # when each key in progress was taken
         # The keys in progress. The value is True if the key was added again after it was taken.
         self._busy: dict[ReconcileKey, bool] = {}
@@ -58,17 +61,17 @@ class WorkQueue:
         """How long keys were in progress, including their commits."""
 
     def __len__(self) -> int:
-        return len(self._ready)
+        return len(self._ready) + len(self._demoted)
 
     @property
     def is_idle(self) -> bool:
         """Whether `take` has nothing to do: no key is ready, delayed or within its interval."""
-        return not (self._ready or self._heap or self._rate_limited_until)
+        return not (self._ready or self._demoted or self._heap or self._rate_limited_until)
 
     @property
     def ready_keys(self) -> set[ReconcileKey]:
         """Return the keys that can be taken."""
-        return set(self._ready)
+        return {*self._ready, *self._demoted}
 
     @property
     def busy(self) -> int:
@@ -93,13 +96,22 @@ class WorkQueue:
             else:
                 self._add_at(key, wait_until)
 
+    def demote_ready(self, now: float) -> None:
+        """Let keys that are added from now on overtake those that are ready.
+
+        The two groups take turns, so neither starves. A demoted key that is added again moves up.
+        """
+        self._demoted.update(dict.fromkeys(self._ready, now))
+        self._ready.clear()
+
     def take(self, now: float) -> ReconcileKey | None:
         """Return the next key to reconcile, or None if no key is ready."""
         self._promote_due(now)
-        if not self._ready:
+        if not self._ready and not self._demoted:
             return None
-        key = next(iter(self._ready))
-        self.queue_durations_s.observe(now - self._ready.pop(key))
+        self._took_demoted = bool(self._demoted) and not (self._ready and self._took_demoted)
+        key, ready_at = (self._demoted if self._took_demoted else self._ready).popitem(last=False)
+        self.queue_durations_s.observe(now - ready_at)
         self._taken_at[key] = now
         self._due.pop(key, None)
         self._backoff_until.pop(key, None)
@@ -149,7 +161,7 @@ class WorkQueue:
         return self._heap[0][0] if self._heap else None
 
     def _make_ready(self, key: ReconcileKey, now: float) -> None:
-        self._ready[key] = now
+        self._ready[key] = self._demoted.pop(key, now)
         self.adds += 1
 
     def _add_at(self, key: ReconcileKey, when: float) -> None:

@@ -81,7 +81,7 @@ class SchedulerLoop:
         self._clock = clock
         self._scheduler = Scheduler(cache, rng, advice, packs=packs)
         self._commits: dict[asyncio.Task[None], None] = {}
-        self._informer = Informer(cache, RESOURCES, self._handle_updates)
+        self.informer = Informer(cache, RESOURCES, self._handle_updates)
         self._identity = identity.for_controller("scheduler")
         self._term = 0
         self._is_congested: Callable[[], bool] = lambda: False
@@ -110,7 +110,7 @@ class SchedulerLoop:
         wait, pods are bound slowly, so that the statuses of the running pods stay current.
         """
         self._term, self._is_congested = term, is_congested
-        await self._informer.run(self._step, self._timeout_s)
+        await self.informer.run(self._step, self._timeout_s)
 
     def _handle_updates(self, resource: str, updates: Sequence[CacheUpdate]) -> None:
         now = self._clock()
@@ -142,7 +142,7 @@ class SchedulerLoop:
         if step.placement.bindings:
             self._bound_at = loop_time
         if step.writes or step.placement.awaiting_volumes or step.preemptions:
-            self._informer.spawn(self._commits, self._commit(step, started_at))
+            self.informer.spawn(self._commits, self._commit(step, started_at))
         return True
 
     async def _commit(self, step: SchedulerStep, started_at: float) -> None:

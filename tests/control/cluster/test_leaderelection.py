@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 import pytest
 
+from holdfast.api.concurrency import in_background
 from holdfast.control.cluster.leaderelection import LeaderElector
 from holdfast.control.taskgroup import run_together
 
@@ -138,3 +139,14 @@ async def test_the_work_can_be_restarted_within_its_term() -> None:
         await work.until("begins 3")
         elector.restart()
         await work.until("begins 3", "ended 3", "begins 3")
+
+
+async def test_standby_runs_between_terms_and_never_beside_one() -> None:
+    work = RecordingWork()
+    elector = LeaderElector(work.lead, lambda: work.lead(0))
+    async with in_background(elector.run()):
+        await work.until("begins 0")
+        elector.on_leadership_change(View(3, True))
+        await work.until("begins 0", "ended 0", "begins 3")
+        elector.on_leadership_change(View(4, False))
+        await work.until("begins 0", "ended 0", "begins 3", "ended 3", "begins 0")

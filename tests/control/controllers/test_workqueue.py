@@ -111,3 +111,15 @@ def test_a_paused_key_waits_even_if_it_is_added_or_asks_to_continue() -> None:
     queue.add(key, 1.5)
     assert queue.take(2.9) is None
     assert queue.take(3.0) == key
+
+
+def test_new_keys_take_turns_with_demoted_ones() -> None:
+    queue = WorkQueue()
+    for name in "abcd":
+        queue.add(ReconcileKey("", name), 0)
+    queue.demote_ready(1)
+    for name in "xdy":
+        queue.add(ReconcileKey("", name), 1)
+    assert len(queue) == len(queue.ready_keys) == 6
+    assert "".join(key.name for key in iter(lambda: queue.take(1), None)) == "xadbyc"
+    assert queue.is_idle
