@@ -4,3 +4,17 @@ This package imports none of Holdfast's other programs: the commands `holdfast c
 `netproxy` start those programs with exec. To keep start-up fast, each command imports slow modules
 (grpc, rich, the schemas) only when it needs them.
 """
+
+import gc
+
+from holdfast import import_hook
+
+GC_THRESHOLD = 100_000
+"""The garbage collector's threshold.
+
+At the default, collections during imports take a tenth of a short command's run time and free
+nothing. It is set here because half of the imports precede `main`.
+"""
+
+if import_hook.IS_OWN_PROGRAM:
+    gc.set_threshold(GC_THRESHOLD)

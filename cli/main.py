@@ -20,18 +20,11 @@ from click.shell_completion import CompletionItem
 
 from holdfast import import_hook
 from holdfast.api.feature_table import register_features
-from holdfast.cli import programs, session
+from holdfast.cli import GC_THRESHOLD, programs, session
 from holdfast.cli.extensions import CommandTable, ExtensibleCommand
 from holdfast.cli.input import discovery, pflag
 from holdfast.cli.output import terminal_guard
 from holdfast.cli.program_table import PROGRAMS
-
-GC_THRESHOLD = 100_000
-"""The garbage collector's threshold.
-
-At the default, collections during imports take a tenth of a short command's run time and free
-nothing.
-"""
 
 _COMMANDS: CommandTable = {
     "annotate": ("holdfast.cli.commands.label:annotate", "Set or remove annotations."),
@@ -234,7 +227,10 @@ def main() -> None:
     """Run the `holdfast` script."""
     import_hook.uninstall()
     gc.set_threshold(GC_THRESHOLD)
-    cli.main()
+    try:
+        cli.main()
+    finally:
+        gc.freeze()  # Otherwise Python collects every module as it exits, for a sixth of the time.
 
 
 if __name__ == "__main__":

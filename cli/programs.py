@@ -7,7 +7,6 @@ start-up fast and lets the import rules keep the programs apart.
 from __future__ import annotations
 
 import os
-import secrets
 import sys
 import time
 from typing import NoReturn
@@ -45,6 +44,8 @@ def module_argv(module: str, arguments: tuple[str, ...]) -> list[str]:
 
 def successor_cluster_id() -> str:
     """Return a new ID for a cluster that is created from another cluster's data."""
+    import secrets
+
     from holdfast.api.client import cluster_ids
 
     return cluster_ids.successor_id(time.time(), secrets.randbits(128))

@@ -26,6 +26,7 @@ from holdfast.api.concurrency import in_background
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.escapes import printable
 from holdfast.cli import completers
+from holdfast.cli.deferred_imports import deferring
 from holdfast.cli.input import discovery
 from holdfast.cli.progress import StatusLine
 
@@ -39,6 +40,12 @@ _Result = TypeVar("_Result")
 
 SELF_SUBJECT_REVIEWS = "selfsubjectreviews.authentication.k8s.io"
 _OPTIONS = ("namespace_", "context_", "kubeconfig_", "as_user_", "as_group_", "as_uid_")
+_SELDOM_USED = (
+    "grpc",  # The client needs these two only when a call fails or streams.
+    "holdfast.api.grpc_status",
+    "google.protobuf.internal.python_message",  # protobuf without its compiled module
+)
+"""The slow dependencies of the client and of `kubeconfig` that a successful request never uses."""
 LOCAL_KUBECONFIG = Path("/var/lib/holdfast/admin.kubeconfig")
 """The kubeconfig of the cluster that `holdfast up` runs on this machine.
 
@@ -63,7 +70,8 @@ class ClusterTarget:
     @property
     def files(self) -> tuple[Path, ...]:
         """Return the kubeconfig files to read, in order of precedence."""
-        from holdfast.api import kubeconfig
+        with deferring(*_SELDOM_USED):
+            from holdfast.api import kubeconfig
 
         paths = kubeconfig.paths(self.kubeconfig, os.environ, Path.home())
         explicit = self.kubeconfig or os.environ.get("KUBECONFIG")
@@ -79,7 +87,8 @@ class ClusterTarget:
 
         This also works without a kubeconfig, for commands that need no cluster.
         """
-        from holdfast.api import kubeconfig
+        with deferring(*_SELDOM_USED):
+            from holdfast.api import kubeconfig
 
         if self.namespace_flag:
             return self.namespace_flag
@@ -175,8 +184,9 @@ def run(
 
     `manager` is the field manager of the writes, such as "kubectl-edit".
     """
-    from holdfast.api import kubeconfig, traceparent
-    from holdfast.api.client import Client
+    with deferring(*_SELDOM_USED):
+        from holdfast.api import kubeconfig, traceparent
+        from holdfast.api.client import Client
 
     # Silence gRPC's own logging: errors are reported as one message.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")

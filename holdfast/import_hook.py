@@ -25,7 +25,7 @@ def _is_own_program() -> bool:
     return bool(sys.argv) and sys.argv[0].rpartition("/")[2] == "holdfast"
 
 
-_IS_OWN_PROGRAM = _is_own_program()
+IS_OWN_PROGRAM = _is_own_program()
 
 
 class RenamedModuleFinder:
@@ -70,7 +70,7 @@ class _FallbackLoader(SourceFileLoader):
 
         vars(module)["__getattr__"] = fallback
         _own_getattrs[module] = own_getattr
-        if not _IS_OWN_PROGRAM:
+        if not IS_OWN_PROGRAM:
             from holdfast import renamed
 
             renamed.adapt_module(module)

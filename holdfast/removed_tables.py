@@ -1,7 +1,9 @@
-"""The tables that earlier releases wrote out in full, and to which features now add their entries.
+"""The tables that earlier releases wrote out in full. Features now add their entries to most.
 
 Like `holdfast.removed`, this module is reached only through `renamed.toml`.
 """
+
+import grpc
 
 from holdfast.api.describe import hooks, pages
 from holdfast.cli import main
@@ -11,6 +13,7 @@ from holdfast.control.access import plugins
 from holdfast.control.access.rbac import bootstrap_policy
 from holdfast.netproxy import cluster_state
 
+GRPC_CODES = {code.value[0]: code for code in grpc.StatusCode}
 COMMANDS = main.all_commands()
 PAGES = {**pages.CORE_PAGES, **hooks.describers().pages}
 NETWORK_KINDS = (*network.KINDS[:2], *kinds.KINDS, *network.KINDS[2:])

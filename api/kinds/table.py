@@ -38,6 +38,12 @@ validation code.
 @cache
 def declarations() -> tuple[BuiltinKind, ...]:
     """Return the declarations of all built-in kinds, in the order of discovery documents."""
+    return tuple(register_features("api", "kinds", list(_core_declarations())))
+
+
+@cache
+def _core_declarations() -> tuple[BuiltinKind, ...]:
+    """Return the core's kinds. A command that names only these loads no feature."""
     # Not pkgutil, whose import would add 2 ms to every CLI command.
     modules = [
         import_module(f"{_DECLARATIONS}.{file.stem}")
@@ -46,8 +52,12 @@ def declarations() -> tuple[BuiltinKind, ...]:
         if file.suffix == ".py" and not file.name.startswith(("_", "."))
     ]
     modules.sort(key=lambda module: (vars(module).get("ORDER", sys.maxsize), module.__name__))
-    core = [kind for module in modules for kind in module.KINDS]
-    return tuple(register_features("api", "kinds", core))
+    return tuple(kind for module in modules for kind in module.KINDS)
+
+
+@cache
+def _core_by_resource() -> dict[str, BuiltinKind]:
+    return {kind.resource: kind for kind in _core_declarations()}
 
 
 @cache
@@ -103,7 +113,7 @@ def served() -> tuple[Kind, ...]:
 
 def by_resource(resource: str) -> Kind:
     """Return the kind of a resource such as "deployments.apps". Raises ApiError NotFound."""
-    kind = _by_resource().get(resource)
+    kind = _core_by_resource().get(resource) or _by_resource().get(resource)
     if kind is None:
         raise _unknown_type(resource)
     return kind
@@ -159,7 +169,7 @@ def by_word(word: str) -> Kind:
     The name is the plural, singular, short name or kind, in any case. It may be followed by the
     group, or by the version and group: "deploy", "Deployment", "deployments.v1.apps".
     """
-    kind = _words().get(word.lower())
+    kind = _core_words().get(word.lower()) or _words().get(word.lower())
     if kind is None:
         raise _unknown_type(word)
     return kind
@@ -217,6 +227,11 @@ def part_message(subresource: str) -> type[Message]:
 
 def _unknown_type(word: str) -> ApiError:
     return ApiError(Reason.NOT_FOUND, f'the server doesn\'t have a resource type "{word}"')
+
+
+@cache
+def _core_words() -> dict[str, Kind]:
+    return words(_core_declarations())
 
 
 @cache

@@ -8,9 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import yaml
-
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.kubeconfig import plain_yaml
 
 FILE_BYTES_MAX = 1 << 20
 """The size limit of a kubeconfig file."""
@@ -96,20 +95,29 @@ def parse(path: Path) -> dict[str, Any]:
         raise ApiError(Reason.BAD_REQUEST, f"cannot read {path}: {error.strerror}") from None
     if len(data) > FILE_BYTES_MAX:
         raise ApiError(Reason.TOO_LARGE, f"{path} is too large for a kubeconfig")
+    try:
+        tree = plain_yaml.parse(data)
+    except ValueError:
+        tree = _parse_any_yaml(path, data)
+    if not isinstance(tree, dict) or tree.get("kind", "Config") != "Config":
+        raise ApiError(Reason.BAD_REQUEST, f"{path} is not a kubeconfig")
+    for section, entry_key in SECTIONS.items():
+        entries(tree, section, entry_key, path)
+    return tree
+
+
+def _parse_any_yaml(path: Path, data: bytes) -> Any:
+    import yaml
+
     _check_limits(path, data)
     try:
-        tree = yaml.load(data, Loader=yaml.CSafeLoader) or {}
+        return yaml.load(data, Loader=yaml.CSafeLoader) or {}
     except (UnicodeDecodeError, yaml.reader.ReaderError):
         raise ApiError(Reason.BAD_REQUEST, f"{path} is not UTF-8 text") from None
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 0
         message = f"{path}, line {line}: invalid YAML: {error.problem}"
         raise ApiError(Reason.BAD_REQUEST, message) from None
-    if not isinstance(tree, dict) or tree.get("kind", "Config") != "Config":
-        raise ApiError(Reason.BAD_REQUEST, f"{path} is not a kubeconfig")
-    for section, entry_key in SECTIONS.items():
-        entries(tree, section, entry_key, path)
-    return tree
 
 
 def entries(
@@ -159,7 +167,9 @@ def describe_paths(config: Config) -> str:
 
 def save(path: Path, tree: Mapping[str, Any]) -> None:
     """Write a file atomically, readable only by its owner."""
-    # Imported here so that commands that only read do not load the cryptography library.
+    # Imported here so that commands that only read do not load these libraries.
+    import yaml
+
     from holdfast.api.tls.credentials import write_private
 
     path = path.resolve()  # keep a symbolic link intact

@@ -25,15 +25,14 @@ from holdfast.api.transport.metadata import GrpcStatus, Metadata
 from holdfast.api.transport.stream import CallStream
 
 MESSAGE_BYTES_MAX = 64 << 20
-CODES = {code.value[0]: code for code in grpc.StatusCode}
-"""The gRPC status codes by number."""
 _CANCELLED = "Locally cancelled by application!"
 _STATUS_BY_RESET_CODE = {
-    Http2ErrorCode.CANCEL: grpc.StatusCode.CANCELLED,
-    Http2ErrorCode.REFUSED_STREAM: grpc.StatusCode.UNAVAILABLE,
-    Http2ErrorCode.ENHANCE_YOUR_CALM: grpc.StatusCode.RESOURCE_EXHAUSTED,
-    Http2ErrorCode.INADEQUATE_SECURITY: grpc.StatusCode.PERMISSION_DENIED,
+    Http2ErrorCode.CANCEL: "CANCELLED",
+    Http2ErrorCode.REFUSED_STREAM: "UNAVAILABLE",
+    Http2ErrorCode.ENHANCE_YOUR_CALM: "RESOURCE_EXHAUSTED",
+    Http2ErrorCode.INADEQUATE_SECURITY: "PERMISSION_DENIED",
 }
+"""The codes are named, so that the command line can import this module without loading grpc."""
 
 
 class CallChannel(Protocol):
@@ -139,7 +138,7 @@ class ClientCall(CallStream):
         self.unprocessed = code == Http2ErrorCode.REFUSED_STREAM
         status = grpc.StatusCode.INTERNAL
         if code in _STATUS_BY_RESET_CODE:
-            status = _STATUS_BY_RESET_CODE[Http2ErrorCode(code)]
+            status = grpc.StatusCode[_STATUS_BY_RESET_CODE[Http2ErrorCode(code)]]
         text = f"the stream was reset: {failures.code_name(code)}"
         self._finish(GrpcStatus(status.value[0], text, ()))
 
@@ -168,7 +167,8 @@ class ClientCall(CallStream):
         """Raise AioRpcError if the call has failed."""
         status = self.status
         if status is not None and status.code:
-            code = CODES.get(status.code, grpc.StatusCode.UNKNOWN)
+            known = (code for code in grpc.StatusCode if code.value[0] == status.code)
+            code = next(known, grpc.StatusCode.UNKNOWN)
             raise rpc_error(code, status.details, status.metadata, self.initial())
 
     def initial(self) -> Metadata:

@@ -24,6 +24,10 @@ SLOW_TO_LOAD = {
     "prometheus_client",
     "dns",
     "jsonpatch",
+    "grpc",
+    "yaml",
+    "google.protobuf.text_format",
+    "holdfast.api.features.backups.kinds",
 }
 
 
@@ -62,6 +66,12 @@ def test_non_utf8_arguments_are_rejected(shared_cluster: Cluster) -> None:
     result = subprocess.run(argv, env=shared_cluster.environment, capture_output=True, check=False)
     assert result.returncode == 2
     assert result.stderr == b"error: '\\udcff' is not UTF-8 text\n"
+
+
+def test_failed_request_loads_the_deferred_modules(shared_cluster: Cluster) -> None:
+    argv = [sys.executable, "-m", "holdfast.cli.main", "get", "pod", "absent"]
+    result = subprocess.run(argv, env=shared_cluster.environment, capture_output=True, check=False)
+    assert (result.returncode, result.stderr) == (1, b'error: pods "absent" not found\n')
 
 
 def test_get_imports_no_slow_libraries(shared_cluster: Cluster) -> None:
