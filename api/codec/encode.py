@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 CACHED_TYPES = frozenset(
     (
         "Container",
+        "ContainerState",
         "ManagedFieldsEntry",
         "OwnerReference",
         "PodCondition",

@@ -14,7 +14,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
-from typing import Any
+from typing import Any, Literal
 
 import orjson
 
@@ -38,7 +38,10 @@ CACHED_BYTES_MAX = 8 << 10
 Names and UIDs are not part of the cache key, so the pods of one workload share an entry.
 """
 
-_OWNED_METADATA = ("annotations", "finalizers", "generateName", "labels", "ownerReferences")
+OwnedPart = Literal["main", "main without node", "status"]
+"""What one manager owns. The main part is all but the status."""
+
+OWNED_METADATA = ("annotations", "finalizers", "generateName", "labels", "ownerReferences")
 _JOB_LABELS = [
     prefix + name
     for prefix in ("", "batch.kubernetes.io/")
@@ -80,7 +83,7 @@ _SERVER_FINALIZERS = frozenset(
 )
 _EMPTY_VALUES: Mapping[str, str | bytes] = {"configmaps": "", "secrets": b""}
 """The placeholder for the `data` values of ConfigMaps and Secrets."""
-_WHOLE_POD_LISTS = frozenset(
+WHOLE_POD_LISTS = frozenset(
     ("containerStatuses", "ephemeralContainerStatuses", "hostIPs", "initContainerStatuses")
 )
 """The lists in a pod's status that are owned as a whole."""
@@ -89,7 +92,7 @@ _ADDRESS = re.compile(r"[0-9a-f.:]+")
 _POD_IP = rb'"f:podIPs":{".":{},"k:{\"ip\":\"%s\"}"'
 """The start of the FieldsV1 of `status.podIPs` with one address."""
 _EMPTY: dict[str, Any] = {}
-_NO_FIELDS = b"{}"
+NO_FIELDS = b"{}"
 
 
 def fill(message: Any, kind: Kind) -> bool:
@@ -102,6 +105,21 @@ def fill(message: Any, kind: Kind) -> bool:
     entries = metadata.managedFields[:]
     if not entries or owners.is_tracked(metadata):
         return False
+    owned = {index: fields_of(message, kind, part) for index, part in assign_parts(entries).items()}
+    for index in reversed(range(len(entries))):
+        raw = owned.get(index, NO_FIELDS)
+        if raw == NO_FIELDS:
+            del metadata.managedFields[index]
+            continue
+        entry = entries[index]
+        entry.fieldsType, entry.fieldsV1.Raw = "FieldsV1", raw
+        if isinstance(kind, CustomKind) and kind.webhook:  # its versions name fields differently
+            entry.apiVersion = kind.api_version
+    return True
+
+
+def assign_parts(entries: Sequence[Any]) -> dict[int, OwnedPart]:
+    """Return what the entries own, by their index. This renames an owner that is uncertain."""
     main_indexes, status_indexes, bound = [], [], False
     for index, entry in enumerate(entries):
         if (subresource := entry.subresource) == STATUS:
@@ -110,25 +128,23 @@ def fill(message: Any, kind: Kind) -> bool:
             bound = True
         else:
             main_indexes.append(index)
-    owned: dict[int, bytes] = {}
+    parts: dict[int, OwnedPart] = {}
     if main_indexes:
         index = _latest(entries, main_indexes)
-        owned[index] = _main_fields(message, kind, bound=bound)
+        parts[index] = "main without node" if bound else "main"
         if len(main_indexes) > 1 or entries[index].subresource:
             entries[index].manager = UNKNOWN_MANAGER
             entries[index].ClearField("subresource")
     if status_indexes:
-        owned[_latest(entries, status_indexes)] = _status_fields(message, kind)
-    for index in reversed(range(len(entries))):
-        raw = owned.get(index, _NO_FIELDS)
-        if raw == _NO_FIELDS:
-            del metadata.managedFields[index]
-            continue
-        entry = entries[index]
-        entry.fieldsType, entry.fieldsV1.Raw = "FieldsV1", raw
-        if isinstance(kind, CustomKind) and kind.webhook:  # its versions name fields differently
-            entry.apiVersion = kind.api_version
-    return True
+        parts[_latest(entries, status_indexes)] = "status"
+    return parts
+
+
+def fields_of(message: Any, kind: Kind, part: OwnedPart) -> bytes:
+    """Return the FieldsV1 of a part of an object."""
+    if part == "status":
+        return _status_fields(message, kind)
+    return _main_fields(message, kind, bound=part == "main without node")
 
 
 def with_field_sets(message: Any, kind: Kind) -> Any:
@@ -191,7 +207,7 @@ def _derive_fields(kind: Kind, data: bytes) -> bytes:
     ]
     for path in _SERVER_SET.get(kind.resource, ()):
         _remove(tree, path)
-    tree["metadata"] = {name: metadata[name] for name in _OWNED_METADATA if metadata.get(name)}
+    tree["metadata"] = {name: metadata[name] for name in OWNED_METADATA if metadata.get(name)}
     return _serialize(tree, kind)
 
 
@@ -214,7 +230,7 @@ def _status_fields(message: Any, kind: Kind) -> bytes:
         status = orjson.loads(message.json or b"{}").get(STATUS)
     else:
         status = codec.to_json(message.status)
-    return _serialize({STATUS: status}, kind) if status else _NO_FIELDS
+    return _serialize({STATUS: status}, kind) if status else NO_FIELDS
 
 
 def _pod_status_fields(status: Any, kind: Kind) -> bytes:
@@ -225,20 +241,31 @@ def _pod_status_fields(status: Any, kind: Kind) -> bytes:
     """
     stripped = type(status)()
     stripped.CopyFrom(status)
-    address = b""
     for field, value in stripped.ListFields():
-        name = field.name
-        if name in _WHOLE_POD_LISTS:
+        if field.name in WHOLE_POD_LISTS:
             del value[:]
             value.add()
-        elif name in ("hostIP", "podIP") and value:
-            setattr(stripped, name, "-")
-        elif name == "podIPs" and len(value) == 1 and _ADDRESS.fullmatch(value[0].ip):
-            address = value[0].ip.encode()
-            value[0].ip = "-"
+    address = blank_addresses(stripped)
     data = stripped.SerializeToString()
     derive = _derive_status_cached if len(data) <= CACHED_BYTES_MAX else _derive_status
-    fields = derive(kind, data)
+    return with_address(derive(kind, data), address)
+
+
+def blank_addresses(status: Any) -> bytes:
+    """Replace the addresses in a pod's status, and return the one that `with_address` needs."""
+    if status.hostIP:
+        status.hostIP = "-"
+    if status.podIP:
+        status.podIP = "-"
+    addresses = status.podIPs[:]
+    if len(addresses) != 1 or not (match := _ADDRESS.fullmatch(addresses[0].ip)):
+        return b""
+    addresses[0].ip = "-"
+    return match[0].encode()
+
+
+def with_address(fields: bytes, address: bytes) -> bytes:
+    """Put the result of `blank_addresses` back into the FieldsV1 of that status."""
     return fields.replace(_POD_IP % b"-", _POD_IP % address) if address else fields
 
 
@@ -246,7 +273,7 @@ def _derive_status(kind: Kind, data: bytes) -> bytes:
     """Return the FieldsV1 of a serialized status."""
     blank: Any = kind.message()
     status = codec.to_json(blank.status.FromString(data))
-    return _serialize({STATUS: status}, kind) if status else _NO_FIELDS
+    return _serialize({STATUS: status}, kind) if status else NO_FIELDS
 
 
 _derive_status_cached = lru_cache(maxsize=CACHED_MAX)(_derive_status)

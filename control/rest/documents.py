@@ -20,7 +20,7 @@ from holdfast.api import codec
 from holdfast.api.crd import objects as crd_objects
 from holdfast.api.crd.kind import CustomKind
 from holdfast.api.kinds import Kind
-from holdfast.api.managedfields import derived
+from holdfast.api.managedfields import derived, pods
 from holdfast.api.meta.v1 import meta_pb2
 from holdfast.api.protowire import LENGTH, encode_varint
 from holdfast.control.rest.bodies import envelope_prefix
@@ -72,6 +72,8 @@ def to_protobuf(kind: Kind, data: bytes, is_change: bool = False) -> bytes:
 
 
 def _encode_protobuf(kind: Kind, data: bytes) -> EncodedObject:
+    if kind.resource == "pods" and (encoded := pods.encode(data, as_json=False)):
+        return EncodedObject(*encoded)
     message: Any = kind.message.FromString(data)
     changed = derived.fill(message, kind)
     return EncodedObject(message.SerializeToString() if changed else data, message.metadata.uid)
@@ -91,6 +93,8 @@ def is_cached(kind: Kind, data: bytes) -> bool:
 
 def encode_uncached(kind: Kind, data: bytes) -> EncodedObject:
     """Encode an object as JSON without using the cache. This is safe in any thread."""
+    if kind.resource == "pods" and (encoded := pods.encode(data, as_json=True)):
+        return EncodedObject(*encoded)
     message = to_message(kind, data)
     if isinstance(kind, CustomKind):
         crd_objects.default_stored(kind, message)

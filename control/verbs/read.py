@@ -159,15 +159,15 @@ class ReadHandler:
         reply = resources_pb2.ListReply(revision=page.revision)
         after = Key(request.resource, page.namespace, page.name)
         rows_per_read = min(limit, PAGE_ROWS_MAX) + 1
-        last = after
+        last, decode = after, selection.kind.message.FromString
         while True:
             rows = await self._rows(selection, page, after, rows_per_read)
             matching = None
             if selection.converted is not None:
                 matching = await self.filter_converted(selection, [row.value for row in rows])
             for row in rows:
-                message = selection.kind.message.FromString(row.value)
-                if selection.matches(message) and (matching is None or row.value in matching):
+                is_selected = selection.whole or selection.matches(decode(row.value))
+                if is_selected and (matching is None or row.value in matching):
                     if len(reply.objects) == limit:
                         remaining = page.remaining - limit if page.remaining >= 0 else -1
                         _set_continue_token(reply, selection, last, remaining)
