@@ -42,12 +42,13 @@ class Server(NamedTuple):
         return times.user + times.system
 
 
-def request(method: str, path: str, body: bytes = b"") -> bytes:
-    """Return the bytes of an HTTP request."""
+def request(method: str, path: str, body: bytes = b"", accept: str = "application/json") -> bytes:
+    """Return the bytes of an HTTP request. The body of a PATCH is a JSON merge patch."""
     head = f"{method} {path} HTTP/1.1\r\nHost: x\r\nUser-Agent: bench/1\r\n"
-    head += "Accept: application/json\r\n"
+    head += f"Accept: {accept}\r\n"
     if body:
-        head += f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n"
+        subtype = "merge-patch+json" if method == "PATCH" else "json"
+        head += f"Content-Type: application/{subtype}\r\nContent-Length: {len(body)}\r\n"
     return head.encode() + b"\r\n" + body
 
 

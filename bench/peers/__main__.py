@@ -18,11 +18,10 @@ from functools import partial
 
 from bench import results
 from bench.peers import control_planes, rows
-from bench.peers.rows import ROWS, Samples, Sizes
+from bench.peers.rows import COMPARISONS, ROWS, Samples, Sizes
 from bench.programs import enter_new_network_namespace, run_ip
 
 SYSTEMS = {"holdfast": control_planes.holdfast, "kubernetes": control_planes.kubernetes}
-DEFAULT_ROWS = ("pods", "memory", "get", "create", "watch")
 
 
 def parse(words: Sequence[str]) -> tuple[list[str], list[str], Sizes]:
@@ -43,12 +42,12 @@ def parse(words: Sequence[str]) -> tuple[list[str], list[str], Sizes]:
         parser.error("every size must be at least 1")
     if sizes.pods > rows.PODS_PER_NODE_MAX * sizes.nodes:
         parser.error(f"--pods must be at most {rows.PODS_PER_NODE_MAX} times --nodes")
-    selected = [name for name in ROWS if name in (options.rows or DEFAULT_ROWS)]
+    selected = [name for name in ROWS if name in (options.rows or ROWS)]
     return [options.only] if options.only else list(SYSTEMS), selected, sizes
 
 
 def measure(system: str, selected: Sequence[str], sizes: Sizes) -> Samples:
-    """Measure one system, on a new cluster for the Deployment and another for the requests."""
+    """Measure one system, on a new cluster each for the Deployment, lists and other requests."""
     samples: Samples = {}
     start = SYSTEMS[system]
     if system == "holdfast":
@@ -57,6 +56,10 @@ def measure(system: str, selected: Sequence[str], sizes: Sizes) -> Samples:
         print(f"{system}: {sizes.pods} pods on {sizes.nodes} nodes", file=sys.stderr, flush=True)
         with start(sizes.nodes) as control_plane:
             samples |= rows.deployment(control_plane, sizes)
+    if "list" in selected:
+        print(f"{system}: list", file=sys.stderr, flush=True)
+        with start(1) as control_plane:
+            samples |= rows.lists(control_plane, sizes)
     if request_rows := [name for name in rows.REQUEST_ROWS if name in selected]:
         with start(1) as control_plane:
             for name in request_rows:
@@ -68,21 +71,25 @@ def measure(system: str, selected: Sequence[str], sizes: Sizes) -> Samples:
 def ratios(ours: Samples, theirs: Samples) -> dict[str, float]:
     """Return how many times better Holdfast is in each row that both systems have."""
     by_row = {}
-    for name, row in ROWS.items():
-        if (key := (name, row.result)) in ours and key in theirs:
+    for name, row in COMPARISONS.items():
+        if (key := _sample_key(name)) in ours and key in theirs:
             medians = statistics.median(ours[key]), statistics.median(theirs[key])
             by_row[name] = results.advantage(*medians, rows.UNITS[row.result]) or 0.0
     return by_row
+
+
+def _sample_key(comparison: str) -> tuple[str, str]:
+    return comparison.partition(".")[0], COMPARISONS[comparison].result
 
 
 def table(samples: Mapping[str, Samples]) -> str:
     """Return the comparison as text, given the samples of both systems."""
     lines = [("", "Holdfast", "Kubernetes", "ratio", "(above 1, Holdfast is better)")]
     for name, ratio in ratios(samples["holdfast"], samples["kubernetes"]).items():
-        title, result = ROWS[name]
-        values = (statistics.median(samples[system][name, result]) for system in SYSTEMS)
+        title, result = COMPARISONS[name]
+        values = (statistics.median(samples[system][_sample_key(name)]) for system in SYSTEMS)
         cells = (f"{results.format_value(value)} {rows.UNITS[result]}" for value in values)
-        lines.append((title, *cells, f"{ratio:.1f}", ""))
+        lines.append((title, *cells, f"{ratio:.2f}", ""))
     return results.format_table(lines)
 
 

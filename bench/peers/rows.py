@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import subprocess
 import time
-from collections.abc import Callable
+from collections import defaultdict
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import NamedTuple
 
@@ -15,7 +16,7 @@ import uvloop
 from bench import density, https, rest
 from bench.https import Server, connected, request
 from bench.load import percentile
-from bench.peers import watchers
+from bench.peers import listed_pods, watchers
 from bench.peers.control_planes import ControlPlane, call
 from bench.rest import CONNECTIONS, DEPLOYMENTS, MAPS, PODS_PATH
 from holdfast.api import codec
@@ -26,6 +27,8 @@ CONNECT_S = 0.5
 """The head start of the watch of pods, so that it is open when the Deployment is created."""
 WARM_UP_S = 2
 CHANGES = 20
+LIST_ENCODINGS = {"": "application/json", "protobuf_": "application/vnd.kubernetes.protobuf"}
+"""The media types of the lists, by the prefix of their results."""
 WRK_SCRIPT = Path(__file__).with_name("wrk.lua")
 
 
@@ -57,9 +60,26 @@ ROWS = {
     "get": Row("GET of one pod", "per_s"),
     "create": Row("Create a ConfigMap of 1 kB", "per_s"),
     "watch": Row("A change reaches the watchers, p99", "p99_ms"),
-    "list": Row("List all pods", "took_s"),
+    "list": Row("The first list of all pods, as JSON", "took_s"),
 }
-UNITS = {"per_s": "/s", "control_mb": "MB", "p99_ms": "ms", "took_s": "s", "cpu_us": "us"}
+COMPARISONS = {
+    **ROWS,
+    "list.size": Row("Its size", "size_mb"),
+    "list.protobuf": Row("The first list as protobuf", "protobuf_took_s"),
+    "list.protobuf_size": Row("Its size", "protobuf_size_mb"),
+}
+"""The lines of the table. A name starts with that of the row that measures it."""
+UNITS = {
+    "per_s": "/s",
+    "control_mb": "MB",
+    "p99_ms": "ms",
+    "took_s": "s",
+    "size_mb": "MB",
+    "cpu_us": "us",
+    "protobuf_took_s": "s",
+    "protobuf_size_mb": "MB",
+    "protobuf_cpu_us": "us",
+}
 """The unit of each result. `cpu_us` is the whole control plane's CPU time per operation."""
 
 Samples = dict[tuple[str, str], list[float]]
@@ -167,24 +187,38 @@ def watches(control_plane: ControlPlane, sizes: Sizes) -> Samples:
 
 
 def lists(control_plane: ControlPlane, sizes: Sizes) -> Samples:
-    """Measure a list of all pods, after two that fill the server's caches."""
-    server = control_plane.server
-    pods = (codec.to_json_bytes(rest.gated_pod(f"pod-{number}")) for number in range(sizes.pods))
+    """Measure lists of all pods. Each pod changes before each list, so no list repeats another."""
+    server, numbers = control_plane.server, range(sizes.pods)
+    samples: Samples = defaultdict(list)
 
-    async def create_pods() -> None:
+    async def write(requests: Iterable[bytes]) -> None:
         async with connected(server, CONNECTIONS) as connections:
-            await rest.send_all(connections, (request("POST", PODS_PATH, pod) for pod in pods))
+            await rest.send_all(connections, requests)
 
-    uvloop.run(create_pods())
-    control_plane.settle()
-    runs = [uvloop.run(rest.listing(server, PODS_PATH)) for _ in range(2 + sizes.runs)]
-    return {("list", "took_s"): [run["took_s"] for run in runs[2:]]}
+    def status_write(number: int, restarts: int) -> bytes:
+        path = f"{PODS_PATH}/{listed_pods.name(number)}/status"
+        return request("PATCH", path, listed_pods.status_patch(number, restarts))
+
+    async def measure(prefix: str) -> None:
+        async with connected(server, 1) as (connection,):
+            before_s, started_at = control_plane.cpu_s(), time.monotonic()
+            size = await connection.send(request("GET", PODS_PATH, accept=LIST_ENCODINGS[prefix]))
+            samples["list", f"{prefix}took_s"].append(time.monotonic() - started_at)
+        cpu_us = (control_plane.cpu_s() - before_s) / sizes.pods * 1e6
+        samples["list", f"{prefix}cpu_us"].append(cpu_us)
+        samples["list", f"{prefix}size_mb"].append(size / 1e6)
+
+    uvloop.run(write(request("POST", PODS_PATH, listed_pods.pod(number)) for number in numbers))
+    for restarts, prefix in enumerate([*LIST_ENCODINGS] * sizes.runs):
+        uvloop.run(write(status_write(number, restarts) for number in numbers))
+        control_plane.settle()
+        uvloop.run(measure(prefix))
+    return samples
 
 
 REQUEST_ROWS: dict[str, Callable[[ControlPlane, Sizes], Samples]] = {
     "get": gets,
     "watch": watches,
-    "list": lists,
     "create": creates,
 }
 """The rows that share a cluster with one node. Those that leave many objects behind come last."""

@@ -8,10 +8,10 @@ from bench.peers import __main__ as peers
 from bench.peers import rows
 
 
-def test_default_is_five_rows_of_both_systems_at_full_size() -> None:
+def test_default_is_all_rows_of_both_systems_at_full_size() -> None:
     systems, selected, sizes = peers.parse([])
     assert systems == ["holdfast", "kubernetes"]
-    assert selected == ["pods", "memory", "get", "create", "watch"]
+    assert selected == ["pods", "memory", "get", "create", "watch", "list"]
     assert (sizes.pods, sizes.nodes, sizes.watchers) == (5000, 1000, 1000)
 
 
@@ -38,7 +38,7 @@ def test_wrong_command_line_is_explained(
 
 
 def test_every_row_has_a_measurement() -> None:
-    assert rows.ROWS.keys() == {"pods", "memory", *rows.REQUEST_ROWS}
+    assert rows.ROWS.keys() == {"pods", "memory", "list", *rows.REQUEST_ROWS}
 
 
 def test_ratio_is_above_one_where_holdfast_is_better() -> None:
@@ -47,9 +47,17 @@ def test_ratio_is_above_one_where_holdfast_is_better() -> None:
         "kubernetes": {("get", "per_s"): [2000], ("watch", "p99_ms"): [50]},
     }
     assert peers.table(samples).splitlines()[1:] == [
-        "GET of one pod                      8,000 /s    2,000 /s    4.0",
-        "A change reaches the watchers, p99    100 ms       50 ms    0.5",
+        "GET of one pod                      8,000 /s    2,000 /s   4.00",
+        "A change reaches the watchers, p99    100 ms       50 ms   0.50",
     ]
+
+
+def test_list_compares_time_and_size_in_both_encodings() -> None:
+    names = ("took_s", "size_mb", "protobuf_took_s", "protobuf_size_mb")
+    ours: rows.Samples = {("list", name): [1] for name in names}
+    theirs: rows.Samples = {("list", name): [value] for value, name in enumerate(names, 2)}
+    expected = {"list": 2, "list.size": 3, "list.protobuf": 4, "list.protobuf_size": 5}
+    assert peers.ratios(ours, theirs) == expected
 
 
 def test_wrk_summary_is_parsed() -> None:
