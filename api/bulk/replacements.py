@@ -15,15 +15,15 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import selectors
 from holdfast.api.errors import Reason, tolerating
-from holdfast.api.objects import eviction, intorstring, owners, readiness
+from holdfast.api.objects import eviction, owners, readiness
 from holdfast.api.objects.conditions import condition
 from holdfast.api.objects.labels import LEAVING
+from holdfast.api.objects.surge import should_replace_first as should_replace_first
 
 if TYPE_CHECKING:
-    from holdfast.api.apps.v1.apps_pb2 import Deployment, ReplicaSet
+    from holdfast.api.apps.v1.apps_pb2 import ReplicaSet
     from holdfast.api.client import Client
     from holdfast.api.core.v1.core_pb2 import Pod
-    from holdfast.api.policy.v1.policy_pb2 import PodDisruptionBudget
 
 TIMEOUT_S = 180.0
 """How long a drain waits for the replacements before it evicts the originals anyway."""
@@ -56,30 +56,6 @@ async def replace_last_pods(
             for key in started:
                 with tolerating(Reason.NOT_FOUND):
                     await _wait(client, *key)
-
-
-def should_replace_first(
-    deployment: Deployment, pods: Sequence[Pod], budgets: Iterable[PodDisruptionBudget]
-) -> bool:
-    """Return whether these ready pods are a Deployment's last, and others may run beside them."""
-    strategy, pod = deployment.spec.strategy, pods[0]
-    sources = [volume.volumeSource for volume in pod.spec.volumes]
-    return (
-        len(pods) >= deployment.status.readyReplicas
-        and strategy.type != "Recreate"
-        and intorstring.resolve(strategy.rollingUpdate.maxSurge, 1, round_up=True) > 0
-        and not any(item.HasField("persistentVolumeClaim") for item in sources)
-        and not any(
-            _is_veto(item) and eviction.covers(item, pod.metadata.labels) for item in budgets
-        )
-    )
-
-
-def _is_veto(budget: PodDisruptionBudget) -> bool:
-    """Return whether a budget allows no eviction however many pods there are."""
-    if budget.spec.HasField("maxUnavailable"):
-        return not intorstring.resolve(budget.spec.maxUnavailable, 1, round_up=True)
-    return intorstring.to_text(budget.spec.minAvailable) == "100%"
 
 
 def _is_under_way(replica_set: ReplicaSet, pods: Iterable[Pod]) -> bool:

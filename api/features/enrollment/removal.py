@@ -55,7 +55,7 @@ async def drain_node(client: Client, name: str, request: LeaveRequest) -> None:
     await drain.pods_to_evict(client, name, options)
     with tolerating(Reason.NOT_FOUND):
         await drain.set_unschedulable(client, await client.get("nodes", name), True)
-    obstacle, timeout_s = _DrainObstacle(), min(request.timeout_s, DRAIN_S_MAX)
+    obstacle, timeout_s = DrainObstacle(), min(request.timeout_s, DRAIN_S_MAX)
     gates = drain.gated(client, name, options, obstacle.eviction_blocked)
     try:
         async with asyncio.timeout(timeout_s), gates:
@@ -75,7 +75,7 @@ async def forget_node(client: Client, name: str) -> None:
         await client.delete("nodes", name)
 
 
-class _DrainObstacle:
+class DrainObstacle:
     """A `DrainObserver` that remembers what the drain waits for."""
 
     message = "its pods have not stopped yet"

@@ -48,7 +48,7 @@ def default_node(node: core.Node) -> None:
 
 def validate_node(node: core.Node, errors: FieldErrors) -> None:
     """Validate a Node's taints, pod CIDRs and resource quantities."""
-    _taints(node.spec.taints, errors)
+    validate_taints(node.spec.taints, errors)
     for index, network in enumerate(node.spec.podCIDRs):
         errors.rule(f"spec.podCIDRs[{index}]", network, names.cidr(network))
     if len({":" in network for network in node.spec.podCIDRs}) < len(node.spec.podCIDRs):
@@ -71,7 +71,8 @@ def validate_node_update(old: core.Node, new: core.Node, errors: FieldErrors) ->
             errors.invalid(f"spec.{field}", after, "may not change once set")
 
 
-def _taints(items: Iterable[core.Taint], errors: FieldErrors) -> None:
+def validate_taints(items: Iterable[core.Taint], errors: FieldErrors) -> None:
+    """Report the field errors of `spec.taints`."""
     seen: set[tuple[str, str]] = set()
     for index, taint in enumerate(items):
         path = f"spec.taints[{index}]"

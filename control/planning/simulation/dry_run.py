@@ -35,7 +35,7 @@ from holdfast.control.planning.diagnosis.context import DiagnosisContext, Permit
 from holdfast.control.planning.simulation import mistakes, outcome
 from holdfast.control.planning.simulation.agents import SimulatedAgents
 from holdfast.control.planning.simulation.engine import OBJECTS_MAX, SimulationEngine, entries_of
-from holdfast.control.planning.simulation.hooks import SimulatedChange, plan_hooks
+from holdfast.control.planning.simulation.hooks import PlanCluster, SimulatedChange, plan_hooks
 from holdfast.control.planning.simulation.outcome import PodSnapshot, WorkloadKey
 from holdfast.control.planning.simulation.provisioners import SimulatedProvisioner
 from holdfast.control.planning.simulation.virtual_time import VirtualTimeLoop, run_until_idle
@@ -140,6 +140,7 @@ class PlanSimulation:
             SmallestChangeAdvisor(dependencies.rng()),
         )
         self._agents = SimulatedAgents(cache, self._registry, clock)
+        self._rng = dependencies.rng()
         self._tasks: list[asyncio.Task[Any]] = []
         self._changes = 0
         self._quiet_since = self._horizon = loop.time()
@@ -168,6 +169,8 @@ class PlanSimulation:
             self._cache.share(chunk)
             await asyncio.sleep(0)
         self._registry.quotas.recount()
+        parts = self._cache, self._registry, self._scheduler.table, self._clock, self._rng
+        self._start(*(run(PlanCluster(*parts)) for run in plan_hooks().components))
         unfinished = await self._settle()
         before, spent_budgets = await self._snapshot(), outcome.spent_budgets(self._cache)
         change = SimulatedChange(

@@ -5,20 +5,35 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Coroutine, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from functools import cache
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from holdfast.api.feature_table import register_features
 from holdfast.api.rpc.v1.planning_pb2 import PlanReply
 
 if TYPE_CHECKING:
-    from holdfast.control.cache import CacheEntry
+    import numpy as np
+
+    from holdfast.control.cache import Cache, CacheEntry
     from holdfast.control.controllers.reconcile import Controller
     from holdfast.control.planning.diagnosis.context import DiagnosisContext
     from holdfast.control.planning.simulation.outcome import WorkloadKey
+    from holdfast.control.registry import Registry
+    from holdfast.control.scheduler.table import NodeTable
+
+
+class PlanCluster(NamedTuple):
+    """The parts of a simulation, for work that takes too long for a controller's reconcile."""
+
+    cache: Cache
+    registry: Registry
+    node_table: NodeTable
+    """The simulated scheduler's table, to read only."""
+    clock: Callable[[], float]
+    rng: np.random.Generator
 
 
 @dataclass(slots=True)
@@ -49,6 +64,8 @@ class PlanHooks:
     def __init__(self) -> None:
         self.controllers: list[Callable[[], Controller]] = []
         """The controllers that run only in simulations."""
+        self.components: list[Callable[[PlanCluster], Coroutine[Any, Any, None]]] = []
+        """They run in simulated time, until they are cancelled."""
         self.workload_remarks: list[_WorkloadRemarks] = []
         """Each returns clauses about one written workload."""
         self.reports: list[Callable[[SimulatedChange], None]] = []
