@@ -16,6 +16,7 @@ import hashlib
 import hmac
 from collections.abc import Callable
 from dataclasses import asdict, dataclass, replace
+from typing import Any
 
 import orjson
 
@@ -59,11 +60,15 @@ class TokenRow:
     """Whether the token admits clusters to the federation instead of nodes."""
     may_coordinate: bool = False
     """Whether those clusters may take over as the coordinator."""
+    node: str = ""
+    """The only name under which a node may join, or "" for any."""
 
     def encode(self) -> bytes:
         fields = asdict(self)
         if not self.federation:  # Releases without federation reject keys that they do not know.
             del fields["federation"], fields["may_coordinate"]
+        if not self.node:
+            del fields["node"]
         return orjson.dumps(fields)
 
     @staticmethod
@@ -110,8 +115,12 @@ class JoinTokens:
             lifetime_s, description, uses, federation=True, may_coordinate=may_coordinate
         )
 
+    async def create_for_node(self, lifetime_s: int, name: str) -> JoinToken:
+        """Create a token that admits the node of this name once. See `create`."""
+        return await self._create(min(lifetime_s, LIFETIME_S_MAX), f"for {name}", 1, node=name)
+
     async def _create(
-        self, lifetime_s: int, description: str, uses: int, **purpose: bool
+        self, lifetime_s: int, description: str, uses: int, **purpose: Any
     ) -> JoinToken:
         lifetime_s = lifetime_s or LIFETIME_S_DEFAULT
         _require(0 < lifetime_s <= LIFETIME_S_MAX, "lifetime_s must be 1 second to 365 days")

@@ -28,7 +28,7 @@ from holdfast.control.access import authorize
 from holdfast.control.access.authentication import is_session, presented_certificate
 from holdfast.control.access.ca import REQUEST_BYTES_MAX, CertificateAuthority, SecureRandom
 from holdfast.control.access.join_limiter import JoinRateLimiter
-from holdfast.control.access.join_tokens import JoinTokens
+from holdfast.control.access.join_tokens import JoinTokens, TokenRow
 from holdfast.control.access.node_certificates import NodeCertificateLedger
 from holdfast.control.access.revocations import Revocations
 from holdfast.control.rpc.control_join import ControlJoinHandler
@@ -141,8 +141,9 @@ class AccessService:
         `caller` is not authenticated: its name is only the peer's network address.
         """
         host = caller.name
-        self._check_token(request, host)
-        name = request.node_name
+        token, name = self._check_token(request, host), request.node_name
+        if token.node not in ("", name):
+            raise ApiError(Reason.UNAUTHORIZED, f'this join token admits only "{token.node}"')
         if not NODE_NAME.fullmatch(name):
             message = f'node_name "{name[:253]}" is not a valid name: write it like "worker-1"'
             raise ApiError(Reason.BAD_REQUEST, message)
@@ -178,7 +179,7 @@ class AccessService:
         host: str,
         *,
         control: bool = False,
-    ) -> None:
+    ) -> TokenRow:
         """Check a join token, and rate-limit failures by host. Raises ApiError.
 
         Call this before any other work, so that a caller without a valid token learns nothing.
@@ -188,11 +189,14 @@ class AccessService:
             message = f"too many failed joins: try again in {wait_s} s"
             raise ApiError(Reason.TOO_MANY_REQUESTS, message, retry_after_s=wait_s)
         try:
-            self._deps.tokens.check(request.token_id, request.token_secret, control=control)
+            token, _ = self._deps.tokens.check(
+                request.token_id, request.token_secret, control=control
+            )
         except ApiError:
             self._attempts.record_failure(host, now)
             _log.warning("join_refused", host=host, token_id=request.token_id[:6])
             raise
+        return token
 
     async def renew(
         self, request: wire.RenewRequest, identity: Identity, used: Certificate | None = None

@@ -76,6 +76,15 @@ async def test_joining_with_a_token_issues_a_node_certificate(auth: AccessServer
     )
 
 
+async def test_a_token_for_one_name_admits_only_that_node_once(auth: AccessServer) -> None:
+    target = JoinTarget(await auth.tokens.create_for_node(600, "n1"), auth.token_address)
+    with pytest.raises(ApiError, match='admits only "n1"'):
+        await bootstrap.join(target, "n2")
+    await bootstrap.join(target, "n1")
+    with pytest.raises(ApiError, match="not valid"):
+        await bootstrap.join(target, "n1")
+
+
 async def test_renewal_gives_the_same_identity_another_key(auth: AccessServer) -> None:
     endpoint = await _join_node(auth)
     newer = replace(await bootstrap.renew(endpoint), addresses=(auth.mtls_address,))
