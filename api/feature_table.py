@@ -41,6 +41,7 @@ FEATURES = (
     "support",
     "network",
     "storagepool",
+    "nodepools",
 )
 """The features, in the order in which they register."""
 

@@ -3,7 +3,8 @@
 Expiry is what makes a stolen or superseded certificate worthless, so accepting an expired one needs
 more than its signature. The record names the certificate that the node last used and the one that
 it last received, because the reply may have been lost. Joining resets the record, which shuts
-out the machine that had the name before. Records and revocations are never deleted.
+out the machine that had the name before. Only node pools, which use no name twice, ever delete
+records and revocations.
 """
 
 from __future__ import annotations

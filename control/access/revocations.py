@@ -61,6 +61,8 @@ class Revocations:
                 self._record(name, update.new.data)
                 for listener in self._listeners:
                     listener(name)
+            else:
+                self._revoked_at_ms.pop(update.entry.key.name, None)
 
     def _record(self, name: str, data: bytes) -> None:
         self._revoked_at_ms[name] = max(time_ms(data), self._revoked_at_ms.get(name, -1))

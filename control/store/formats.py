@@ -35,6 +35,8 @@ ANY_NETWORK = 8
 """The first format whose releases all know the encryption between nodes."""
 REPLICATED_VOLUMES = 9
 """The first format whose releases all know the storage pool."""
+NODE_POOLS = 10
+"""The first format whose releases all know node pools, and join tokens for one name."""
 
 
 class RowLookup(Protocol):

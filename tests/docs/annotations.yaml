@@ -7,6 +7,7 @@ sections:
     rows:
       accept-data-loss: Claim | `true` lets the node recreate a [lost volume](../guides/storage.md) empty, once.
       former-storage-classes: Claim | The classes from which it was [moved](../guides/storage.md#changing-the-class). An update that names one of them keeps the present class.
+      adopted-by: NodePool | The ID of a restored cluster that takes over its [machines](../guides/node-pools.md#failures-and-restores).
       auto-rollback: Workload | `true` undoes a [rollout](../guides/rollouts.md) that fails.
       backup: Claim | `false` leaves its data out of [backups](../guides/backup.md).
       canary-steps: Workload | A [canary's](../guides/rollouts.md) shares of the requests and their durations, such as `5%:30s, 25%:manual`.
@@ -79,7 +80,8 @@ sections:
     rows:
       api-approved.kubernetes.io: CustomResourceDefinition | Required in Kubernetes' own API groups.
       cert-manager.io/* acme.cert-manager.io/*: Ingress, Gateway | Leave its [certificates](../guides/certificates.md) to cert-manager.
-      cluster-autoscaler.kubernetes.io/safe-to-evict: Pod | `false` keeps [rebalancing](../guides/resources.md#scheduling) from moving it.
+      cluster-autoscaler.kubernetes.io/safe-to-evict: Pod | `false` keeps [rebalancing](../guides/resources.md#scheduling) and [node pools](../guides/node-pools.md#shrinking-and-replacing) from moving it. `true` lets node pools evict it.
+      cluster-autoscaler.kubernetes.io/scale-down-disabled: Node | `true` keeps its [node pool](../guides/node-pools.md#shrinking-and-replacing) from removing it.
       container.apparmor.security.beta.kubernetes.io/*: Pod | The older form of a container's `appArmorProfile`.
       controller.kubernetes.io/pod-deletion-cost: Pod | Pods with a lower cost are removed first when a ReplicaSet shrinks.
       hollow.holdfast.dev/cpu hollow.holdfast.dev/memory hollow.holdfast.dev/metrics: Pod | Its [usage on a hollow node](../guides/autoscaling.md).
@@ -186,6 +188,7 @@ others: >
   holdfast.dev/cluster holdfast.dev/container-hash holdfast.dev/data holdfast.dev/data-on-node
   holdfast.dev/dependencies holdfast.dev/federation holdfast.dev/gateway-for holdfast.dev/grpc
   holdfast.dev/has-available-replicas holdfast.dev/imported holdfast.dev/init-container
+  holdfast.dev/delete-machines holdfast.dev/node-pool holdfast.dev/node-pool-uid
   holdfast.dev/erase-disks
   holdfast.dev/lease-over holdfast.dev/leaving holdfast.dev/local holdfast.dev/on-node
   holdfast.dev/operation holdfast.dev/operation-result holdfast.dev/placed-from

@@ -20,7 +20,7 @@ _WHOLE_KINDS = re.compile(
     "|(GRPC|HTTP|TLS)Route|HorizontalPodAutoscaler|Ingress(Class)?|Job|Lease|LimitRange|Machine"
     "|Namespace|NetworkPolicy|Node|PersistentVolume(Claim)?|Pod(DisruptionBudget)?|PriorityClass"
     "|ReplicaSet|ResourceQuota|(Cluster)?Role(Binding)?|Service(CIDR|LevelObjective)?|StatefulSet"
-    "|StorageClass|VolumeAttachment|VolumeMove|ClusterNetwork|StoragePool"
+    "|StorageClass|VolumeAttachment|VolumeMove|ClusterNetwork|StoragePool|NodeClaim"
 )
 """The kinds whose fields are known. Of any other, only metadata and conditions are kept."""
 _KNOWN_GROUPS = re.compile(r"v1|(\w+|.*\.k8s\.io|(.*\.)?holdfast\.dev)/.*")

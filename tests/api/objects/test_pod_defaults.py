@@ -189,6 +189,15 @@ STABLE: dict[str, dict[str, Any]] = {
     "servicelevelobjectives.holdfast.dev": {"spec": {"percent": 99.9, "selector": {"app": "web"}}},
     "horizontalpodautoscalers.autoscaling": {"spec": {"maxReplicas": 3, "behavior": {}}},
     "machines.holdfast.dev": {"spec": {"reboot": {"id": "a"}}},
+    "nodeclaims.holdfast.dev": {"spec": {"poolName": "a"}},
+    "nodepools.holdfast.dev": {
+        "spec": {
+            "maxSize": 0,
+            "price": "1$/h",
+            "allocatable": {"cpu": "1", "memory": "1Gi"},
+            "provider": {"command": {"name": "absent"}},
+        }
+    },
     "storagepools.holdfast.dev": {
         "metadata": {"name": "replicated"},
         "spec": {"disks": [{"name": name, "node": name, "size": "2Gi"} for name in "abc"]},

@@ -96,6 +96,8 @@
 - {kind: CSIDriver, spec: {}}
 - {kind: CSINode, spec: {drivers: []}}
 - {kind: CSIStorageCapacity, storageClassName: sample}
+- kind: NodePool
+  spec: {maxSize: 0, price: 1$/h, allocatable: {cpu: "1", memory: 1Gi}, provider: {command: {name: absent}}}
 - {kind: RuntimeClass, handler: runc}
 - {kind: FlowSchema, spec: {priorityLevelConfiguration: {name: sample}}}
 - {kind: PriorityLevelConfiguration, spec: {type: Limited, limited: {limitResponse: {type: Reject}}}}

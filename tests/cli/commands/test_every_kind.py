@@ -61,7 +61,7 @@ def applied(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Cluster,
 
 def test_the_samples_cover_the_table_of_kinds() -> None:
     expected = {*STORED, CUSTOM} - {"ExportedService", "FederationMember"}  # Not for users.
-    expected -= {"PlacedObject", "PlacementReport"}
+    expected -= {"NodeClaim", "PlacedObject", "PlacementReport"}
     expected.remove("ClusterNetwork")  # The only one exists already.
     expected.remove("StoragePool")  # It needs three nodes with real disks.
     expected.remove("Placement")  # It needs a template namespace.

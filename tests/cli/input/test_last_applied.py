@@ -237,6 +237,14 @@ BASES: dict[str, Tree] = {
     },
     "validatingwebhookconfigurations.admissionregistration.k8s.io": {"webhooks": [_WEBHOOK]},
     "mutatingwebhookconfigurations.admissionregistration.k8s.io": {"webhooks": [_WEBHOOK]},
+    "nodepools.holdfast.dev": {
+        "spec": {
+            "maxSize": 0,
+            "price": "1$/h",
+            "allocatable": {"cpu": "1", "memory": "1Gi"},
+            "provider": {"command": {"name": "absent"}},
+        }
+    },
     **ALLOCATION_OBJECTS,
     "events": {"involvedObject": {"namespace": "default"}},
 }
@@ -246,6 +254,7 @@ def test_every_supported_kind_is_covered() -> None:
     stored = {kind.resource for kind in kinds.all_kinds() if kind.built and "get" in kind.verbs}
     stored.remove("federationmembers.holdfast.dev")  # Users cannot create one.
     stored.remove("exportedservices.holdfast.dev")
+    stored.remove("nodeclaims.holdfast.dev")
     stored.remove("clusterupgrades.holdfast.dev")  # Only one at a time can be created.
     stored.remove("storagepools.holdfast.dev")  # It needs three nodes.
     # A Placement needs a template namespace, and Holdfast writes the other two kinds.

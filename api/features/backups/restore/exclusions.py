@@ -41,6 +41,8 @@ FEDERATION = "they belong to a federation"
 _BY_RESOURCE = {
     "nodes": OLD_CLUSTER,
     "machines.holdfast.dev": OLD_CLUSTER,
+    "nodepools.holdfast.dev": OLD_CLUSTER,
+    "nodeclaims.holdfast.dev": OLD_CLUSTER,
     "clusternetworks.holdfast.dev": OLD_CLUSTER,
     "csinodes.storage.k8s.io": OLD_CLUSTER,
     "csistoragecapacities.storage.k8s.io": OLD_CLUSTER,

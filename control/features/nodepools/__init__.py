@@ -1,0 +1,10 @@
+"""Node pools: the leader creates machines for waiting pods, and deletes idle and dead ones.
+
+These rules keep machines from being leaked, doubled or wrongly deleted:
+
+- A NodeClaim is stored before its machine is ordered, in one commit with the pool's serial number.
+  It counts against the pool's limits until the provider confirms that the machine does not exist.
+- The provider is asked at most once to create a name, after a write that only the leader can make.
+- No name is used twice, and the phase Deleting is final, so a late call deletes nothing else.
+- A name shows which pool of which cluster has issued it. Any other machine is left alone.
+"""

@@ -1,0 +1,96 @@
+"""The part of Hetzner Cloud's API that node pools use, as its reference describes it."""
+
+from __future__ import annotations
+
+import itertools
+from typing import Any
+
+from aiohttp import web
+
+TOKEN = "the-token-of-this-test"
+_FIELDS = {
+    **dict.fromkeys(("name", "server_type", "image", "location", "user_data"), str),
+    **dict.fromkeys(("ssh_keys", "networks", "firewalls"), list),
+    "labels": dict,
+    "start_after_create": bool,
+}
+
+
+def _error(status: int, code: str, message: str) -> web.Response:
+    return web.json_response({"error": {"code": code, "message": message}}, status=status)
+
+
+def _action(number: int, command: str, status: str = "running") -> dict[str, Any]:
+    return {"id": number, "command": command, "status": status, "progress": 0, "error": None}
+
+
+class HetznerApi:
+    """One project. `servers` has the body of each server's creation, by its ID."""
+
+    def __init__(self) -> None:
+        self.servers: dict[int, dict[str, Any]] = {}
+        self.servers_max = 100
+        self.loses_answer = False
+        """Whether a gateway's error replaces the answer to a successful creation."""
+        self._ids = itertools.count(1)
+        self._commands: dict[int, str] = {}
+        self.application = web.Application(middlewares=[self._authenticate])
+        self.application.router.add_get("/v1/servers", self._list)
+        self.application.router.add_post("/v1/servers", self._create)
+        self.application.router.add_delete("/v1/servers/{id}", self._delete)
+        self.application.router.add_get("/v1/actions/{id}", self._get_action)
+
+    def add(self, **body: Any) -> int:
+        self.servers[number := next(self._ids)] = body
+        return number
+
+    @web.middleware
+    async def _authenticate(self, request: web.Request, handler: Any) -> Any:
+        if request.headers.get("Authorization") != f"Bearer {TOKEN}":
+            return _error(401, "unauthorized", "unable to authenticate")
+        return await handler(request)
+
+    def _describe(self, number: int) -> dict[str, Any]:
+        body = self.servers[number]
+        return {"id": number, "name": body["name"], "status": "running", "labels": body["labels"]}
+
+    def _begin(self, command: str) -> dict[str, Any]:
+        self._commands[number := next(self._ids)] = command
+        return _action(number, command)
+
+    async def _list(self, request: web.Request) -> web.Response:
+        query = request.query
+        key, _, value = query.get("label_selector", "").partition("=")
+        page, size = int(query.get("page", 1)), min(int(query.get("per_page", 25)), 50)
+        found = [
+            self._describe(number)
+            for number, body in self.servers.items()
+            if query.get("name") in (None, body["name"]) and body["labels"].get(key, "") == value
+        ]
+        following = page + 1 if page * size < len(found) else None
+        meta = {"pagination": {"page": page, "per_page": size, "next_page": following}}
+        return web.json_response({"servers": found[(page - 1) * size : page * size], "meta": meta})
+
+    async def _create(self, request: web.Request) -> web.Response:
+        body = await request.json()
+        is_typed = all(type(value) is _FIELDS.get(key) for key, value in body.items())
+        is_complete = body.keys() >= {"name", "server_type", "image"}
+        if not (is_typed and is_complete) or len(body.get("user_data", "")) > 32 << 10:
+            return _error(422, "invalid_input", "invalid input")
+        if any(server["name"] == body["name"] for server in self.servers.values()):
+            return _error(409, "uniqueness_error", "server name is already used")
+        if len(self.servers) >= self.servers_max:
+            return _error(403, "resource_limit_exceeded", "server limit reached")
+        reply = {"server": self._describe(self.add(**body)), "action": self._begin("create_server")}
+        if self.loses_answer:
+            return web.Response(status=502)
+        return web.json_response({**reply, "next_actions": [], "root_password": None}, status=201)
+
+    async def _delete(self, request: web.Request) -> web.Response:
+        if self.servers.pop(int(request.match_info["id"]), None) is None:
+            return _error(404, "not_found", "server not found")
+        return web.json_response({"action": self._begin("delete_server")})
+
+    async def _get_action(self, request: web.Request) -> web.Response:
+        number = int(request.match_info["id"])
+        return web.json_response({"action": _action(number, self._commands[number], "success")})

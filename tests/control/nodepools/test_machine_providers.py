@@ -1,0 +1,121 @@
+"""Tests of the providers as real child processes, and of the script that a new machine runs."""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import subprocess
+from collections.abc import AsyncIterator
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+from aiohttp import test_utils
+
+from holdfast.api.features.nodepools.pools import POOLS
+from holdfast.api.nodepools.v1.nodepools_pb2 import NodeBootstrap
+from holdfast.control.features.nodepools import user_data
+from holdfast.control.features.nodepools.providers import MachineProviderError, ProcessProvider
+from tests.control.controllers.world import World
+from tests.control.nodepools.hetzner_server import TOKEN, HetznerApi
+from tests.control.nodepools.simulation import pool_manifest
+
+COMMAND = {"name": "cloud", "parameters": {"size": "a b"}}
+
+
+def install(path: Path, script: str, mode: int = 0o700) -> None:
+    path.write_text(f"#!/bin/sh\n{script}\n")
+    path.chmod(mode)
+
+
+async def provider(directory: Path, **spec: Any) -> Any:
+    """Return the function that calls a new pool's provider."""
+    world, metadata = await World().boot(), {"name": "cloud", "namespace": "kube-system"}
+    await world.create("secrets", {"metadata": metadata, "stringData": {"token": f"{TOKEN}\n"}})
+    pool = await world.create(POOLS, pool_manifest(provider={"secretName": "cloud", **spec}))
+    return partial(ProcessProvider(world.cache, directory, directory / "homes").call, pool)
+
+
+async def test_a_command_gets_its_secrets_only_on_standard_input(tmp_path: Path) -> None:
+    install(tmp_path / "cloud", 'cat >"$*"; env >>environment; echo a-1; echo a-2')
+    call, home = await provider(tmp_path, command=COMMAND), tmp_path / "homes/cloud"
+    await call("create", "a-1", "the script")
+    request = json.loads((home / "create").read_text())
+    assert (request["name"], request["userData"]) == ("a-1", "the script")
+    assert (request["parameters"], request["secret"]) == ({"size": "a b"}, {"token": f"{TOKEN}\n"})
+    assert await call("list") == {"a-1", "a-2"}
+    assert TOKEN not in (home / "environment").read_text()
+
+
+@pytest.mark.parametrize(
+    ("script", "mode", "error"),
+    [
+        (f"echo no {TOKEN} hf1.a.b >&2; exit 1", 0o700, r"failed: no \[redacted] \[redacted]$"),
+        ("exit 3", 0o700, "status 3"),
+        ("echo '{}'", 0o700, "only the names"),
+        ("seq 300000", 0o700, "only the names"),
+        ("", 0o600, "Permission denied"),
+        ("", 0o777, "writable only by root"),
+    ],
+)
+async def test_a_commands_failure_is_explained(
+    tmp_path: Path, script: str, mode: int, error: str
+) -> None:
+    install(tmp_path / "cloud", script, mode)
+    call = await provider(tmp_path, command=COMMAND)
+    with pytest.raises(MachineProviderError, match=error):
+        await call("list")
+
+
+async def test_a_command_that_hangs_is_ended_with_its_children(tmp_path: Path) -> None:
+    install(tmp_path / "cloud", f"flock {tmp_path}/lock sleep 600 & wait")
+    call = await provider(tmp_path, command=COMMAND, timeoutSeconds=1)
+    with pytest.raises(MachineProviderError, match="did not end within 1 s"):
+        await call("list")
+    with (tmp_path / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+
+
+@pytest.fixture
+async def hetzner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Any]:
+    monkeypatch.setenv("no_proxy", "127.0.0.1")
+    api, spec = HetznerApi(), {"serverType": "cx33", "location": "fsn1", "networks": [7]}
+    async with test_utils.TestServer(api.application) as server:
+        yield (
+            api,
+            await provider(tmp_path, hetzner=spec | {"endpoint": str(server.make_url("/v1"))}),
+        )
+
+
+async def test_hetzner_touches_only_the_pools_servers(hetzner: Any) -> None:
+    api, call = hetzner
+    await call("create", "a-0", "the script")
+    (body,) = api.servers.values()
+    assert (body["image"], body["networks"], body["user_data"]) == ("debian-13", [7], "the script")
+    stranger = api.add(name="stranger", labels={})
+    for number in range(1, 60):
+        api.add(name=f"a-{number}", labels=body["labels"])
+    for name in ("a-0", "stranger"):
+        await call("delete", name)
+    assert await call("list") == {f"a-{number}" for number in range(1, 60)}
+    assert stranger in api.servers
+
+
+async def test_hetzner_survives_a_lost_answer_and_reports_a_quota(hetzner: Any) -> None:
+    api, call = hetzner
+    api.loses_answer, api.servers_max = True, 1
+    await call("create", "a-1", "the script")
+    with pytest.raises(MachineProviderError, match=r"limit reached \(resource_limit_exceeded\)"):
+        await call("create", "a-2", "the script")
+    assert [body["name"] for body in api.servers.values()] == ["a-1"]
+
+
+def test_a_new_machine_tries_each_control_node(tmp_path: Path) -> None:
+    install(tmp_path / "holdfast", 'grep @second && printf "%s\\n" "$@"')
+    bootstrap = NodeBootstrap(script="cat; echo 'ready'", settings={"a": "it's $HOME"})
+    script = user_data.render(bootstrap, "a-1", "token", ["first", "second"])
+    path = {"PATH": f"{tmp_path}:/usr/bin:/bin"}
+    output = subprocess.check_output(["sh"], input=script, env=path, text=True).splitlines()
+    arguments = ["join", "--token-file", "-", "--name=a-1", "--set=a=it's $HOME"]
+    assert output == ["ready", "token@second", *arguments]
