@@ -88,30 +88,24 @@ def named(name: str, **fields: Any) -> dict[str, Any]:
     return {"metadata": {"name": name}, **fields}
 
 
-@dataclass(frozen=True)
-class Node:
-    """A control node. `holdfast` commands reach it over gRPC."""
+def binding(user: str) -> dict[str, Any]:
+    role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "edit"}
+    return named(user, roleRef=role, subjects=[{"kind": "User", "name": user}])
 
-    directory: Path
-    child: subprocess.Popen[bytes]
-    cli: Cluster
+
+@dataclass(frozen=True)
+class ControlProcess:
+    """A running control process and its workers, in this thread's network namespace."""
+
+    process: psutil.Process
+    data_dir: Path
+    rest_address: tuple[str, int]
     metrics_port: int
     cleanup: contextlib.ExitStack
 
     @property
-    def process(self) -> psutil.Process:
-        return psutil.Process(self.child.pid)
-
-    @property
     def workers(self) -> list[psutil.Process]:
         return sorted(self.process.children(), key=lambda worker: worker.pid)
-
-    def run(self, *arguments: str) -> str:
-        """Run a `holdfast` command, and again if the machine is too busy to connect in time."""
-        results = (self.cli.attempt(*arguments) for _ in range(20))
-        result = next(result for result in results if "cannot reach" not in result.err)
-        assert result.code == 0, result.err
-        return result.out
 
     def metric(self, name: str, **labels: str) -> float:
         """Return the sum of the series that have these labels."""
@@ -127,17 +121,17 @@ class Node:
         until(lambda: self.metric("holdfast_api_workers_ready") == count, "workers accept", WAIT_S)
 
     def tls(self, user: Identity = ADMIN) -> ssl.SSLContext:
-        ca, key = open_ca(self.directory / "data", time.time, random.SystemRandom()), keys.new()
+        ca, key = open_ca(self.data_dir, time.time, random.SystemRandom()), keys.new()
         context = ssl.create_default_context(cadata=ca.pem.decode())
         load(context, ca.issue_client(user, key.public_key(), 100 * 86400), keys.to_pem(key))
         return context
 
     def tls_without_certificate(self) -> ssl.SSLContext:
-        ca = open_ca(self.directory / "data", time.time, random.SystemRandom())
+        ca = open_ca(self.data_dir, time.time, random.SystemRandom())
         return ssl.create_default_context(cadata=ca.pem.decode())
 
     def connect(self, tls: ssl.SSLContext | None = None) -> Rest:
-        rest = Rest("127.0.0.1", self.cli.port - 1, context=tls or self.tls(), timeout=WAIT_S)
+        rest = Rest(*self.rest_address, context=tls or self.tls(), timeout=WAIT_S)
         self.cleanup.callback(rest.close)
         rest.connect()
         return rest
@@ -156,6 +150,22 @@ class Node:
 
         until(connect_once_more, "each worker has a connection", WAIT_S)
         return [by_worker[worker.pid] for worker in workers]
+
+
+@dataclass(frozen=True)
+class Node(ControlProcess):
+    """A control node that the test has started. `holdfast` commands reach it over gRPC."""
+
+    directory: Path
+    child: subprocess.Popen[bytes]
+    cli: Cluster
+
+    def run(self, *arguments: str) -> str:
+        """Run a `holdfast` command, and again if the machine is too busy to connect in time."""
+        results = (self.cli.attempt(*arguments) for _ in range(20))
+        result = next(result for result in results if "cannot reach" not in result.err)
+        assert result.code == 0, result.err
+        return result.out
 
 
 def serves(process: psutil.Process, rest: Rest) -> bool:
@@ -184,7 +194,8 @@ def control_node(directory: Path, workers: int, *flags: str) -> Iterator[Node]:
         cleanup.callback(child.kill)
         until(lambda: cli.kubeconfig.exists() or child.poll() is not None, "it serves", WAIT_S)
         assert child.poll() is None, log_path.read_text()
-        node = Node(directory, child, cli, metrics_port, cleanup)
+        process, rest = psutil.Process(child.pid), ("127.0.0.1", port - 1)
+        node = Node(process, directory / "data", rest, metrics_port, cleanup, directory, child, cli)
         node.wait_for_workers(workers)
         yield node
         assert "Traceback" not in log_path.read_text(), log_path.read_text()

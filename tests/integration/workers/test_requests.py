@@ -12,7 +12,16 @@ from typing import Any, TypeVar
 import pytest
 
 from holdfast.api.identity import ADMINS, Identity
-from tests.integration.workers.nodes import MAPS, WAIT_S, Node, Rest, control_node, named, serves
+from tests.integration.workers.nodes import (
+    MAPS,
+    WAIT_S,
+    Node,
+    Rest,
+    binding,
+    control_node,
+    named,
+    serves,
+)
 from tests.machines.light.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
@@ -46,11 +55,6 @@ def at_once(connections: list[Rest], work: Callable[[int, Rest], Result]) -> lis
 def many(node: Node, per_worker: int, user: Identity | None = None) -> list[Rest]:
     tls = node.tls(user) if user else node.tls()
     return [rest for _ in range(per_worker) for rest in node.on_each_worker(tls)]
-
-
-def binding(user: str) -> dict[str, Any]:
-    role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "edit"}
-    return named(user, roleRef=role, subjects=[{"kind": "User", "name": user}])
 
 
 def test_reads_see_the_writes_of_other_workers_and_of_grpc(node: Node) -> None:
