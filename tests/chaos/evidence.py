@@ -105,6 +105,17 @@ class ProcessSnapshot(NamedTuple):
     pods: tuple[PodProcess, ...]
 
 
+class ProcessStall(NamedTuple):
+    """A time in which a process had work to do, but did not run."""
+
+    at_s: float
+    machine: str
+    took_s: float
+    program: str
+    cause: str
+    """A phrase such as "waited for a CPU"."""
+
+
 class Settling(NamedTuple):
     """The wait for convergence after a round. `left` is what did not converge, or ""."""
 
@@ -141,6 +152,8 @@ class Evidence:
     lives: list[LiveMember] = field(default_factory=list)
     """The sightings of StatefulSet pods' processes on machines."""
     snapshots: list[ProcessSnapshot] = field(default_factory=list)
+    stalls: list[ProcessStall] = field(default_factory=list)
+    """They explain failed requests, and never excuse them."""
     settlings: list[Settling] = field(default_factory=list)
     leaders: list[tuple[float, str]] = field(default_factory=list)
     """Leader changes as (time, name). The name is "" if no member claimed to be leader."""

@@ -16,6 +16,7 @@ from collections.abc import Iterator
 
 from tests.chaos.checkers.check_results import CheckResult, check_result
 from tests.chaos.checkers.pods import FINISHING, is_deleted, pod_changes
+from tests.chaos.checkers.services import explain_failure
 from tests.chaos.evidence import Evidence, InjectedFault, PodProcess, ProcessSnapshot, Violation
 from tests.chaos.faults import Kind
 from tests.chaos.plan import aftermath_s
@@ -35,7 +36,9 @@ def check(evidence: Evidence) -> CheckResult:
     ]
     violations = [
         Violation(
-            entry.at_s, f"a {entry.asked} request from {entry.machine} failed: {entry.answer}"
+            entry.at_s,
+            f"a {entry.asked} request from {entry.machine} failed: "
+            + explain_failure(evidence, entry),
         )
         for entry in requests
         if not entry.ok

@@ -30,6 +30,7 @@ A new leader gives every node ten seconds to reconnect (docs/guides/node-failure
 """
 STALE_S = 5.0
 """How long a pod may serve before it is observed to be ready, or after it stops being ready."""
+STALLS_SHOWN_MAX = 3
 SLICES = "endpointslices.discovery.k8s.io"
 
 Interval = tuple[float, float]
@@ -53,7 +54,7 @@ def check(evidence: Evidence, service: str) -> CheckResult:
     for entry in failed:
         after_s = seconds_since_fault(evidence, entry)
         if after_s > fail_s and not any(a <= entry.at_s <= b for a, b in leader_change_windows):
-            violations.append(Violation(entry.at_s, _failure_message(entry, after_s)))
+            violations.append(Violation(entry.at_s, _failure_message(evidence, entry, after_s)))
         else:
             longest_tolerated_s = max(longest_tolerated_s, after_s)
     gateway_requests = sum(entry.asked == ProbeType.GATEWAY for entry in requests)
@@ -122,13 +123,26 @@ def seconds_since_fault(evidence: Evidence, request: Request) -> float:
     return max(0.0, request.at_s - max(moments, default=float("-inf")))
 
 
-def _failure_message(request: Request, after_s: float) -> str:
+def explain_failure(evidence: Evidence, request: Request) -> str:
+    """Return a failed request's error, and the longest stalls on any machine at that time."""
+    stalls = [
+        stall
+        for stall in evidence.stalls
+        if _overlaps(request, [(stall.at_s, stall.at_s + stall.took_s)])
+    ]
+    causes = [
+        f"{stall.program} on {stall.machine} {stall.cause} for {stall.took_s:.1f} s"
+        for stall in sorted(stalls, key=lambda stall: -stall.took_s)[:STALLS_SHOWN_MAX]
+    ]
+    return f"{request.answer} (meanwhile, {'; '.join(causes)})" if causes else request.answer
+
+
+def _failure_message(evidence: Evidence, request: Request, after_s: float) -> str:
     when = (
         "with no preceding fault" if after_s == float("inf") else f"{after_s:.1f} s after a fault"
     )
-    return (
-        f"a request for the {request.asked} from {request.machine} failed {when}: {request.answer}"
-    )
+    error = explain_failure(evidence, request)
+    return f"a request for the {request.asked} from {request.machine} failed {when}: {error}"
 
 
 def _address_changes(evidence: Evidence, service: str) -> Iterator[Violation]:

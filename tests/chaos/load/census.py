@@ -10,9 +10,11 @@ each later line is one of:
 
     [time, "member", name, uid]                           ten times a second, for MEMBER_MARK
     [time, "pods", [[name, uid, process, data ID], ...]]  twice a second, for both marks
+    [time, "stall", seconds, server, cause]               when a server's process did not run
 
 `process` is the string "boot ID/PID/start time". The data ID is the random ID that the pod found in
-its volume or wrote there, or "" if the pod has none.
+its volume or wrote there, or "" if the pod has none. A stall explains a request that timed
+out. It has the time at which it began, and is printed when it ends.
 """
 
 import contextlib
@@ -24,8 +26,11 @@ from pathlib import Path
 
 EVERY_S = 0.1
 SNAPSHOT_EVERY = 5
-PARENT, START_TIME = 1, 19
+STATE, PARENT, START_TIME = 0, 1, 19
 """Fields of /proc/PID/stat, counted from the one after the command's name."""
+SERVERS = ("httpd", "haproxy", "holdfast.netproxy")
+"""The programs that answer the prober's requests."""
+STALL_MIN_S = 0.3
 
 
 def print_record(record):
@@ -34,16 +39,58 @@ def print_record(record):
     sys.stdout.flush()
 
 
-def marked_processes(marks):
-    """Return the arguments of each marked process, from its mark on, by process ID."""
+def command_lines():
+    """Return the arguments of each process, by process ID."""
     by_pid = {}
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # the process has exited
             words = (process / "cmdline").read_bytes().decode(errors="replace").split("\0")
-            for index, word in enumerate(words[:-3]):
-                if word in marks:
-                    by_pid[process.name] = words[index:]
+            by_pid[process.name] = words
     return by_pid
+
+
+def marked_processes(commands, marks):
+    """Return the arguments of each marked process, from its mark on, by process ID."""
+    return {
+        pid: words[index:]
+        for pid, words in commands.items()
+        for index, word in enumerate(words[:-3])
+        if word in marks
+    }
+
+
+def stat_fields(pid):
+    """Return the fields of /proc/PID/stat after the command's name. Raises OSError."""
+    return Path("/proc", pid, "stat").read_text().rpartition(")")[2].split()
+
+
+def waiting_servers(commands):
+    """Yield (pid, CPU time, server, cause) for each process of the SERVERS that is not idle.
+
+    A process that yields the same values in two scans has not run between them.
+    """
+    for pid, words in commands.items():
+        for server in {word.rpartition("/")[2] for word in words[:4]}.intersection(SERVERS):
+            with contextlib.suppress(OSError):
+                state = stat_fields(pid)[STATE]
+                if state == "R":
+                    cause = "waited for a CPU"
+                elif state in "DT":
+                    cause = "was blocked in " + Path("/proc", pid, "wchan").read_text()
+                else:
+                    continue
+                yield pid, Path("/proc", pid, "schedstat").read_text().split()[0], server, cause
+
+
+def report_stalls(waits, commands):
+    """Print the stalls that have ended. `waits` has the first and last sighting of each wait."""
+    before, waiting, after = time.time(), set(waiting_servers(commands)), time.time()
+    for wait in waiting:
+        waits.setdefault(wait, [after, after])[1] = before
+    for wait in waits.keys() - waiting:
+        first, last = waits.pop(wait)
+        if last - first >= STALL_MIN_S:
+            print_record([first, "stall", last - first, *wait[2:]])
 
 
 def main_processes(processes):
@@ -54,7 +101,7 @@ def main_processes(processes):
     boot = Path("/proc/sys/kernel/random/boot_id").read_text()[:8]
     for pid, words in processes.items():
         with contextlib.suppress(OSError):
-            fields = Path("/proc", pid, "stat").read_text().rpartition(")")[2].split()
+            fields = stat_fields(pid)
             if fields[PARENT] not in processes:
                 yield [words[1], words[2], f"{boot}/{pid}/{fields[START_TIME]}", words[3]]
 
@@ -67,17 +114,21 @@ def main(marks, seconds):
     """
     member_mark, pod_mark = marks.split(",")
     print_record({"clock": time.time()})
-    deadline = time.monotonic() + float(seconds)
+    deadline, waits = time.monotonic() + float(seconds), {}
     for count in itertools.count():
         if time.monotonic() >= deadline:
             return
-        timestamp, processes = time.time(), marked_processes((member_mark, pod_mark))
+        timestamp, commands = time.time(), command_lines()
+        processes = marked_processes(commands, (member_mark, pod_mark))
         for mark, name, uid, *_ in processes.values():
             if mark == member_mark:
                 print_record([timestamp, "member", name, uid])
         if count % SNAPSHOT_EVERY == 0:
             print_record([timestamp, "pods", list(main_processes(processes))])
+        report_stalls(waits, commands)
         time.sleep(EVERY_S)
+        if (late_s := time.time() - timestamp - EVERY_S) >= STALL_MIN_S:
+            print_record([timestamp, "stall", late_s, "the observer itself", "was delayed"])
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 """Record which pods of the chaos workload have processes on a machine.
 
 The script census.py runs there and scans /proc. It reports a "member" line for each process of a
-StatefulSet pod, and periodic snapshots of all pods.
+StatefulSet pod, periodic snapshots of all pods, and the stalls of the servers that are probed.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from tests.chaos.evidence import Evidence, LiveMember, PodProcess, ProcessSnapshot
+from tests.chaos.evidence import Evidence, LiveMember, PodProcess, ProcessSnapshot, ProcessStall
 from tests.chaos.inventory import Host
 from tests.chaos.load.scripts import Script
 
@@ -32,6 +32,8 @@ async def count(host: Host, seconds: float, now: Callable[[], float], evidence: 
         kind, *rest = record
         if kind == "member":
             evidence.lives.append(LiveMember(at_s, host.machine.name, *rest))
+        elif kind == "stall":
+            evidence.stalls.append(ProcessStall(at_s, host.machine.name, *rest))
         else:
             pods = tuple(PodProcess(*row) for row in rest[0])
             evidence.snapshots.append(ProcessSnapshot(at_s, host.machine.name, pods))

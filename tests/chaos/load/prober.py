@@ -9,12 +9,14 @@ Each later line is [time, duration in seconds, type, success, answer or error]. 
 after SECONDS, or when its output is closed.
 """
 
+import fcntl
 import itertools
 import json
 import random
 import socket
 import struct
 import sys
+import termios
 import threading
 import time
 
@@ -37,19 +39,36 @@ def print_record(record):
 
 
 def ask_service(address, port, host, timeout_s):
-    """Return the body of the Service's HTTP response."""
-    with socket.create_connection((address, port), timeout_s) as link:
-        link.sendall(f"GET / HTTP/1.0\r\nHost: {host}\r\n\r\n".encode())
+    """Return the body of the Service's HTTP response. A timeout says how far the request got."""
+    try:
+        link = socket.create_connection((address, port), timeout_s)
+    except TimeoutError:
+        raise TimeoutError("timed out in the TCP handshake") from None
+    with link:
         parts = []
-        while True:
-            part = link.recv(4096)
-            if not part:
-                break
-            parts.append(part)
+        try:
+            link.sendall(f"GET / HTTP/1.0\r\nHost: {host}\r\n\r\n".encode())
+            while part := link.recv(4096):
+                parts.append(part)
+        except TimeoutError:
+            raise TimeoutError(f"timed out {progress(link, parts)}") from None
     head, _, body = b"".join(parts).partition(b"\r\n\r\n")
     if b" 200 " not in head.split(b"\r\n")[0]:
         raise OSError("answered " + repr(head[:60]))
     return body.decode().strip()
+
+
+def progress(link, parts):
+    """Describe how far a request got, given its connection and the parts of the response so far.
+
+    Kernels complete handshakes and acknowledge data without the server's process. A missing
+    acknowledgement therefore means lost packets, and a missing response means a slow process.
+    """
+    if parts:
+        return f"after {sum(map(len, parts))} bytes of the response"
+    (unacknowledged_bytes,) = struct.unpack("i", fcntl.ioctl(link, termios.TIOCOUTQ, bytes(4)))
+    when = "before" if unacknowledged_bytes else "after"
+    return f"{when} the server's kernel acknowledged the request"
 
 
 def resolve_name(name, server):
