@@ -85,7 +85,7 @@ def main(
                     *(f"--seed={seed}", f"--minutes={minutes}", f"--patience={patience}"),
                     f"--report={directory}/seed-{seed}",
                 ]
-                codes.append(abs(subprocess.run([*machines.entering(), *command]).returncode))
+                codes.append(abs(subprocess.run([*machines.prioritize(), *command]).returncode))
         finally:
             _save_journals(machines, directory)
     for seed, code in zip(seeds, codes, strict=True):

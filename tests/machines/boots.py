@@ -141,6 +141,21 @@ class Boot:
                 if (folder / file).exists():
                     (folder / file).write_text(words.split()[stop])
 
+    def set_cpu_weight(self, processes: int) -> list[str]:
+        """Give the group the CPU weight of this many ordinary processes, from 1 to 100.
+
+        The group is created if its parent exists. Return the command prefix that joins it, which
+        is empty on a host without the cpu controller.
+        """
+        for hierarchy in _hierarchies():
+            folder = hierarchy / self._group
+            for file, default in (("cpu.shares", 1024), ("cpu.weight", 100)):
+                if (folder / file).exists() or (folder.parent / file).exists():
+                    folder.mkdir(exist_ok=True)
+                    (folder / file).write_text(str(default * processes))
+                    return _joining(folder)
+        return []
+
     @property
     def on(self) -> bool:
         """Return whether the machine has any process."""
@@ -181,7 +196,7 @@ class Boot:
         """
         for folder in self._cgroup_dirs():
             if (folder / "cpu.shares").exists():
-                return ["sh", "-c", 'echo 0 >"$0" && exec "$@"', f"{folder}/power/cgroup.procs"]
+                return _joining(folder / "power")
         return []
 
     def _create_cgroups(self) -> list[Path]:
@@ -207,6 +222,10 @@ class Boot:
                 with contextlib.suppress(OSError):
                     pids.update(map(int, Path(path, "cgroup.procs").read_text().split()))
         return sorted(pids - {0})
+
+
+def _joining(folder: Path) -> list[str]:
+    return ["sh", "-c", 'echo 0 >"$0" && exec "$@"', f"{folder}/cgroup.procs"]
 
 
 def _hierarchies() -> list[Path]:

@@ -35,6 +35,8 @@ PACKAGES = {
     "ip": "iproute2",
 }
 """The required programs, and the Debian packages that provide them."""
+PRIORITY_WEIGHT = 100
+"""The highest CPU weight of cgroup v2, as a number of ordinary processes."""
 STORAGE_LOOP_DEVICES = 8
 _DEVICES = "etc/tmpfiles.d/devices.conf"
 """The device files that a machine creates at each boot."""
@@ -165,6 +167,16 @@ class Machines:
         Without a name, the prefix runs it in the bridge's namespace.
         """
         return self._processes_of(*self._check([name])).entering() if name else self.lan.entering
+
+    def prioritize(self) -> list[str]:
+        """Let the machines run before the host's other work, for a test that has time limits.
+
+        By default, the whole set has the CPU weight of one process of the host. Run the test with
+        the returned prefix instead of `entering()`, or the machines would starve it in turn. It
+        then weighs as much as all of them together.
+        """
+        self._processes_of("").set_cpu_weight(PRIORITY_WEIGHT)
+        return [*self._processes_of("test").set_cpu_weight(len(self.members)), *self.entering()]
 
     def run(self, name: str, *command: str) -> str:
         """Run a command that must succeed as root on a machine, and return its output."""

@@ -155,7 +155,7 @@ def _check_chaos(machines: sets.Machines) -> None:
     ]
     report = ["--report", str(machines.directory / "chaos")]
     result = subprocess.run(
-        [*machines.entering(), *chaos, *flags, *report], capture_output=True, text=True
+        [*machines.prioritize(), *chaos, *flags, *report], capture_output=True, text=True
     )
     assert result.returncode == 0, result.stdout + result.stderr
 

@@ -152,3 +152,11 @@ def test_invalid_directories_give_clear_errors(tmp_path: Path) -> None:
     with pytest.raises(RuntimeError, match="there are no machines"):
         sets.Machines(tmp_path)
     assert (tmp_path / "mine").exists()
+
+
+def test_a_prioritized_set_includes_the_test_that_observes_it(machines: sets.Machines) -> None:
+    name = machines.lan.name
+    weight = f"cd /sys/fs/cgroup; cat cpu/{name}/cpu.shares || cat {name}/cpu.weight"
+    command = [*machines.prioritize(), "sh", "-c", f"cat /proc/self/cgroup; {weight}"]
+    output = subprocess.check_output(command, text=True)
+    assert f"/{name}/test\n" in output and output.split()[-1] in ("102400", "10000")
