@@ -64,6 +64,7 @@ nav:
       - guides/restore.md
       - guides/upgrade.md
       - guides/machines.md
+      - guides/runtimes.md
       - guides/node-pools.md
       - guides/networking.md
       - guides/wireguard.md

@@ -81,8 +81,8 @@ PROGRAMS: dict[str, ProgramSpec] = {
 }
 
 RUNTIME = "runtime"
-"""The package through which `holdfast up` starts containerd. It is not in the table, because it
-has no subcommand, and installed machines use their distribution's containerd."""
+"""The package through which `holdfast up` starts the runtime. It is not in the table, because it
+has no subcommand, and installed machines use their distribution's runtime."""
 
 
 def names_with_role(role: MachineRole) -> tuple[str, ...]:

@@ -31,12 +31,13 @@ from holdfast.node.images.gc_policy import ImageGcPolicy
 from holdfast.node.logs.retention import ArchiveBudget
 from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S
 from holdfast.node.nodestatus import NodeTaint
+from holdfast.runtime import endpoints
 from holdfast.runtime.hollow import HollowTimings
 
 DIRECTORY = Path("/var/lib/holdfast/node")
-SOCKET = Path("/run/containerd/containerd.sock")
+SOCKET = endpoints.SYSTEM_SOCKET
 CNI_HELP = (
-    "Directory to write the CNI configuration to. Defaults to the one that containerd reads."
+    "Directory to write the CNI configuration to. Defaults to the one that the runtime reads."
     ' With "none", the pod network is not configured.'
 )
 HOLLOW_NAME = "hollow"
@@ -79,10 +80,12 @@ RESTART_DELAY_LIMIT_S = 300
 )
 @click.option("--seed", type=int, help="Random seed for the simulated nodes.")
 @click.option(
-    "--containerd",
-    type=PATH,
-    help="Socket of containerd. Defaults to DIR/containerd/containerd.sock if that exists,"
-    f" otherwise to {SOCKET}.",
+    *endpoints.FLAGS,
+    "containerd",
+    type=endpoints.parse,
+    metavar="SOCKET",
+    help="Socket of the CRI runtime, as a path or unix://PATH. Defaults to the target of the link"
+    f" DIR/{endpoints.LINK}, to DIR/{endpoints.PRIVATE_SOCKET} if that exists, or to {SOCKET}.",
 )
 @click.option(
     "--node-ip",
@@ -407,8 +410,7 @@ def _build_config(options: SimpleNamespace) -> NodeConfig:
         raise ValueError(f"--restart-delay {options.restart_delay}: {limits}")
     if options.hollow < 0 or options.hollow_speed <= 0:
         raise ValueError("--hollow and --hollow-speed must be positive")
-    own_socket = options.dir / "containerd" / "containerd.sock"
-    socket = options.containerd or (own_socket if own_socket.exists() else SOCKET)
+    socket = options.containerd or endpoints.of_node(options.dir)
     default_name = HOLLOW_NAME if options.hollow else gethostname().lower()
     config = NodeConfig(
         name=options.name or default_name,

@@ -19,6 +19,7 @@ from typing import NamedTuple
 
 from holdfast.node.specs import slices
 from holdfast.node.specs.limits import PERIOD_US, PodLimits
+from holdfast.runtime import traits
 from holdfast.runtime.leftovers import tasks
 from holdfast.runtime.shims import CLEANING_S
 
@@ -54,6 +55,7 @@ class CgroupManager:
         self._roots = [self._root, *([earlier.strip("/")] if earlier else [])]
         self.mount = mount
         self.systemd = False  # The runtime's cgroup driver decides this.
+        self.runtime = traits.DEFAULT  # It names the cgroups inside a pod's.
         self.version = 2 if (mount / "cgroup.controllers").exists() else 1
 
     def select_driver(self, *, systemd: bool) -> None:
@@ -114,9 +116,9 @@ class CgroupManager:
         for pod_cgroup in [pod_cgroup for top in tops for pod_cgroup in top.glob("pod*")]:
             with contextlib.suppress(FileNotFoundError):  # The pod is being removed.
                 cgroups.update(
-                    ContainerCgroup(pod_cgroup.name[3:], part.name)
+                    ContainerCgroup(pod_cgroup.name[3:], runtime_id)
                     for part in pod_cgroup.iterdir()
-                    if part.is_dir()
+                    if part.is_dir() and (runtime_id := self.runtime.id_of_cgroup(part.name))
                 )
         return cgroups
 
@@ -125,7 +127,7 @@ class CgroupManager:
     ) -> None:
         """Remove the container cgroups listed in `parts`, except those in which a container runs.
 
-        A `runc init` process that an interrupted start left waiting in such a cgroup is killed once
+        An init process that an interrupted start left waiting in such a cgroup is killed once
         it is `older_s` seconds old. Blocks for up to 0.2 s.
         """
         self._remove_all([self.path(*part) for part in parts], older_s)
@@ -155,15 +157,23 @@ class CgroupManager:
         return slices.cgroup_path(slices.root(self._root)) if self.systemd else self._root
 
     def path(self, uid: str, runtime_id: str = "") -> str:
-        """Return the relative path of a pod's cgroup, or of a container or sandbox in it.
+        """Return the relative path of a pod's cgroup, or of a container or sandbox in it."""
+        pod = slices.cgroup_path(self._slice(uid)) if self.systemd else f"{self._root}/pod{uid}"
+        if not runtime_id:
+            return pod
+        return f"{pod}/{self.runtime.cgroup_name(runtime_id, systemd=self.systemd)}"
 
-        containerd names the cgroup of a container or sandbox after its ID. With the systemd driver,
-        that name is "cri-containerd-ID.scope".
-        """
-        if self.systemd:
-            inner = f"/cri-containerd-{runtime_id}.scope" if runtime_id else ""
-            return slices.cgroup_path(self._slice(uid)) + inner
-        return f"{self._root}/pod{uid}" + (f"/{runtime_id}" if runtime_id else "")
+    def network_path(self, uid: str, sandbox_id: str) -> str:
+        """Return a cgroup whose processes are in a pod's network namespace, or ""."""
+        if self.runtime.has_sandbox_process:
+            return self.path(uid, sandbox_id)
+        hierarchy = self.mount if self.version == 2 else self.mount / "memory"
+        with contextlib.suppress(OSError):  # The pod is being removed.
+            for file in (hierarchy / self.path(uid)).glob("*/**/cgroup.procs"):
+                is_monitor = file.parent.name.startswith(self.runtime.monitor_prefixes)
+                if not is_monitor and file.read_bytes():
+                    return str(file.parent.relative_to(hierarchy))
+        return ""
 
     def _slice(self, uid: str) -> str:
         return slices.pod_slice_name(self._root, uid)

@@ -13,6 +13,7 @@ from holdfast.node.images.gc_policy import ImageGcPolicy
 from holdfast.node.logs.retention import ArchiveBudget
 from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S
 from holdfast.node.nodestatus import NodeTaint
+from holdfast.runtime import endpoints
 from holdfast.runtime.hollow import HollowTimings
 
 SHUTDOWN_GRACE_S = 30
@@ -35,8 +36,8 @@ class NodeConfig:
     """How long the simulated runtime operations of hollow nodes take."""
     seed: int | None = None
     """The random seed for hollow nodes."""
-    socket: Path = Path("/run/containerd/containerd.sock")
-    """The socket of containerd."""
+    socket: Path = endpoints.SYSTEM_SOCKET
+    """The socket of the container runtime."""
     address: str = ""
     """The node's IP address, or an IPv4 and an IPv6 address separated by a comma.
 

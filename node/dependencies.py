@@ -14,6 +14,7 @@ from holdfast.node.logs.retention import ArchiveBudget
 from holdfast.node.object_cache import NodeObjectCache
 from holdfast.node.specs.builder import NodeContext
 from holdfast.node.volumemanager.mounter import VolumeSources
+from holdfast.runtime import traits
 from holdfast.runtime.interface import Runtime, RuntimeEvent
 from holdfast.runtime.runtime_config import RuntimeConfig
 
@@ -104,6 +105,13 @@ class NodeDependencies:
     def volume_sources(self) -> VolumeSources:
         """The sources from which pod volumes are filled."""
         return VolumeSources(self.objects, self.allocatable, self.drivers)
+
+    async def identify_runtime(self) -> str:
+        """Adopt the runtime's conventions, and return NAME://VERSION for the Node's status."""
+        name, version = await self.runtime.version()
+        self.node_context = replace(self.node_context, runtime=traits.named(name))
+        self.cgroups.runtime = self.node_context.runtime
+        return f"{name}://{version}"
 
     def apply_runtime_config(self, setup: RuntimeConfig) -> None:
         """Adopt the runtime's cgroup driver and features, which are known once it answers."""

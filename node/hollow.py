@@ -182,7 +182,7 @@ class HollowNode:
             await hollow_metrics.serve(ticket, stream, node_info, self.pods.machines, now)
             return
         if ticket.HasField("image_import"):
-            raise ApiError(Reason.NOT_BUILT, "a hollow node has no containerd to import into")
+            raise ApiError(Reason.NOT_BUILT, "a hollow node has no runtime to import into")
         if ticket.HasField("port_forward"):
             sandbox_id = dial.find_sandbox_id(self.pods.machines, ticket.port_forward)
             port = ticket.port_forward.port

@@ -54,6 +54,7 @@ from holdfast.node.renewal import CertificateRenewal
 from holdfast.node.specs import node_allocatable
 from holdfast.node.specs.builder import NodeContext
 from holdfast.node.timers import SteadyClock, TimerHeap
+from holdfast.runtime import traits
 from holdfast.runtime.cri import CriRuntime
 from holdfast.runtime.images import install
 from holdfast.runtime.interface import ContainerRuntimeError, Runtime, RuntimeVersion
@@ -332,7 +333,7 @@ async def build(config: NodeConfig) -> NodeAgent:
 async def cleanup(config: NodeConfig) -> None:
     """Stop this node's pods and remove what they and the agent left on the host.
 
-    The data directory stays, and so do other users' containers in the same containerd. It is not an
+    The data directory stays, and so do other users' containers in the same runtime. It is not an
     error if there is nothing to remove. Raises ApiError with the runtime's or the kernel's message.
     """
     if not config.directory.exists():
@@ -356,7 +357,7 @@ async def _runtime_version(runtime: Runtime) -> RuntimeVersion:
             return await runtime.version()
         except ContainerRuntimeError:
             await asyncio.sleep(0.1)
-    return RuntimeVersion("containerd", "unknown")
+    return RuntimeVersion(traits.DEFAULT.name, "unknown")
 
 
 async def _serve_until_renewal(

@@ -1,7 +1,7 @@
 """Remove everything that a node agent created on its host: first the pods, then their network.
 
 This runs when a host leaves the cluster. The data directory identifies the node's pods, so other
-users of the same containerd are not affected. Every step can be repeated after an interruption.
+users of the same runtime are not affected. Every step can be repeated after an interruption.
 """
 
 from __future__ import annotations

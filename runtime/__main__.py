@@ -91,7 +91,7 @@ def hosts_directory() -> None:
 @command.command("show")
 @click.option("--socket", type=click.Path(path_type=Path), required=True)
 def show(socket: Path) -> None:
-    """Print containerd's version and status as JSON. Exit with code 1 if it does not respond."""
+    """Print the runtime's version and status as JSON. Exit with code 1 if it does not respond."""
     try:
         click.echo(json.dumps(asyncio.run(_runtime_status(socket))))
     except ContainerRuntimeError as error:
@@ -102,9 +102,10 @@ def show(socket: Path) -> None:
 async def _runtime_status(socket: Path) -> dict[str, object]:
     runtime = CriRuntime(socket)
     try:
-        setup = await runtime.setup()
+        setup, version = await runtime.setup(), await runtime.version()
         return {
-            "version": (await runtime.version()).version,
+            "name": version.name,
+            "version": version.version,
             "troubles": [
                 str(condition) for condition in await runtime.conditions() if not condition.ok
             ],

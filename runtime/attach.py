@@ -1,4 +1,4 @@
-"""Attach to a container's main process through the CRI streaming server, over SPDY.
+"""Connect to a container's main process or a command through the CRI streaming server, over SPDY.
 
 Unlike the container's log, this stream delivers partial lines, such as a shell prompt, at once.
 `api.transport.spdy` does the framing.
@@ -23,18 +23,18 @@ READ_BYTES = 64 << 10
 
 
 class AttachedProcess:
-    """A `ContainerProcess` for an attached main process.
+    """A `ContainerProcess` for an attached main process, or for a command of CRI's Exec.
 
-    The callback `code` waits for the container's exit and returns its exit code. `once` is the
-    container's stdinOnce: closing the input then closes the container's stdin, instead of only
-    detaching.
+    The callback `code` waits for the container's exit and returns its exit code. It is None for a
+    command, whose exit code is known once `output` has ended. `once` is the container's stdinOnce:
+    closing the input then closes the container's stdin, instead of only detaching.
     """
 
     def __init__(
         self,
         reader: asyncio.StreamReader,
         writer: asyncio.StreamWriter,
-        code: Callable[[], Awaitable[int]],
+        code: Callable[[], Awaitable[int]] | None,
         *,
         once: bool,
     ) -> None:
@@ -43,6 +43,7 @@ class AttachedProcess:
         self._wait_for_exit_code = code
         self._stdin_once = once
         self._detached = False
+        self._reported_code: int | None = None
         self._connection = spdy.SpdyConnection()
         self._streams: dict[str, int] = {}
 
@@ -68,8 +69,7 @@ class AttachedProcess:
             if self._connection.replies:
                 self._writer.write(self._connection.replies)
                 self._connection.replies = b""
-        if failure := _failure(error_output):
-            raise ContainerRuntimeError(RuntimeErrorCode.FAILED, failure)
+        self._reported_code = _exit_code(error_output)
 
     async def _read(self) -> bytes:
         try:
@@ -104,29 +104,44 @@ class AttachedProcess:
             await self._writer.drain()
 
     async def exit_code(self) -> int:
-        """Return the container's exit code, or 0 if it keeps running after a detach."""
-        return 0 if self._detached else await self._wait_for_exit_code()
+        """Return the exit code, or 0 if the container keeps running after a detach."""
+        if self._wait_for_exit_code is not None:
+            return 0 if self._detached else await self._wait_for_exit_code()
+        if self._reported_code is None:
+            message = "the runtime closed the connection before the command had ended"
+            raise ContainerRuntimeError(RuntimeErrorCode.UNAVAILABLE, message)
+        return self._reported_code
 
     async def close(self) -> None:
-        """Detach. The container keeps running."""
-        self._writer.close()
+        """Detach. The process keeps running."""
+        self._writer.transport.abort()  # `close` would wait for a process that reads no input.
         with contextlib.suppress(OSError):
             await self._writer.wait_closed()
 
 
-def _failure(error_output: bytes) -> str:
-    """Return the failure message from the Status on the error stream, or ""."""
+def _exit_code(error_output: bytes) -> int | None:
+    """Return the exit code from the Status on the error stream, or None if there is no Status.
+
+    Raises ContainerRuntimeError if the stream reports any other failure.
+    """
+    if not error_output:
+        return None
     try:
-        status = json.loads(error_output or b"{}")
+        status = json.loads(error_output)
     except ValueError:
-        return error_output.decode(errors="replace")
-    return str(status.get("message", "")) if status.get("status") == "Failure" else ""
+        status = {"status": "Failure", "message": error_output.decode(errors="replace")}
+    if status.get("status") != "Failure":
+        return 0
+    for cause in status.get("details", {}).get("causes", ()):
+        if cause.get("reason") == "ExitCode":
+            return int(cause["message"])
+    raise ContainerRuntimeError(RuntimeErrorCode.FAILED, str(status.get("message", "")))
 
 
 async def attach(
-    url: str, kinds: tuple[str, ...], code: Callable[[], Awaitable[int]], *, once: bool
+    url: str, kinds: tuple[str, ...], code: Callable[[], Awaitable[int]] | None, *, once: bool
 ) -> AttachedProcess:
-    """Connect to the URL from CRI's Attach call. Raises ContainerRuntimeError.
+    """Connect to the URL from CRI's Attach or Exec call. Raises ContainerRuntimeError.
 
     `kinds` names the streams that were requested, such as "stdin" and "stdout". See
     `AttachedProcess` for `code` and `once`.

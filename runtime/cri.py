@@ -1,9 +1,10 @@
-"""The real container runtime client, which speaks CRI v1 and containerd's APIs on one socket.
+"""The client of a real container runtime, which speaks CRI v1.
 
 Calls are not ordered here; the agent serializes those for one container. Calls have deadlines, so a
-hung runtime causes a TIMEOUT error rather than a hung agent. Events come from
-`containerd.services.events.v1.Events/Subscribe` (namespace k8s.io), because CRI's
-GetContainerEvents requires containerd 1.7 and omits OOM kills.
+hung runtime causes a TIMEOUT error rather than a hung agent.
+
+For events, exec and signals, containerd's own API on the same socket does more than CRI, so it is
+tried first. Any other runtime answers UNIMPLEMENTED, and the standard way follows.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ import contextlib
 import re
 import socket
 import time
-from collections.abc import AsyncIterator, Awaitable
+from collections.abc import AsyncIterator, Awaitable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar, cast
@@ -26,7 +27,7 @@ from holdfast.api.containerd.v1 import events_pb2, events_pb2_grpc
 from holdfast.api.cri.v1 import cri_pb2 as cri
 from holdfast.api.cri.v1 import cri_pb2_grpc
 from holdfast.api.transport.channel import GrpcChannel
-from holdfast.runtime import attach, podports, runtime_config, translate
+from holdfast.runtime import attach, podports, processes, runtime_config, traits, translate
 from holdfast.runtime.images import ctr, snapshots
 from holdfast.runtime.images.snapshots import SnapshotViews
 from holdfast.runtime.interface import (
@@ -51,6 +52,7 @@ from holdfast.runtime.interface import (
     SandboxSpec,
 )
 from holdfast.runtime.leftovers import sweep
+from holdfast.runtime.polling import EventPoller
 from holdfast.runtime.processes import TaskService
 from holdfast.runtime.runtime_config import RuntimeConfig
 
@@ -69,14 +71,16 @@ _ERROR_CODES = {
     grpc.StatusCode.UNIMPLEMENTED: RuntimeErrorCode.NOT_SUPPORTED,
 }
 _LEFTOVER_TASK = re.compile(r"cannot delete running task (\w+)")
+_CRI_O_TIMEOUT = (-1, b"command timed out")
+"""The exit code and error output with which CRI-O reports that ExecSync timed out."""
 _FILTERS = [f'namespace==k8s.io,topic=="{topic}"' for topic in translate.TOPICS]
 
 
 class CriRuntime:
-    """The `Runtime` implementation for containerd."""
+    """The `Runtime` implementation for CRI runtimes."""
 
     def __init__(self, socket: Path, primary_family: str = ip_families.IPV4) -> None:
-        """`socket` is the path of containerd's socket, which must be shorter than 108 bytes.
+        """`socket` is the path of the runtime's socket, which must be shorter than 108 bytes.
 
         The connection opens on first use. If a sandbox has an address of the IP family
         `primary_family`, that address is its `ip`.
@@ -94,6 +98,8 @@ class CriRuntime:
         self._views = SnapshotViews(self._channel, self._call)
         # When each RunPodSandbox call that is still in progress began, in seconds since boot.
         self._starting: dict[object, float] = {}
+        self._container_started = asyncio.Event()
+        self._name = ""  # The runtime's name, once it has answered Version.
 
     async def _call(self, call: Awaitable[_Reply]) -> _Reply:
         try:
@@ -137,13 +143,20 @@ class CriRuntime:
         code = _ERROR_CODES.get(error.code(), RuntimeErrorCode.FAILED)
         message = error.details() or error.code().name
         if code is RuntimeErrorCode.UNAVAILABLE:
-            message = f"containerd does not answer on {self._socket}: {message}"
+            message = f"the runtime does not answer on {self._socket}: {message}"
         return ContainerRuntimeError(code, message)
 
     async def version(self) -> RuntimeVersion:
         """Return the runtime's name and version."""
         reply = await self._call(self._runtime.Version(cri.VersionRequest(), timeout=5))
+        self._name = reply.runtime_name
         return RuntimeVersion(reply.runtime_name, reply.runtime_version)
+
+    async def _is_crio(self) -> bool:
+        if not self._name:
+            with _if_supported():
+                await self.version()
+        return self._name == traits.CRI_O.name
 
     async def conditions(self) -> list[RuntimeCondition]:
         """Return the runtime's status conditions."""
@@ -154,15 +167,29 @@ class CriRuntime:
         ]
 
     async def setup(self) -> RuntimeConfig:
-        """Return containerd's configuration and features. This only reads, and sets nothing up."""
+        """Return the runtime's configuration and features. This only reads, and sets nothing up."""
         request = cri.StatusRequest(verbose=True)
         reply = await self._call(self._runtime.Status(request, timeout=5))
         defaults = [handler.features for handler in reply.runtime_handlers if not handler.name]
-        return runtime_config.parse(reply.info)._replace(
+        config = runtime_config.parse(reply.info)
+        if config.state is None:  # Only containerd reports its whole configuration there.
+            config = await self._complete_config(config)
+        return config._replace(
             strict_groups=reply.features.supplemental_groups_policy,
             recursive_readonly=any(features.recursive_read_only_mounts for features in defaults),
             user_namespaces=any(features.user_namespaces for features in defaults),
         )
+
+    async def _complete_config(self, config: RuntimeConfig) -> RuntimeConfig:
+        if await self._is_crio():
+            from holdfast.runtime import crio
+
+            return crio.to_runtime_config(await crio.read_config(self._socket))
+        with _if_supported():
+            call = self._runtime.RuntimeConfig(cri.RuntimeConfigRequest(), timeout=5)
+            if (reply := await self._call(call)).HasField("linux"):
+                return config._replace(systemd_cgroup=reply.linux.cgroup_driver == cri.SYSTEMD)
+        return config
 
     async def remove_orphans(self, data: Path) -> int:
         """Remove the shims, networks and tasks left by interrupted starts, and return their number.
@@ -173,8 +200,10 @@ class CriRuntime:
         return await sweep.remove_orphans(self, self._socket, data, oldest_start_s)
 
     async def has_container(self, container_id: str) -> bool:
-        """Return whether containerd has a container with this ID, even if CRI does not list it."""
-        return await self._processes.has_container(container_id)
+        """Return whether the runtime may have this container, even if CRI does not list it."""
+        with _if_supported():
+            return await self._processes.has_container(container_id)
+        return True
 
     async def network_namespace(self, sandbox_id: str) -> Path | None:
         """Return the path of a sandbox's network namespace, or None."""
@@ -213,6 +242,11 @@ class CriRuntime:
 
     async def stop_sandbox(self, sandbox_id: str) -> None:
         """Kill a sandbox's processes and release its address. This is idempotent."""
+        if await self._is_crio():  # It would use the call's whole deadline as a grace period.
+            for container_id in await self._running_containers(sandbox_id):
+                with contextlib.suppress(ContainerRuntimeError):  # It may have exited meanwhile.
+                    await self.signal_container(container_id, "SIGKILL")
+                await self.stop_container(container_id, 0)
         request = cri.StopPodSandboxRequest(pod_sandbox_id=sandbox_id)
         await self._stop(self._runtime.StopPodSandbox, request, SANDBOX_TIMEOUT_S)
 
@@ -242,12 +276,13 @@ class CriRuntime:
         """Start a created container."""
         request = cri.StartContainerRequest(container_id=container_id)
         await self._call(self._runtime.StartContainer(request, timeout=SANDBOX_TIMEOUT_S))
+        self._container_started.set()
 
     async def stop_container(self, container_id: str, grace_s: int, stop_signal: str = "") -> None:
         """Send SIGTERM, then SIGKILL after `grace_s`, and wait for the exit. NotFound is ignored.
 
-        Before CRI 1.33, containerd knows only the image's stop signal. A custom `stop_signal` is
-        therefore sent from here, and containerd kills what is left after the grace period.
+        Before CRI 1.33, a runtime knows only the image's stop signal. A custom `stop_signal` is
+        therefore sent from here, and the runtime kills what is left after the grace period.
         """
         if stop_signal and grace_s:
             pid = await self._main_pid(container_id)
@@ -258,7 +293,21 @@ class CriRuntime:
 
     async def signal_container(self, container_id: str, name: str) -> None:
         """Send a signal to a container's main process. CRI has no call for that."""
-        await self._processes.send_signal(container_id, name)
+        with _if_supported():
+            await self._processes.send_signal(container_id, name)
+            return
+        processes.signal_process(await self._running_pid(container_id), container_id, name)
+
+    async def _running_pid(self, container_id: str) -> int:
+        """Return the PID of a container's main process. Fail if there is none."""
+        request = cri.ContainerStatusRequest(container_id=container_id, verbose=True)
+        reply = await self._call(self._runtime.ContainerStatus(request, timeout=CALL_TIMEOUT_S))
+        if reply.status.state != cri.CONTAINER_RUNNING:
+            raise ContainerRuntimeError(RuntimeErrorCode.NOT_FOUND, "the container is not running")
+        if pid := translate.process_id(reply.info):
+            return pid
+        message = "this is unavailable, because the runtime does not report the container's process"
+        raise ContainerRuntimeError(RuntimeErrorCode.NOT_SUPPORTED, message)
 
     async def _main_pid(self, container_id: str) -> int:
         """Return the PID of a container's main process, or 0 if it has none."""
@@ -273,6 +322,8 @@ class CriRuntime:
 
     async def remove_container(self, container_id: str) -> None:
         """Remove a container, even a running one, if it exists."""
+        if await self._is_crio():  # See `stop_sandbox`.
+            await self.stop_container(container_id, 0)
         request = cri.RemoveContainerRequest(container_id=container_id)
         await self._remove(self._runtime.RemoveContainer, request)
 
@@ -308,6 +359,8 @@ class CriRuntime:
             reply = await self._exec_reply(call, timeout_s + EXEC_MARGIN_S if timeout_s else None)
         finally:
             call.cancel()
+        if (reply.exit_code, reply.stderr) == _CRI_O_TIMEOUT:
+            raise ContainerRuntimeError(RuntimeErrorCode.TIMEOUT, reply.stderr.decode())
         return ExecResult(reply.exit_code, reply.stdout, reply.stderr)
 
     async def _exec_reply(self, call: asyncio.Task[_Reply], limit_s: float | None) -> _Reply:
@@ -323,7 +376,7 @@ class CriRuntime:
         try:
             await self.version()
         except ContainerRuntimeError:
-            message = f"containerd does not answer on {self._socket}"
+            message = f"the runtime does not answer on {self._socket}"
             raise ContainerRuntimeError(RuntimeErrorCode.UNAVAILABLE, message) from None
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(limit_s):
@@ -333,7 +386,21 @@ class CriRuntime:
 
     async def exec(self, container_id: str, command: ExecCommand) -> ContainerProcess:
         """Start a command in a container and connect to its streams."""
-        return await self._processes.start(container_id, command)
+        with _if_supported():
+            return await self._processes.start(container_id, command)
+        request = cri.ExecRequest(
+            container_id=container_id,
+            cmd=command.arguments,
+            tty=command.tty,
+            stdin=command.stdin,
+            stdout=True,
+            stderr=not command.tty,
+        )
+        url = (await self._call(self._runtime.Exec(request, timeout=CALL_TIMEOUT_S))).url
+        process = await attach.attach(url, _stream_names(request), None, once=True)
+        if command.columns and command.rows:
+            await process.resize(command.columns, command.rows)
+        return process
 
     async def attach(self, container_id: str, wanted: AttachOptions) -> ContainerProcess:
         """Attach to a container's main process, with the streams that `wanted` selects."""
@@ -343,10 +410,8 @@ class CriRuntime:
             container_id=container_id, stdin=stdin, tty=tty, stdout=output, stderr=stderr
         )
         url = (await self._call(self._runtime.Attach(request, timeout=CALL_TIMEOUT_S))).url
-        streams = {"stdin": stdin, "stdout": output, "stderr": stderr, "resize": tty}
-        stream_names = tuple(kind for kind, is_wanted in streams.items() if is_wanted)
         return await attach.attach(
-            url, stream_names, partial(self._exit_code, container_id), once=stdin_once
+            url, _stream_names(request), partial(self._exit_code, container_id), once=stdin_once
         )
 
     async def _exit_code(self, container_id: str) -> int:
@@ -372,12 +437,24 @@ class CriRuntime:
         return await podports.create_socket(await self._sandbox_pid(sandbox_id), family)
 
     async def _sandbox_pid(self, sandbox_id: str) -> int:
+        """Return a process in a sandbox's network: its pause process, or else a container's."""
         request = cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox_id, verbose=True)
         call = self._runtime.PodSandboxStatus(request, timeout=CALL_TIMEOUT_S)
-        pid = translate.process_id((await self._call(call)).info)
-        if not pid:
+        reply = await self._call(call)
+        if pid := translate.process_id(reply.info):
+            return pid
+        if reply.status.state != cri.SANDBOX_READY:
             raise ContainerRuntimeError(RuntimeErrorCode.NOT_FOUND, "the pod's sandbox has exited")
-        return pid
+        if not (running := await self._running_containers(sandbox_id)):
+            raise ContainerRuntimeError(RuntimeErrorCode.FAILED, "the pod has no running container")
+        return await self._running_pid(running[0])
+
+    async def _running_containers(self, sandbox_id: str) -> list[str]:
+        """Return the IDs of a sandbox's running containers, the oldest first."""
+        request = cri.ListContainersRequest(filter=cri.ContainerFilter(pod_sandbox_id=sandbox_id))
+        request.filter.state.state = cri.CONTAINER_RUNNING
+        reply = await self._call(self._runtime.ListContainers(request, timeout=CALL_TIMEOUT_S))
+        return [item.id for item in sorted(reply.containers, key=lambda item: item.created_at)]
 
     async def reopen_log(self, container_id: str) -> None:
         """Make the runtime reopen a container's log file after it was renamed."""
@@ -399,8 +476,19 @@ class CriRuntime:
         return reply.image_ref
 
     async def import_images(self, archive: AsyncIterator[bytes]) -> None:
-        """Import the images of an archive. CRI has no call for this, so it uses `ctr`."""
-        await ctr.import_stream(self._socket, archive)
+        """Import the images of an archive. CRI has no call for this, so it uses `ctr` or skopeo."""
+        with _if_supported():
+            await self._processes.has_container("none")  # This shows that `ctr` can work.
+            await ctr.import_stream(self._socket, archive)
+            return
+        if not await self._is_crio():
+            message = "the runtime of this node cannot import images: push them to a registry"
+            raise ContainerRuntimeError(RuntimeErrorCode.NOT_SUPPORTED, message)
+        from holdfast.runtime import crio
+        from holdfast.runtime.images import skopeo
+
+        config = await crio.read_config(self._socket)
+        await skopeo.import_stream(crio.image_store(config), Path(config["root"]), archive)
 
     async def list_images(self) -> list[RuntimeImage]:
         """Return all images on the node."""
@@ -422,11 +510,15 @@ class CriRuntime:
                 RuntimeErrorCode.NOT_FOUND, f'image "{image}" is not on the machine'
             )
         snapshotter = (await self.setup()).snapshotter
-        return await self._views.make(snapshotter, snapshots.chain(reply.info), key)
+        with _if_supported():
+            return await self._views.make(snapshotter, snapshots.chain(reply.info), key)
+        message = "image volumes are unavailable with the runtime of this node"
+        raise ContainerRuntimeError(RuntimeErrorCode.NOT_SUPPORTED, message)
 
     async def release_image(self, key: str) -> None:
         """Release a snapshot that `view_image` created."""
-        await self._views.remove((await self.setup()).snapshotter, key)
+        with _if_supported():
+            await self._views.remove((await self.setup()).snapshotter, key)
 
     async def image_directory(self) -> Path:
         """Return the mount point of the image file system."""
@@ -437,7 +529,7 @@ class CriRuntime:
     async def events(self) -> AsyncIterator[RuntimeEvent]:
         """Yield runtime events from now on.
 
-        Raises ContainerRuntimeError when containerd disconnects.
+        Raises ContainerRuntimeError when the runtime disconnects.
         """
         stream = self._events.Subscribe(events_pb2.SubscribeRequest(filters=_FILTERS))
         try:
@@ -446,16 +538,34 @@ class CriRuntime:
                 if event is not None:
                     yield event
         except grpc.aio.AioRpcError as error:
-            raise self._to_error(error) from None
+            if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
+                raise self._to_error(error) from None
+        else:
+            message = "containerd ended its stream of events"
+            raise ContainerRuntimeError(RuntimeErrorCode.UNAVAILABLE, message)
         finally:
             stream.cancel()
-        raise ContainerRuntimeError(
-            RuntimeErrorCode.UNAVAILABLE, "containerd ended its stream of events"
-        )
+        async for event in EventPoller(self).events(self._container_started):
+            yield event
 
     async def close(self) -> None:
         """Close the connection. Containers keep running."""
         await self._channel.close()
+
+
+@contextlib.contextmanager
+def _if_supported() -> Iterator[None]:
+    """Skip the rest of the block if the runtime does not implement one of its calls."""
+    try:
+        yield
+    except ContainerRuntimeError as failure:
+        if failure.code is not RuntimeErrorCode.NOT_SUPPORTED:
+            raise
+
+
+def _stream_names(request: cri.ExecRequest | cri.AttachRequest) -> tuple[str, ...]:
+    names = tuple(name for name in ("stdin", "stdout", "stderr") if getattr(request, name))
+    return (*names, "resize") if request.tty else names
 
 
 async def _ignore_not_found(call: Awaitable[object]) -> None:

@@ -1,8 +1,8 @@
 """Run commands in containers and send them signals, through containerd's task service.
 
-CRI's Exec is not used, because its HTTP streams fall short for shells and pipes: its WebSocket
-cannot close stdin alone, a terminal starts without a size, and a shell outlives its client. The
-task service, on which CRI's Exec is built, is the same in containerd 1.6, 1.7 and 2.
+CRI's Exec is only the fallback for other runtimes, because it falls short for shells: a terminal
+starts without a size, and a shell outlives its client. The task service, on which CRI's Exec is
+built, is the same in containerd 1.6, 1.7 and 2.
 
 Commands are connected through named pipes. containerd's shim keeps the stdin pipe open for writing
 until the agent calls CloseIO. After that the agent is the only writer, so the command gets EOF (or
@@ -279,6 +279,21 @@ class TaskProcess:
             return  # It never started or ignores SIGHUP. containerd deletes it with the container.
         finally:
             shutil.rmtree(self._pipes, ignore_errors=True)
+
+
+def signal_process(pid: int, container_id: str, name: str) -> None:
+    """Send a signal to a container's process without the runtime. Raises ContainerRuntimeError."""
+    try:
+        with contextlib.ExitStack() as stack:
+            pidfd = os.pidfd_open(pid)
+            stack.callback(os.close, pidfd)
+            if _is_in_container(pid, container_id):  # Otherwise the PID has been reused.
+                signal.pidfd_send_signal(pidfd, signal_number(name))
+                return
+        reason = "the process is not in the container"
+    except OSError as error:
+        reason = str(error.strerror)
+    raise ContainerRuntimeError(RuntimeErrorCode.FAILED, f"cannot send {name}: {reason}")
 
 
 def _reason(message: str) -> str:

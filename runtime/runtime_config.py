@@ -70,9 +70,9 @@ def parse(info: Mapping[str, str]) -> RuntimeConfig:
 
 
 def missing_cni_plugins(setup: RuntimeConfig, exists: Callable[[Path], bool]) -> str:
-    """Return a sentence that names the CNI plugins that containerd will not find, or "".
+    """Return a sentence that names the CNI plugins that the runtime will not find, or "".
 
-    containerd reports its network as ready as soon as it has a configuration, and only notices
+    A runtime reports its network as ready as soon as it has a configuration, and only notices
     a missing plugin when it starts a pod.
     """
     missing = [
@@ -83,7 +83,8 @@ def missing_cni_plugins(setup: RuntimeConfig, exists: Callable[[Path], bool]) ->
     if not missing:
         return ""
     directories = " or ".join(map(str, setup.plugins))
-    return f"CNI plugins are missing in {directories}, where containerd looks: {', '.join(missing)}"
+    names = ", ".join(missing)
+    return f"CNI plugins are missing in {directories}, where the runtime looks: {names}"
 
 
 def _namespaces(config: Any) -> Path | None:

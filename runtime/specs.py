@@ -115,6 +115,14 @@ class ContainerMount(NamedTuple):
     """Whether submounts are read-only too. This requires `readonly` and runtime support."""
 
 
+class ImageVolumeMount(NamedTuple):
+    """An image whose files the runtime mounts into a container, read-only."""
+
+    container_path: str
+    image: str
+    sub_path: str = ""
+
+
 class ContainerDevice(NamedTuple):
     """A host device in a container. `permissions` combines r (read), w (write) and m (mknod)."""
 
@@ -180,7 +188,7 @@ class ContainerSpec(NamedTuple):
     args: tuple[str, ...] = ()
     working_dir: str = ""
     envs: tuple[tuple[str, str], ...] = ()
-    mounts: tuple[ContainerMount, ...] = ()
+    mounts: tuple[ContainerMount | ImageVolumeMount, ...] = ()
     labels: Mapping[str, str] = {}
     annotations: Mapping[str, str] = {}
     log_path: str = ""  # Relative to the sandbox's log directory.

@@ -29,7 +29,13 @@ from holdfast.runtime.interface import (
     Sandbox,
     SandboxSpec,
 )
-from holdfast.runtime.specs import RUNTIME_DEFAULT, ProfileKind, SecurityProfile, SelinuxLabel
+from holdfast.runtime.specs import (
+    RUNTIME_DEFAULT,
+    ImageVolumeMount,
+    ProfileKind,
+    SecurityProfile,
+    SelinuxLabel,
+)
 
 _STATES = {
     cri.CONTAINER_CREATED: ContainerState.CREATED,
@@ -202,7 +208,19 @@ def _security(
     return context
 
 
-def _mount(mount: ContainerMount, sandbox: SandboxSpec) -> cri.Mount:
+def _image_spec(name: str) -> cri.ImageSpec:
+    """CRI-O checks signatures against the name that the user gave, and fails without it."""
+    return cri.ImageSpec(image=name, user_specified_image=name)
+
+
+def _mount(mount: ContainerMount | ImageVolumeMount, sandbox: SandboxSpec) -> cri.Mount:
+    if isinstance(mount, ImageVolumeMount):
+        return cri.Mount(
+            container_path=mount.container_path,
+            image=_image_spec(mount.image),
+            image_sub_path=mount.sub_path,
+            readonly=True,
+        )
     id_mappings = _id_mappings(sandbox)
     return cri.Mount(
         uidMappings=id_mappings,
@@ -220,7 +238,7 @@ def container_config(spec: ContainerSpec, sandbox: SandboxSpec) -> cri.Container
     """Return the CRI config of a container in its sandbox."""
     return cri.ContainerConfig(
         metadata=cri.ContainerMetadata(name=spec.name, attempt=spec.attempt),
-        image=cri.ImageSpec(image=spec.image),
+        image=_image_spec(spec.image),
         command=spec.command,
         args=spec.args,
         working_dir=spec.working_dir,
@@ -284,8 +302,9 @@ def container_status(found: cri.ContainerStatus) -> RuntimeContainer:
         created_at=found.created_at / 1e9,
         labels=dict(found.labels),
         annotations=dict(found.annotations),
-        started_at=found.started_at / 1e9,
-        finished_at=found.finished_at / 1e9,
+        # CRI-O reports Go's zero time, which is negative, for a container that never ran.
+        started_at=max(0, found.started_at) / 1e9,
+        finished_at=max(0, found.finished_at) / 1e9,
         exit_code=found.exit_code,
         reason=found.reason,
         message=found.message,

@@ -168,6 +168,18 @@ SUITES = (
         needs_go=True,
     ),
     LongSuite(
+        "runtimes",
+        40,
+        "nodes on CRI-O, containerd 2 and plain CRI, with critest and the node conformance tests",
+        tests=("tests/integration/runtimes",),
+        commands=(
+            "python -m tests.integration.node.containerds",
+            "python -m tests.clients.conformance --node-conformance",
+        ),
+        packages=("conmon:conmon", "skopeo:skopeo"),
+        needs_go=True,
+    ),
+    LongSuite(
         "netpol",
         10,
         "Kubernetes' NetworkPolicy tests, with Services in nftables",

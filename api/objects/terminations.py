@@ -19,7 +19,7 @@ NODE_SHUTDOWN = "Terminated"
 STATUS_UNKNOWN = "ContainerStatusUnknown"
 """The reason for an exit that the agent did not observe, as after `down --grace-period 0`."""
 _LOST_BY_RUNTIME = "Unknown"
-"""containerd's reason for a container whose process is gone after a reboot."""
+"""The runtime's reason for a container whose process is gone after a reboot."""
 RESTARTED_BY_OPERATION = "RestartedByOperation"
 """The reason in the terminated state of a container that an Operation restarted."""
 _STOPS = (RESTARTED_BY_OPERATION, readiness.NODE_STOPPED, STATUS_UNKNOWN, _LOST_BY_RUNTIME)

@@ -12,6 +12,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
+from holdfast.runtime import traits
+
 # --- this machine ---------------------------------------------------------------------------------
 
 
@@ -147,25 +149,26 @@ class ProgramsFact:
 
 @dataclass(frozen=True, slots=True)
 class RuntimeFact:
-    """The state of one containerd."""
+    """The state of one runtime."""
 
     socket: str
     version: str = ""
     error: str = ""
-    """Why containerd does not respond, or "" if it does."""
+    """Why the runtime does not respond, or "" if it does."""
     problems: tuple[str, ...] = ()
-    """Runtime conditions that keep containerd from starting pods."""
+    """Runtime conditions that keep the runtime from starting pods."""
     networks: tuple[str, ...] = ()
-    """The CNI configuration files, in the order in which containerd considers them."""
+    """The CNI configuration files, in the order in which the runtime considers them."""
     agent: bool = True
     """Whether a node agent is installed, which writes the CNI configuration."""
     missing_cni_plugins: str = ""
-    """A message naming the CNI plugins that containerd cannot find, or "" if it has them all."""
+    """A message naming the CNI plugins that the runtime cannot find, or "" if it has them all."""
+    name: str = traits.DEFAULT.name
 
 
 @dataclass(frozen=True, slots=True)
 class RuntimesFact:
-    """One containerd per node. A machine has several with `holdfast up --nodes`."""
+    """One runtime per node. A machine has several with `holdfast up --nodes`."""
 
     runtimes: tuple[RuntimeFact, ...]
 
@@ -270,7 +273,7 @@ class NodeFact:
     agent: str = ""
     """The version of the node agent."""
     runtime: str = ""
-    """The version of containerd."""
+    """The version of its container runtime, or "" unless that is the default runtime."""
     ahead_s: int | None = None
     """How far its clock is ahead of the leader's, in whole seconds, or None if unknown."""
     unreachable: bool = False

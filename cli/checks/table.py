@@ -19,6 +19,7 @@ from holdfast.cli.checks import facts, objects
 from holdfast.cli.checks.collectors.runner import Collector
 from holdfast.cli.checks.evaluators import cluster, machine, security, versions
 from holdfast.cli.checks.results import HealthCheck
+from holdfast.runtime import traits
 
 _CORE: tuple[HealthCheck[Any], ...] = (
     HealthCheck("python", "Python version and packages", facts.PythonFact, machine.check_python),
@@ -35,7 +36,7 @@ _CORE: tuple[HealthCheck[Any], ...] = (
     HealthCheck("clock", "time synchronization", facts.ClockFact, machine.check_clock),
     HealthCheck(
         "disk space",
-        "free space for the data directories and containerd",
+        "free space for the data directories and the runtime",
         facts.DisksFact,
         machine.check_disks,
     ),
@@ -61,7 +62,10 @@ _CORE: tuple[HealthCheck[Any], ...] = (
         machine.check_programs,
     ),
     HealthCheck(
-        "containerd", "whether it can start pods", facts.RuntimesFact, machine.check_runtimes
+        traits.DEFAULT.name,
+        "whether the runtime can start pods",
+        facts.RuntimesFact,
+        machine.check_runtimes,
     ),
     HealthCheck(
         "packet rules",
@@ -90,7 +94,7 @@ _CORE: tuple[HealthCheck[Any], ...] = (
     ),
     HealthCheck(
         "versions",
-        "version skew of control nodes, agents and containerd",
+        "version skew of control nodes, agents and the runtime",
         facts.ClusterFact,
         versions.versions,
     ),

@@ -1,7 +1,7 @@
 """`holdfast image`: import images into a cluster's nodes, and manage the images on this machine.
 
-`import` goes through the control plane. The other subcommands, and `import --containerd`, need a
-local containerd, so they execute the runtime package's image program.
+`import` goes through the control plane. The other subcommands, and `import` with an endpoint, need
+a local runtime, so they execute the runtime package's image program.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ import click
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import failures, programs, session
 from holdfast.cli.session import ClusterTarget
+from holdfast.runtime import endpoints
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -38,7 +39,9 @@ _LOCAL_COMMANDS = {
 
 @click.group("image", invoke_without_command=True)
 @click.option(
-    "--containerd", metavar="SOCKET", help="Use the containerd at this socket instead of a node's."
+    *endpoints.FLAGS,
+    metavar="SOCKET",
+    help="Use the CRI runtime at this socket instead of a node's.",
 )
 @click.option("--node", help="Operate only on this node.")
 @click.option(
@@ -94,9 +97,11 @@ def import_archives(
     Create an archive with `docker save` or `skopeo copy`. Use - to read it from standard input.
     """
     options = _group_options()
-    if "containerd" in options:
+    if "runtime_endpoint" in options:
         if nodes or "-" in archives:
-            raise click.UsageError("--containerd takes files, and cannot be combined with --node")
+            raise click.UsageError(
+                "--runtime-endpoint takes files, and cannot be combined with --node"
+            )
         _run_locally("import", "--", *archives)
     nodes += (options["node"],) if "node" in options else ()
     data_dir = options.get("data_dir")

@@ -41,7 +41,7 @@ _PULL_PREFIX = re.compile(
     r'(Back-off pulling image "[^"]*": ErrImagePull: )?'
     r'([Ff]ailed to (pull image|pull and unpack image|resolve reference) "[^"]*": )*'
 )
-"""What the agent and containerd put before the cause; each part only repeats the image's name."""
+"""What the agent and the runtime put before the cause; each part only repeats the image's name."""
 
 
 def describe(

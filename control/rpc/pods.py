@@ -99,7 +99,7 @@ class ImagesService:
         return grpc.method_handlers_generic_handler("holdfast.api.rpc.v1.Images", {"Import": call})
 
     async def import_(self, identity: Identity, context: Context) -> None:
-        """Send an image archive to a node's containerd."""
+        """Send an image archive to a node's container runtime."""
         request = await _request(context, wire.ImageImportMessage)
         node_stream = await self._streams.open_image_import(request, identity)
         await _relay_process(context, node_stream, stdin=True)

@@ -406,6 +406,7 @@ class NodeAgent:
         machine = adoption.adopt(
             pod, sandboxes, containers, now, *self._crash_backoff_s, checkpoint
         )
+        machine.runtime_name = self._deps.node_context.runtime.name
         machine.require_policies({container.sandbox_id for container in containers})
         if self._stopping and not machine.busy():
             machine.suspend()
@@ -447,8 +448,7 @@ class NodeAgent:
 
     async def _learn_runtime_version(self) -> None:
         """Update the runtime version, which on a slow host is unknown when the agent is built."""
-        runtime_version = await self._deps.runtime.version()
-        version = f"{runtime_version.name}://{runtime_version.version}"
+        version = await self._deps.identify_runtime()
         if version != self._node_info.runtime_version:
             self._set_node_info(replace(self._node_info, runtime_version=version))
 

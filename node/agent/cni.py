@@ -1,6 +1,6 @@
 """Write a node's CNI configuration: bridge, host-local IPAM, portmap and bandwidth.
 
-The file is replaced with one rename, so containerd never reads a partial one. The CNI plugins do
+The file is replaced with one rename, so the runtime never reads a partial one. The CNI plugins do
 not write their own state files atomically, so `remove_corrupt_state` deletes damaged ones. The
 bridge does not masquerade, so pods keep their source address inside the cluster. netproxy, which
 knows the whole pod range, masquerades traffic that leaves that range.
@@ -28,7 +28,7 @@ from holdfast.runtime.runtime_config import RuntimeConfig, missing_cni_plugins
 FILE_NAME = "00-holdfast.conflist"
 """The configuration's file name, chosen to sort first.
 
-containerd uses the first file by name, and another file's network would not use the node's pod
+The runtime uses the first file by name, and another file's network would not use the node's pod
 CIDR.
 """
 BRIDGE_CHARACTERS_MAX = 15
@@ -48,7 +48,7 @@ class PodNetwork:
     """The settings of the pod network."""
 
     directory: Path | None
-    """Where to write the CNI configuration. None means containerd's CNI directory."""
+    """Where to write the CNI configuration. None means the runtime's CNI directory."""
     bridge: str
     state: Path
     """Where host-local stores its address reservations."""
@@ -109,7 +109,7 @@ class CniConfigurator:
             log.info("pod network configured", pod_cidr=self._pod_cidr, directory=str(directory))
 
     def missing_plugins(self, setup: RuntimeConfig) -> str:
-        """Return why containerd cannot run this configuration, or "" if it can."""
+        """Return why the runtime cannot run this configuration, or "" if it can."""
         missing = missing_cni_plugins(setup, Path.exists) if self._plan else ""
         problem = missing or self._ipv6_problem
         return problem and f"container runtime network not ready: {problem}"
@@ -165,7 +165,16 @@ def render_conflist(
         {"type": "portmap", "capabilities": {"portMappings": True}, "snat": True},
         *([BANDWIDTH_CONFIGURATION] if limits_bandwidth else []),
     ]
-    tree = {"cniVersion": "0.4.0", "name": NETWORK, "plugins": plugins}
+    tree = {
+        "cniVersion": "0.4.0",
+        "name": NETWORK,
+        # CHECK crashes the bandwidth plugin 1.1 for a pod without limits.
+        "disableCheck": True,
+        # All runtimes on a machine share libcni's cache, so one that collected garbage would take
+        # the network from the pods of the others. The agent releases its own orphans.
+        "disableGC": True,
+        "plugins": plugins,
+    }
     return json.dumps(tree, indent=2) + "\n"
 
 
@@ -236,7 +245,7 @@ def _is_json(path: Path) -> bool:
 def has_bandwidth_plugin(setup: RuntimeConfig) -> bool:
     """Return whether the bandwidth plugin is in a CNI plugin directory of the runtime `setup`.
 
-    The CNI bandwidth plugin is optional. containerd fails to start or remove any sandbox while its
+    The CNI bandwidth plugin is optional. The runtime fails to start or remove any sandbox while its
     CNI configuration names a plugin that is missing, so the plugin is listed only while it is
     installed. Without it, a pod that asks for a limit runs unlimited and gets a warning.
     """

@@ -30,6 +30,7 @@ from holdfast.node.streams import termination_log
 from holdfast.node.volumemanager import mounter
 from holdfast.node.volumes import env_files, service_accounts, subpaths
 from holdfast.node.volumes.files import VolumeError
+from holdfast.runtime import traits
 from holdfast.runtime.interface import (
     LABEL_UID,
     ContainerRuntimeError,
@@ -220,12 +221,12 @@ async def _spec(
     has_swap_accounting = await asyncio.to_thread((pod_cgroup / "memory.swap.max").exists)
     resources = spec.resources._replace(oom_group=oom_group, no_swap=has_swap_accounting)
     sub_paths = mounts.sub_paths(instruction.container, dict(spec.envs), volumes, directory)
+    if deps.node_context.runtime.mounts_images:
+        spec, sub_paths = mounts.delegate_images(pod, spec, sub_paths, volumes)
     if deps.devices is not None:
         spec = await deps.devices.add_devices(spec, pod.metadata.uid)
     if spec.cdi_devices and not deps.node_context.cdi:
-        raise ContainerConfigError(
-            "CDI devices require containerd 1.7 or later with enable_cdi set"
-        )
+        raise ContainerConfigError(f"CDI devices require {traits.CDI_REQUIREMENT}")
     return spec._replace(resources=resources, target=instruction.target_id), sub_paths
 
 
@@ -261,7 +262,7 @@ async def _remove_earlier_attempts(runtime: Runtime, uid: str, name: str, attemp
 
     Their start was treated as failed, or was reported to an agent that has exited since. Exited
     attempts are removed too. The previous attempt is kept if it has run: the state machine removes
-    it later, and containerd may still list it as running after its exit, and then fails to remove
+    it later, and the runtime may still list it as running after its exit, and then fails to remove
     it. Raises ContainerRuntimeError while one of them is being started.
     """
     for container in await runtime.list_containers():

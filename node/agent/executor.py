@@ -177,7 +177,10 @@ class InstructionExecutor:
             self._writer.record(machine, instructions.RecordPodEvent(event_type, reason, message))
 
         pod, directory = machine.pod, self._deps.node_context.pod_directory(machine.uid)
-        mount_image = partial(image_volumes.mount, self._deps.runtime, self.images, report)
+        runtime, pull_only = self._deps.runtime, self._deps.node_context.runtime.mounts_images
+        mount_image = partial(
+            image_volumes.mount, runtime, self.images, report, pull_only=pull_only
+        )
         try:
             await mounter.mount(
                 pod, directory, self._deps.volume_sources._replace(image=mount_image)

@@ -1,6 +1,6 @@
 """The pod lifecycle event generator (PLEG), which turns runtime events into pod events.
 
-It is driven by containerd's event stream. A slow periodic relist catches what the stream missed,
+It is driven by the runtime's event stream. A slow periodic relist catches what the stream missed,
 and also runs immediately after the stream was interrupted. The subscription must precede the
 relist, or whatever happens in between is lost.
 """
@@ -47,7 +47,7 @@ LEFTOVERS_CERTAIN_S = CLEANING_S + 1.0
 Before that, a leftover process or cgroup may belong to a container that is still starting.
 """
 SUBSCRIBED_S = 0.05
-"""The delay after which an event subscription is assumed active. containerd does not confirm it."""
+"""The delay after which an event subscription is assumed active. No runtime confirms it."""
 
 Inventory = dict[str, tuple[list[Sandbox], list[RuntimeContainer]]]
 """The sandboxes and containers in the runtime, by pod UID."""

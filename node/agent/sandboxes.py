@@ -95,7 +95,7 @@ def pod_uids_on_node(deps: NodeDependencies, listed: Iterable[Sandbox]) -> set[s
     This includes running pods; the caller picks those that are leftovers. `listed` holds the
     runtime's sandboxes. They count too, because the runtime may start to list a sandbox only after
     its pod's directory was removed. Sandboxes without this agent's label belong to other users of
-    containerd, and are ignored.
+    the runtime, and are ignored.
     """
     data = deps.node_context.data
     uids_with_logs = {path.name.rpartition("_")[2] for path in (data / "logs").glob("*_*_*")}

@@ -28,10 +28,12 @@ async def mount(
     pod: core.Pod,
     volume: core.Volume,
     path: Path,
+    *,
+    pull_only: bool = False,
 ) -> None:
     """Pull the image according to its policy and mount it at `path`.
 
-    Raises VolumeError or OSError.
+    `pull_only` is for a runtime that mounts images itself. Raises VolumeError or OSError.
     """
     source = volume.volumeSource.image
     container = core.Container(
@@ -40,6 +42,8 @@ async def mount(
     event = await images.ensure(pod, container, report)
     if isinstance(event, events.ImageFailed):
         raise VolumeError(event.message)
+    if pull_only:
+        return
     if await asyncio.to_thread(mountpoints.list_under, path):  # the volume is already mounted
         return
     # Create the directory before the snapshot, because `release` finds snapshots by directory.

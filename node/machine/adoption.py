@@ -30,6 +30,7 @@ from holdfast.node.machine.containers import (
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import SANDBOX_LOST, PodLifecycle, SandboxState
 from holdfast.node.specs.builder import fingerprint
+from holdfast.runtime import traits
 from holdfast.runtime.interface import ANNOTATION_HASH, ContainerState, RuntimeContainer, Sandbox
 
 LOST = (
@@ -204,7 +205,7 @@ def _adopt_container(
 
 
 def _was_cancelled(container: RuntimeContainer) -> bool:
-    """Return whether containerd cancelled the start because the requesting agent exited.
+    """Return whether the runtime cancelled the start because the requesting agent exited.
 
     Such a cancellation is not a failure of the container itself.
     """
@@ -212,8 +213,8 @@ def _was_cancelled(container: RuntimeContainer) -> bool:
 
 
 def never_ran(container: RuntimeContainer) -> bool:
-    """Return whether containerd cancelled a container's start before it created its process."""
-    return _was_cancelled(container) and "failed to start containerd task" not in container.message
+    """Return whether the runtime cancelled a container's start before it created its process."""
+    return _was_cancelled(container) and traits.PROCESS_START_FAILURE not in container.message
 
 
 def _is_active(machine: PodMachine) -> bool:

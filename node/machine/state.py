@@ -25,6 +25,7 @@ from holdfast.node.machine.backoff import (
 )
 from holdfast.node.machine.containers import ContainerRecord, ContainerStage
 from holdfast.node.specs.mounts import has_account_files
+from holdfast.runtime import traits
 
 DEFAULT_GRACE_S = 30
 
@@ -128,6 +129,7 @@ class PodState:
     """The state of one pod on this node.
 
     - `pod`: the API object, except that spec.resources holds the allocated pod-level resources.
+    - `runtime_name`: the scheme of the container IDs in the status.
     - `dirty`: the status may have changed since the status writer cleared this flag.
     - `deleting`: the DeletePod instruction was emitted.
     - `removed`: the API object no longer exists.
@@ -177,6 +179,7 @@ class PodState:
         "policy_wait",
         "removed",
         "restarting_all",
+        "runtime_name",
         "sandbox_attempt",
         "sandbox_id",
         "sandbox_retry",
@@ -199,6 +202,7 @@ class PodState:
         """`crash_max_s` and `crash_first_s` are the longest and the first restart delay."""
         self.pod = pod
         self.uid = pod.metadata.uid
+        self.runtime_name = traits.DEFAULT.name
         spec, status = pod.spec, pod.status
         if spec.restartPolicy == "OnFailure" and _belongs_to_job(pod):
             crash_first_s = max(crash_first_s, JOB_CRASH_FIRST_S)

@@ -65,18 +65,19 @@ def fill(
         status.reason, status.message = state.failure.reason, state.failure.message
     pod_resize.fill_pod_status(state, status)
     _add_conditions(state, status, int(now))
-    message = state.wait_message
+    message, runtime = state.wait_message, state.runtime_name
     for record in state.inits:
         container = status.initContainerStatuses.add()
-        _fill_container_status(record, container, "PodInitializing", message)
+        _fill_container_status(record, container, runtime, "PodInitializing", message)
         pod_resize.fill_container_status(record, container, qos_class)
     waiting = "PodInitializing" if state.inits else "ContainerCreating"
     for record in sorted(state.containers, key=_NAME):
         container = status.containerStatuses.add()
-        _fill_container_status(record, container, waiting, message)
+        _fill_container_status(record, container, runtime, waiting, message)
         pod_resize.fill_container_status(record, container, qos_class)
     for record in state.ephemerals:
-        _fill_container_status(record, status.ephemeralContainerStatuses.add(), "ContainerCreating")
+        container = status.ephemeralContainerStatuses.add()
+        _fill_container_status(record, container, runtime, "ContainerCreating")
 
 
 def _is_final(status: core.PodStatus) -> bool:
@@ -255,7 +256,11 @@ def _readiness_gates_message(pod: core.Pod) -> str:
 
 
 def _fill_container_status(
-    record: ContainerRecord, status: core.ContainerStatus, waiting: str, message: str = ""
+    record: ContainerRecord,
+    status: core.ContainerStatus,
+    runtime: str,
+    waiting: str,
+    message: str = "",
 ) -> None:
     """Fill in a container's status. `waiting` and `message` are its default waiting state."""
     running = _is_running(record)
@@ -273,7 +278,7 @@ def _fill_container_status(
     last_exit, last_state_exit = record.ended, record.ended
     container_id = record.id or (last_exit.id if last_exit is not None else "")
     if container_id:
-        status.containerID = "containerd://" + container_id
+        status.containerID = f"{runtime}://{container_id}"
         if record.spec.lifecycle.HasField("stopSignal"):
             status.stopSignal = record.spec.lifecycle.stopSignal
     if running:
@@ -286,15 +291,17 @@ def _fill_container_status(
     elif last_exit is not None and (
         record.stage is ContainerStage.STOPPED or not record.interrupted
     ):
-        _fill_terminated(last_exit, status.state.terminated)
+        _fill_terminated(last_exit, status.state.terminated, runtime)
         last_state_exit = record.ended_before
     else:
         status.state.waiting.reason = waiting
     if last_state_exit is not None:
-        _fill_terminated(last_state_exit, status.lastState.terminated)
+        _fill_terminated(last_state_exit, status.lastState.terminated, runtime)
 
 
-def _fill_terminated(container_exit: ContainerExit, state: core.ContainerStateTerminated) -> None:
+def _fill_terminated(
+    container_exit: ContainerExit, state: core.ContainerStateTerminated, runtime: str
+) -> None:
     if container_exit.exit_code:
         state.exitCode = container_exit.exit_code
     state.reason = container_exit.reason
@@ -305,4 +312,4 @@ def _fill_terminated(container_exit: ContainerExit, state: core.ContainerStateTe
     if container_exit.finished_at:
         state.finishedAt.seconds = int(container_exit.finished_at)
     if container_exit.id:
-        state.containerID = "containerd://" + container_exit.id
+        state.containerID = f"{runtime}://{container_exit.id}"

@@ -1,6 +1,6 @@
 """Write /metrics/cadvisor and /metrics/resource from a measurement of the node.
 
-As with the kubelet on containerd, a pod's own cgroup has empty `container` and `image` labels, and
+As with the kubelet, a pod's own cgroup has empty `container` and `image` labels, and
 its network counters belong to the sandbox, which has an image but no container name.
 
 Pure module: no I/O, clock or randomness.

@@ -140,7 +140,8 @@ def measure(
         path = cgroups.path(subject.uid, subject.runtime_id)
         if subject.runtime_id and not subject.container:
             # A sandbox gets no other series, which would double sums by pod.
-            if interfaces := _interfaces(processes.process(path)):
+            network = cgroups.network_path(subject.uid, subject.runtime_id)
+            if network and (interfaces := _interfaces(processes.process(network))):
                 yield CgroupMeasurement(subject, path, {}, interfaces=interfaces)
         elif values := reader.values(path):
             disks = reader.disk_io(path) if subject.container else {}

@@ -16,6 +16,7 @@ from holdfast.api.objects.pods import bandwidth
 from holdfast.api.objects.requests import is_sidecar
 from holdfast.node.specs import environment, limits, mounts, pod_dns, security, slices
 from holdfast.node.specs.environment import ContainerConfigError, EnvSources
+from holdfast.runtime import traits
 from holdfast.runtime.interface import (
     ANNOTATION_GRACE,
     ANNOTATION_HASH,
@@ -60,6 +61,8 @@ class NodeContext:
     """Whether the runtime supports user namespaces."""
     additional_ips: tuple[str, ...] = ()
     """The node's address of the other IP family, in a dual-stack cluster."""
+    runtime: traits.RuntimeTraits = traits.DEFAULT
+    """The conventions of the container runtime."""
 
     def pod_directory(self, uid: str) -> Path:
         """Return the directory of a pod's volumes and files."""
@@ -113,7 +116,7 @@ def build_sandbox_spec(
     if users and not node_context.user_namespaces:
         raise ContainerConfigError(
             "the runtime of this node has no user namespaces (hostUsers: false): it needs"
-            " containerd 2.0 and runc 1.2"
+            f" {traits.USER_NAMESPACES_REQUIREMENT}"
         )
     mappings = tuple(
         PortMapping(port.protocol or "TCP", port.containerPort, port.hostPort, port.hostIP)

@@ -16,6 +16,7 @@ from holdfast.api.objects.storage import tokens
 from holdfast.node.specs import logpaths
 from holdfast.node.specs.environment import ContainerConfigError, expand
 from holdfast.runtime.interface import ContainerDevice, ContainerMount, MountPropagation
+from holdfast.runtime.specs import ContainerSpec, ImageVolumeMount
 
 _PROPAGATIONS = {
     "": MountPropagation.PRIVATE,
@@ -104,6 +105,28 @@ def container_mounts(
     if account is not None and tokens.PATH not in used_paths:
         mounts.append(ContainerMount(tokens.PATH, str(account), readonly=True, relabel=True))
     return tuple(mounts)
+
+
+def delegate_images(
+    pod: core.Pod, spec: ContainerSpec, binds: tuple[SubPath, ...], volumes: Mapping[str, Path]
+) -> tuple[ContainerSpec, tuple[SubPath, ...]]:
+    """Leave a container's image volumes to the runtime. Return its spec and remaining subPaths."""
+    images = {
+        volume.name: volume.volumeSource.image.reference
+        for volume in pod.spec.volumes
+        if volume.volumeSource.HasField("image")
+    }
+    sources = {str(volumes[name]): (images[name], "") for name in images if name in volumes}
+    sources |= {
+        str(bind.target): (images[bind.mount], bind.path) for bind in binds if bind.mount in images
+    }
+    mounts = tuple(
+        ImageVolumeMount(mount.container_path, *sources[mount.host_path])
+        if isinstance(mount, ContainerMount) and mount.host_path in sources
+        else mount
+        for mount in spec.mounts
+    )
+    return spec._replace(mounts=mounts), tuple(bind for bind in binds if bind.mount not in images)
 
 
 def devices(

@@ -30,7 +30,7 @@ def container_security(
     user = _effective_field(pod, wanted, "runAsUser")
     if _effective_field(pod, wanted, "runAsNonRoot"):
         _reject_root(wanted, user, image)
-    # Without an explicit user, containerd would give the image's user the groups of root.
+    # Without an explicit user, the runtime would give the image's user the groups of root.
     username = image.username if user is None else ""
     if user is None and not username:
         user = image.user or 0

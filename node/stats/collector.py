@@ -52,7 +52,7 @@ class PodStatsSource(NamedTuple):
     path: str
     """The path of the pod's cgroup."""
     sandbox: str
-    """The sandbox's cgroup, or "" if the pod uses the host network."""
+    """A cgroup in the sandbox's network, or "" if the pod uses the host network."""
     containers: Mapping[str, tuple[str, float]]
     """The cgroup and the start time of each running container, by name."""
     directories: PodDirectories
@@ -141,7 +141,15 @@ class StatsCollector:
 
     async def count_files(self, *, force: bool = False) -> None:
         """Measure the pods' disk usage. With `force`, include directories that are not due yet."""
-        self._layers = await asyncio.to_thread(_layers)
+        cgroups = self._deps.cgroups
+        running = {
+            record.id: cgroups.path(machine.uid, record.id)
+            for machine in self._machines.values()
+            for record in machine.records()
+            if record.stage is ContainerStage.RUNNING
+        }
+        reader = CgroupReader(cgroups.mount, cgroups.version)
+        self._layers = await asyncio.to_thread(_layers, reader, running)
         with contextlib.suppress(OSError):  # A volume is being removed.
             directories = [source.directories for source in self._sources()]
             await asyncio.to_thread(self._disks.count, directories, force=force)
@@ -176,12 +184,14 @@ class StatsCollector:
         ]
 
     def _source(self, machine: PodMachine) -> PodStatsSource:
-        cgroup_path, uid = self._deps.cgroups.path, machine.uid
+        cgroups, uid = self._deps.cgroups, machine.uid
         return PodStatsSource(
             uid=uid,
             since=machine.started_at,
-            path=cgroup_path(uid),
-            sandbox="" if machine.pod.spec.hostNetwork else cgroup_path(uid, machine.sandbox_id),
+            path=cgroups.path(uid),
+            sandbox=""
+            if machine.pod.spec.hostNetwork
+            else cgroups.network_path(uid, machine.sandbox_id),
             containers=self._running_containers(machine),
             directories=self._directories(machine),
         )
@@ -211,12 +221,27 @@ class StatsCollector:
         )
 
 
-def _layers() -> Mapping[str, str]:
-    """Return the directory of each container's writable layer, by container ID."""
+def _layers(groups: CgroupReader, running: Mapping[str, str]) -> Mapping[str, str]:
+    """Return the directory of each container's writable layer, by container ID.
+
+    `running` has the cgroups of the running containers. If a runtime does not name a mount after
+    its container, the device of the container's root directory identifies the mount.
+    """
     try:
-        return kernel.parse_writable_layers(read("/proc/self/mountinfo"))
+        mountinfo = read("/proc/self/mountinfo")
     except OSError:
         return {}
+    layers = kernel.parse_writable_layers(mountinfo)
+    unnamed = running.keys() - layers.keys()
+    by_device = kernel.parse_layers_by_device(mountinfo) if unnamed else {}
+    for container_id in unnamed:
+        cgroup = running[container_id]
+        # With the systemd driver, some runtimes put the processes into a child cgroup.
+        process = groups.process(cgroup) or groups.process(f"{cgroup}/container")
+        with contextlib.suppress(OSError, KeyError):  # It has exited, or is not on overlayfs.
+            device = Path(f"/proc/{process}/root").stat().st_dev
+            layers[container_id] = by_device[f"{os.major(device)}:{os.minor(device)}"]
+    return layers
 
 
 def take_sample(

@@ -11,6 +11,7 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
+_DEVICE_LAYER = re.compile(rb"^\d+ \d+ (\d+:\d+) .* - overlay .*[ ,]upperdir=([^, ]+)")
 _LAYER = re.compile(rb"/([0-9a-f]{64})/rootfs .* - overlay .*[ ,]upperdir=([^, ]+)")
 """Matches a container's root mount, and captures the container's ID and its writable layer."""
 _ESCAPED = re.compile(rb"\\([0-7]{3})")
@@ -94,11 +95,20 @@ def default_route_interface(route: bytes) -> str:
 def parse_writable_layers(mountinfo: bytes) -> dict[str, str]:
     """Map container IDs to their writable layers, from /proc/self/mountinfo.
 
-    This covers containers on overlayfs, which is containerd's default.
+    This covers containers on overlayfs whose mount point contains their ID.
     """
+    return _upper_directories(_LAYER, mountinfo)
+
+
+def parse_layers_by_device(mountinfo: bytes) -> dict[str, str]:
+    """Map the device of each overlay mount, as "MAJOR:MINOR", to its writable layer."""
+    return _upper_directories(_DEVICE_LAYER, mountinfo)
+
+
+def _upper_directories(pattern: re.Pattern[bytes], mountinfo: bytes) -> dict[str, str]:
     paths = {}
     for line in mountinfo.split(b"\n"):
-        if match := _LAYER.search(line):
+        if match := pattern.search(line):
             path = _ESCAPED.sub(lambda code: bytes([int(code[1], 8)]), match[2])
             paths[match[1].decode()] = path.decode(errors="surrogateescape")
     return paths

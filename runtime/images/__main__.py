@@ -1,28 +1,29 @@
-"""The `holdfast image` subcommands that manage the images of a containerd on this machine."""
+"""The `holdfast image` subcommands that manage the images of a runtime on this machine."""
 
 from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
 import click
 
-from holdfast.runtime import containerd
+from holdfast.runtime import containerd, endpoints, traits
 from holdfast.runtime.cri import CriRuntime
 from holdfast.runtime.images import registries, usage
 from holdfast.runtime.interface import ContainerRuntimeError, RegistryCredentials, RuntimeImage
 
-SOCKET = Path("/run/containerd/containerd.sock")
+SOCKET = endpoints.SYSTEM_SOCKET
 DATA_DIR = Path("/var/lib/holdfast")
-_SOCKET_PATH = "containerd/containerd.sock"
+_SOCKET_PATH = endpoints.PRIVATE_SOCKET
+_PIECE_BYTES = 1 << 20
 
 
 def find_socket(data_dir: Path, node: str) -> Path:
-    """Return the socket of the containerd that a node on this machine uses.
+    """Return the socket of the runtime that a node on this machine uses.
 
-    That is the node's own containerd below `data_dir` if it has one, and otherwise the system's.
+    That is the node's own containerd below `data_dir` if it has one, and otherwise its default.
 
     Raises click.UsageError if there is no node here, or if there are several and none is named.
     """
@@ -39,17 +40,18 @@ def find_socket(data_dir: Path, node: str) -> Path:
         return sockets[0]
     if not (data_dir / "node").is_dir():
         raise click.UsageError(
-            f"no node runs in {data_dir}: give --data-dir, or --containerd with a socket"
+            f"no node runs in {data_dir}: give --data-dir, or --runtime-endpoint with a socket"
         )
-    return SOCKET
+    return endpoints.of_node(data_dir / "node")
 
 
 @click.group("image", context_settings={"help_option_names": ["-h", "--help"]})
 @click.option(
-    "--containerd",
+    *endpoints.FLAGS,
     "socket",
-    type=click.Path(path_type=Path),
-    help="Socket of the containerd to use.",
+    type=endpoints.parse,
+    metavar="SOCKET",
+    help="Socket of the container runtime to use.",
 )
 @click.option("--node", default="", help="Node to use, if `holdfast up` runs several.")
 @click.option(
@@ -133,9 +135,12 @@ def pull(context: click.Context, images: tuple[str, ...], username: str) -> None
 def import_archives(context: click.Context, archives: tuple[Path, ...]) -> None:
     """Import image archives created by `docker save` or `skopeo copy`."""
 
-    async def work(_: CriRuntime) -> None:
+    async def work(runtime: CriRuntime) -> None:
         for archive in archives:
-            await containerd.import_image(context.obj(), archive)
+            if (await runtime.version()).name == traits.DEFAULT.name:
+                await containerd.import_image(context.obj(), archive)
+            else:
+                await runtime.import_images(_read_pieces(archive))
             click.echo(f"{archive} imported")
 
     _run(context, work)
@@ -190,6 +195,12 @@ def prune(context: click.Context) -> None:
         click.echo(f"{freed / 1e6:.1f} MB freed")
 
     _run(context, work)
+
+
+async def _read_pieces(path: Path) -> AsyncIterator[bytes]:
+    with path.open("rb") as file:
+        while piece := await asyncio.to_thread(file.read, _PIECE_BYTES):
+            yield piece
 
 
 def _name(image: RuntimeImage) -> str:

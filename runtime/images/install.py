@@ -1,4 +1,4 @@
-"""Build the built-in images and import them into containerd.
+"""Build the built-in images and import them into the runtime.
 
 This requires busybox-static (/bin/busybox) on the host, and works without a registry.
 """
@@ -9,18 +9,21 @@ import asyncio
 import platform
 import struct
 import subprocess
-import tempfile
+from collections.abc import AsyncIterator
 from pathlib import Path
 
-from holdfast.runtime import containerd
+import structlog
+
 from holdfast.runtime.cri import CriRuntime
 from holdfast.runtime.images import builtin
-from holdfast.runtime.interface import ContainerRuntimeError
+from holdfast.runtime.interface import ContainerRuntimeError, RuntimeErrorCode
 
 BUSYBOX = Path("/bin/busybox")
 PULL_TIMEOUT_S = 20.0
 _PT_INTERP = 3
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
+
+log = structlog.get_logger()
 
 
 def build(sandbox: str = builtin.PAUSE) -> dict[str, bytes]:
@@ -56,11 +59,12 @@ def is_static(program: bytes) -> bool:
 
 
 async def ensure(socket: Path, sandbox: str = "") -> list[str]:
-    """Import the built-in images that containerd lacks, and return their names.
+    """Import the built-in images that the runtime lacks, and return their names.
 
-    `sandbox` is the name of containerd's sandbox image, or "" if that is unknown. A missing sandbox
-    image other than Holdfast's own pause image is pulled from its registry. If the pull fails, the
-    built-in pause image is imported under the name `sandbox`.
+    `sandbox` is the name of the runtime's sandbox image, or "" if that is unknown. A missing
+    sandbox image other than Holdfast's own pause image is pulled from its registry. If the pull
+    fails, the built-in pause image is imported under the name `sandbox`. A runtime that cannot
+    import images goes without them. Raises RuntimeError if an import fails.
     """
     sandbox = sandbox or builtin.PAUSE
     runtime = CriRuntime(socket)
@@ -69,17 +73,26 @@ async def ensure(socket: Path, sandbox: str = "") -> list[str]:
         missing = [name for name in wanted if await runtime.image_status(name) is None]
         if sandbox in missing and sandbox != builtin.PAUSE and await _try_pull(runtime, sandbox):
             missing.remove(sandbox)
+        archives = await asyncio.to_thread(build, sandbox) if missing else {}
+        return [name for name in missing if await _try_import(runtime, name, archives[name])]
     finally:
         await runtime.close()
-    if not missing:
-        return []
-    archives = await asyncio.to_thread(build, sandbox)
-    with tempfile.TemporaryDirectory(prefix="holdfast-images-") as directory:
-        for number, name in enumerate(missing):
-            archive = Path(directory) / f"{number}.tar"
-            await asyncio.to_thread(archive.write_bytes, archives[name])
-            await containerd.import_image(socket, archive)
-    return missing
+
+
+async def _try_import(runtime: CriRuntime, name: str, archive: bytes) -> bool:
+    """Import an image, and return False if the runtime has no way to do that."""
+
+    async def pieces() -> AsyncIterator[bytes]:
+        yield archive
+
+    try:
+        await runtime.import_images(pieces())
+    except ContainerRuntimeError as failure:
+        if failure.code is not RuntimeErrorCode.NOT_SUPPORTED:
+            raise RuntimeError(f"{name} was not imported: {failure.message}") from None
+        log.warning("built-in image is unavailable", image=name, why=failure.message)
+        return False
+    return True
 
 
 async def _try_pull(runtime: CriRuntime, name: str) -> bool:

@@ -44,9 +44,9 @@ class SnapshotViews:
             reply = await self._snapshots.View(request, metadata=NAMESPACE, timeout=TIMEOUT_S)
         except grpc.aio.AioRpcError as error:
             if error.code() is not grpc.StatusCode.ALREADY_EXISTS:
-                raise ContainerRuntimeError(
-                    RuntimeErrorCode.FAILED, error.details() or error.code().name
-                ) from None
+                is_missing = error.code() is grpc.StatusCode.UNIMPLEMENTED
+                code = RuntimeErrorCode.NOT_SUPPORTED if is_missing else RuntimeErrorCode.FAILED
+                raise ContainerRuntimeError(code, error.details() or error.code().name) from None
             mounts_request = wire.MountsRequest(snapshotter=snapshotter, key=key)
             call = self._snapshots.Mounts(mounts_request, metadata=NAMESPACE, timeout=TIMEOUT_S)
             reply = await self._call(call)

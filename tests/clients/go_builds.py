@@ -7,6 +7,9 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+NO_OPTIMIZATION = "-gcflags=all=-N -l -dwarf=false"
+"""Makes a build much faster, and matters little to a program that mostly waits."""
+
 
 def cache_path(name: str) -> Path:
     """Return the path at which a program is cached. It exists once the program is built.

@@ -1,6 +1,6 @@
 """The annotations that limit a pod's network bandwidth, in bits per second.
 
-The node passes them to containerd with the sandbox, and containerd passes them to the CNI bandwidth
+The node passes them with the sandbox to the runtime, which passes them to the CNI bandwidth
 plugin. A change therefore takes effect only in a new sandbox.
 
 Pure module: no I/O, clock or randomness.
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 ANNOTATIONS = ("kubernetes.io/ingress-bandwidth", "kubernetes.io/egress-bandwidth")
 BITS_PER_S_MIN, BITS_PER_S_MAX = 10**3, 10**15
-"""The range that containerd accepts."""
+"""The range that the runtime accepts."""
 RULE = "must be a number of bits per second from 1k to 1P, such as 10M"
 
 
@@ -31,7 +31,7 @@ def requested_limits(pod: core.Pod) -> dict[str, str]:
 def valid_limits(pod: core.Pod) -> dict[str, str]:
     """Return the valid bandwidth annotations, with plain numbers as their values.
 
-    containerd can neither start nor remove a sandbox that has an invalid one.
+    The runtime can neither start nor remove a sandbox that has an invalid one.
     """
     rates = {key: _bits_per_s(text) for key, text in requested_limits(pod).items()}
     return {key: str(rate) for key, rate in rates.items() if rate}

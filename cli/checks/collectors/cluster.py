@@ -25,6 +25,7 @@ from holdfast.cli import access, quorum
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.checks.objects import NOTICE, read_problems
+from holdfast.runtime import traits
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1 import cluster_pb2
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
 STATUS_TIMEOUT_S, CONNECT_TIMEOUT_S = 3.0, 2.0
 AGENT = "holdfast-node"
 """The field manager under which node agents write."""
-CONTAINERD = "containerd://"
+CONTAINERD = f"{traits.DEFAULT.name}://"
 
 
 async def collect_cluster(scope: CheckScope) -> facts.ClusterFact | None:

@@ -20,6 +20,7 @@ from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors.runner import in_daemon_thread
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.checks.facts import CertificateSubject
+from holdfast.runtime import endpoints
 
 CA_CERTIFICATE = "authority/ca.pem"
 SECRET, PRIVATE, OWNER_WRITABLE = 0o600, 0o700, 0o755
@@ -40,7 +41,7 @@ NODE = {
     "pods": PRIVATE,
     "storage": PRIVATE,
     "logs": PRIVATE,
-    "containerd/containerd.sock": 0o660,
+    endpoints.PRIVATE_SOCKET: 0o660,
     "netproxy.snapshot": SECRET,
 }
 MACHINE = {
@@ -54,7 +55,7 @@ MACHINE = {
     "opt/holdfast/current/bin/*": OWNER_WRITABLE,
     "usr/local/bin/holdfast": OWNER_WRITABLE,
     "etc/cni/net.d": OWNER_WRITABLE,
-    "run/containerd/containerd.sock": 0o660,
+    str(endpoints.SYSTEM_SOCKET.relative_to("/")): 0o660,
 }
 """CONTROL, NODE and MACHINE each map a glob pattern to the permission bits that its files may have.
 

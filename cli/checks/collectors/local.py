@@ -1,4 +1,4 @@
-"""Collect facts about this machine's programs, containerd, packet rules and preflight conflicts.
+"""Collect facts about this machine's programs, runtime, packet rules and preflight conflicts.
 
 `holdfast check` evaluates these facts. `scope.up` means that `holdfast up` runs the whole cluster
 on this machine, and `scope.preflight` that the check runs before an installation.
@@ -24,14 +24,15 @@ from holdfast.cli.cluster import conflicts, host_state, processes
 from holdfast.cli.cluster.settings import ETCD
 from holdfast.cli.program_table import MachineRole
 from holdfast.cli.programs import program_argv
+from holdfast.runtime import endpoints
 
-SOCKET = Path("/run/containerd/containerd.sock")
-"""The socket of the system's containerd, which is the node agent's default."""
+SOCKET = endpoints.SYSTEM_SOCKET
+"""The socket of the system's runtime, which is the node agent's default."""
 
 ORCHESTRATORS = {"kubelet", "k3s", "k3s-server", "k3s-agent", "k0s", "rke2", "kubelite"}
-"""Processes that remove unknown pods from the system's containerd.
+"""Processes that remove unknown pods from the system's runtime.
 
-`holdfast up` is not affected, because it runs its own containerd.
+`holdfast up` is not affected, because it runs its own runtime.
 """
 _WILDCARD_PORT_53 = ("00000000:0035", f"{'0' * 32}:0035")
 """Port 53 on the wildcard address, as in /proc/net.
@@ -65,14 +66,14 @@ async def collect_etcd(scope: CheckScope) -> facts.EtcdFact | None:
 
 
 async def collect_runtimes(scope: CheckScope) -> facts.RuntimesFact | None:
-    """Collect the state of every containerd that a node agent here uses or will use."""
+    """Collect the state of every runtime that a node agent here uses or will use."""
     if MachineRole.NODE not in scope.roles:
         return None
     if scope.preflight and (scope.up or not SOCKET.exists()):
-        # `up` starts its own containerd, and the `tools` check reports a missing one.
+        # `up` starts its own runtime, and the `tools` check reports a missing one.
         return None
     if scope.up and not any(instance.pid for instance in scope.programs):
-        return None  # containerd was stopped with the cluster.
+        return None  # The runtime was stopped with the cluster.
     sockets = [SOCKET] if scope.preflight else list(map(_socket, scope.instances_of("node")))
     runtime_facts = await asyncio.gather(*map(_runtime, sockets))
     return facts.RuntimesFact(
@@ -81,10 +82,11 @@ async def collect_runtimes(scope: CheckScope) -> facts.RuntimesFact | None:
 
 
 def _socket(node: LocalProgram) -> Path:
-    """Return the containerd socket, chosen by the same rules as in the node agent."""
-    socket_path = node.directory / "containerd" / "containerd.sock"
-    flag_value = processes.flag_value(node.argv, "--containerd")
-    return Path(flag_value) if flag_value else socket_path if socket_path.exists() else SOCKET
+    """Return the runtime socket, chosen by the same rules as in the node agent."""
+    for flag in endpoints.FLAGS:
+        if endpoint := processes.flag_value(node.argv, flag):
+            return endpoints.parse(endpoint)
+    return endpoints.of_node(node.directory)
 
 
 async def _runtime(socket: Path) -> facts.RuntimeFact:
@@ -104,6 +106,7 @@ async def _runtime(socket: Path) -> facts.RuntimeFact:
         problems=tuple(parsed["troubles"]),
         networks=tuple(sorted(names)),
         missing_cni_plugins=parsed["missing_cni_plugins"],
+        name=parsed["name"],
     )
 
 

@@ -26,6 +26,7 @@ from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors.runner import in_daemon_thread
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.program_table import GATEWAY, MachineRole
+from holdfast.runtime import endpoints
 
 SYSCTLS, CGROUPS = Path("/proc/sys"), Path("/sys/fs/cgroup")
 MODULES = {
@@ -146,10 +147,10 @@ async def collect_clock(scope: CheckScope) -> facts.ClockFact:
 
 
 async def collect_disks(scope: CheckScope) -> facts.DisksFact:
-    """Collect the free space for the data directories and for the system's containerd."""
+    """Collect the free space for the data directories and for the system's runtime."""
     directories = [scope.settings.data_dir, *(instance.directory for instance in scope.programs)]
     if MachineRole.NODE in scope.roles and not scope.up:
-        directories.append(Path("/var/lib/containerd"))
+        directories.append(endpoints.SYSTEM_ROOT)
     return await in_daemon_thread(lambda: facts.DisksFact(tuple(_disks(directories))))
 
 

@@ -12,12 +12,13 @@ from holdfast.api.outside_programs import InstalledProgram
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.evaluators.versions import parse_version
 from holdfast.cli.checks.results import CheckResult, CheckStatus, failure, ok, problems_or, warning
+from holdfast.runtime import traits
 
 MIB, GIB = 1 << 20, 1 << 30
 MEMORY_MIN, MEMORY_GOOD = 512 * MIB, 1 * GIB
 """Less total memory than these causes a failure and a warning, respectively.
 
-A control node, a node agent and netproxy each use about 80 MiB, and containerd about 50 MiB.
+A control node, a node agent and netproxy each use about 80 MiB, and the runtime about 50 MiB.
 """
 MEMORY_FREE_MIN = 128 * MIB
 """Less available memory than this causes a warning."""
@@ -39,7 +40,7 @@ SYNC_GOOD_S = 0.010
 """A median sync latency above this causes a warning. etcd recommends the same limit."""
 
 OUR_NETWORK = "00-holdfast.conflist"
-"""The node agent's CNI configuration file. containerd uses the file that sorts first."""
+"""The node agent's CNI configuration file. The runtime uses the file that sorts first."""
 
 
 def check_python(fact: facts.PythonFact) -> list[CheckResult]:
@@ -210,23 +211,24 @@ def check_programs(fact: facts.ProgramsFact) -> list[CheckResult]:
 
 
 def check_runtimes(fact: facts.RuntimesFact) -> list[CheckResult]:
-    """Check that containerd can start pods on the cluster's pod network."""
-    summary = ", ".join(dict.fromkeys(f"containerd {runtime.version}" for runtime in fact.runtimes))
+    """Check that the runtime can start pods on the cluster's pod network."""
+    summary = ", ".join(dict.fromkeys(f"{item.name} {item.version}" for item in fact.runtimes))
     problems = (problem for runtime in fact.runtimes for problem in _runtime_problems(runtime))
     return problems_or(f"{summary} can start pods", problems)
 
 
 def _runtime_problems(fact: facts.RuntimeFact) -> Iterator[CheckResult]:
     if fact.error:
-        fix = "`systemctl status containerd`; its package may have disabled CRI in config.toml"
+        unit = traits.guess(fact.socket).unit
+        fix = f"`systemctl status {unit}`; its configuration may have disabled CRI"
         yield failure(fact.error, fix)
         return
     for problem in fact.problems:
         if problem.startswith("NetworkReady") and not (fact.agent or fact.networks):
             continue  # The node agent will configure the network when it starts.
-        yield failure(f"containerd on {fact.socket}: {problem}", "see containerd's log")
+        yield failure(f"{fact.name} on {fact.socket}: {problem}", f"see {fact.name}'s log")
     if fact.missing_cni_plugins:
-        fix = "link them there from /usr/lib/cni, or set bin_dir in containerd's config.toml"
+        fix = f"link them there from /usr/lib/cni, or set {traits.named(fact.name).plugins_setting}"
         if not fact.agent:  # Only a warning: Ansible runs this check before it links the plugins.
             yield warning(fact.missing_cni_plugins, fix)
         elif OUR_NETWORK in fact.networks:
@@ -234,7 +236,7 @@ def _runtime_problems(fact: facts.RuntimeFact) -> Iterator[CheckResult]:
     if OUR_NETWORK in fact.networks and fact.networks[0] != OUR_NETWORK:
         first = fact.networks[0]
         message = f"pods are on the network of {first}, not on the cluster's"
-        yield failure(message, f"remove {first} from containerd's CNI directory")
+        yield failure(message, f"remove {first} from {fact.name}'s CNI directory")
 
 
 def check_kernel_rules(fact: facts.KernelRulesFact) -> list[CheckResult]:

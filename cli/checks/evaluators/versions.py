@@ -13,6 +13,7 @@ from holdfast.api import release
 from holdfast.api.outside_programs import CONTAINERD
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.results import CheckResult, failure, problems_or, warning
+from holdfast.runtime import traits
 
 CONTAINERD_MIN = CONTAINERD.minimum_numbers
 _NUMBERS = re.compile(r"\d+(?:\.\d+)*", re.ASCII)
@@ -32,12 +33,12 @@ _RELEASE = parse_version(release.BASE_VERSION)
 
 
 def is_old_containerd(version: str) -> bool:
-    """Return whether this version of containerd is too old for the node agent."""
+    """Return whether this version of the default runtime is too old for the node agent."""
     return () < parse_version(version) < CONTAINERD_MIN
 
 
 def versions(fact: facts.ClusterFact) -> list[CheckResult]:
-    """Check the versions of control nodes, agents and containerd.
+    """Check the versions of control nodes, agents and the runtime.
 
     Different versions cause a warning if they are known to work together, as all up to this
     release and any two adjacent minor releases are. Otherwise they cause a failure.
@@ -80,7 +81,7 @@ def _version_problems(fact: facts.ClusterFact, newest: str) -> Iterator[CheckRes
     for node in fact.nodes:
         if is_old_containerd(node.runtime):
             yield failure(
-                f"{node.name} has containerd {node.runtime}",
+                f"{node.name} has {traits.DEFAULT.name} {node.runtime}",
                 f"install {CONTAINERD.minimum} or newer",
             )
 

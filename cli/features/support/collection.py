@@ -19,6 +19,7 @@ from holdfast.cli import programs, session
 from holdfast.cli.features.support.redaction import BundleRedactor
 from holdfast.cli.input import discovery
 from holdfast.cli.program_table import PROGRAMS
+from holdfast.runtime import traits
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -39,6 +40,7 @@ _CLUSTER_COMMANDS = {
     "members": "member list",
     "usage": "top nodes",
 }
+_RUNTIME_UNITS = [runtime.unit for runtime in traits.KNOWN]
 _MACHINE_COMMANDS = {
     "system": "cat /etc/os-release /proc/version /proc/uptime /proc/loadavg /proc/meminfo",
     # df would wait for the mounts of replicated volumes while the pool is unavailable.
@@ -50,7 +52,7 @@ _MACHINE_COMMANDS = {
     "nftables": "nft list ruleset",
     "iptables": "iptables-save",
     "kernel": "dmesg --ctime --level=emerg,alert,crit,err,warn",
-    "units": "systemctl list-units --all holdfast* containerd*",
+    "units": f"systemctl list-units --all holdfast* {'* '.join(_RUNTIME_UNITS)}*",
     "unit-files": "systemctl cat holdfast*",
 }
 
@@ -83,7 +85,7 @@ class SupportCollector:
         self._run_holdfast("check.txt", "check", f"--data-dir={self._data_dir}")
         for name, command in _MACHINE_COMMANDS.items():
             self._run(f"machine/{name}.txt", command.split())
-        for unit in (*(f"holdfast-{name}" for name in (*PROGRAMS, "machine")), "containerd"):
+        for unit in (*(f"holdfast-{name}" for name in (*PROGRAMS, "machine")), *_RUNTIME_UNITS):
             flags = f"--unit={unit}*", f"--since=-{since_s:.0f}s", f"--lines={JOURNAL_LINES_MAX}"
             # Without --reverse, some versions return the first lines of the period.
             self._run(f"logs/{unit}.txt", ["journalctl", "-q", "--reverse", "-oshort-iso", *flags])

@@ -22,6 +22,7 @@ from tests.clients.conformance.classes import (
 from tests.clients.conformance.groups import CONFORMANCE, GROUPS, E2eGroup
 from tests.clients.conformance.results import compare
 from tests.clients.conformance.runs import Runner
+from tests.machines.light import runtimes
 from tests.machines.networks.topologies import TOPOLOGIES
 
 SHOWN_MAX = 300
@@ -42,6 +43,13 @@ def parse_arguments() -> argparse.Namespace:
     add("--new", action="store_true", help="run only tests that are not known to pass")
     add("--quick", action="store_true", help="run only tests that take a few seconds")
     add("--runtime", choices=("containerd", "hollow"), default="containerd")
+    add(
+        "--node-conformance",
+        nargs="?",
+        const=runtimes.second(),
+        choices=runtimes.NAMES,
+        help="run the NodeConformance tests of all groups on this runtime (default: %(const)s)",
+    )
     add("--installed", action="store_true", help="run all tests on machines installed by Ansible")
     add("--network", choices=TOPOLOGIES, help="run on three nodes on this kind of network")
     add("--nodes", type=int, help="number of nodes (default: as many as the tests need)")
@@ -49,6 +57,10 @@ def parse_arguments() -> argparse.Namespace:
     add("--up-flags", type=shlex.split, default=[], help="as in --up-flags='--proxy-mode iptables'")
     args = parser.parse_args()
     group = args.group = by_name[args.group]
+    if args.node_conformance:
+        if args.network:
+            parser.error("--node-conformance cannot be used with --network")
+        args.network = "lan"
     if args.installed and args.runtime == "hollow":
         parser.error("--installed needs --runtime containerd")
     if args.installed and (args.up_flags or group.up_flags or group.annotations):
@@ -64,7 +76,11 @@ def main(args: argparse.Namespace) -> int:
     """Run the tests, and return 1 if a test that is known to pass fails."""
     group: E2eGroup = args.group
     passing = groups.passing()
-    published = _published(group)
+    if args.node_conformance:
+        sys.stderr.write(f"the runtime is {args.node_conformance}\n")
+        published = [name for name in programs.compiled_tests() if "[NodeConformance]" in name]
+    else:
+        published = _published(group)
     names = _select(args, published, passing)
     if not names:
         sys.exit("no tests selected; --new selects those that are not known to pass")
@@ -75,7 +91,7 @@ def main(args: argparse.Namespace) -> int:
         sys.exit(f"the HostPath tests would delete {HOST_PATH_FILE}: move it away")
     results = _run(args, names)
     comparison = compare(passing, results)
-    new = [name for name in comparison.new if name not in RACY]
+    new = [name for name in comparison.new if name not in RACY and not args.node_conformance]
     for name in new:
         groups.add_passing(groups.passing_path(name), name)
     for title, failed in (("failed", comparison.failed), ("REGRESSED", comparison.lost)):
@@ -113,7 +129,9 @@ def _select(args: argparse.Namespace, published: list[str], passing: Collection[
     if args.nodes == 1:
         names = [name for name in names if needs(name) is not Needs.MORE]
     names = [name for name in names if name not in exceptions]
-    if args.installed or args.network:  # These do not configure a cluster for another group.
+    if args.node_conformance:
+        names = list(filter(groups.group_of, names))
+    elif args.installed or args.network:  # These do not configure a cluster for another group.
         names = [name for name in names if groups.group_of(name) is args.group]
     if args.runtime == "containerd" and not (args.up_flags or args.network):
         return names
@@ -129,7 +147,9 @@ def _run(args: argparse.Namespace, names: Sequence[str]) -> dict[str, str]:
     results: dict[str, str] = {}
     clusters = groups.by_cluster(names, args.nodes, installed=args.installed)
     for (group, nodes, on_machines), selected in clusters.items():
-        if args.network:
+        if args.node_conformance:
+            new_cluster = targets.on_network(args.network, args.node_conformance)
+        elif args.network:
             new_cluster = targets.on_network(args.network)
         elif on_machines:
             # --installed tests the path from a control node to pods, so it needs separate machines.

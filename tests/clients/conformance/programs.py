@@ -21,7 +21,6 @@ from tests.clients.conformance import results
 
 MODULE = Path(__file__).with_name("suite")
 _NAME = f"conformance-{kubectl.VERSION}"
-_NO_OPTIMIZATION = "-gcflags=all=-N -l -dwarf=false"
 
 
 def suite() -> Path:
@@ -35,6 +34,13 @@ def suite() -> Path:
 def tool(package: str) -> Path:
     """Return the path of a program that go.mod lists as a tool, building it if necessary."""
     return _build_program(f"{_NAME}/{package.rpartition('/')[2]}", package, "build")
+
+
+def test_binary(module: str, version: str, package: str) -> Path:
+    """Return the compiled tests of a package in another module, building them if necessary."""
+    folder = json.loads(_go("mod", "download", "-json", f"{module}@{version}", module=Path("/")))
+    name, verb = f"{Path(package).name}-{version}", ("test", "-c", "-vet=off", "-mod=readonly")
+    return _build_program(name, f"./{package}", *verb, module=Path(folder["Dir"]))
 
 
 @functools.cache
@@ -59,20 +65,28 @@ def compiled_tests() -> list[str]:
         return results.names(json.loads(report.read_bytes()))
 
 
-def _build_program(name: str, package: str, *verb: str) -> Path:
+def _build_program(name: str, package: str, *verb: str, module: Path = MODULE) -> Path:
     path = go_builds.cache_path(name)
     if not path.exists():
         path.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=path.parent) as folder:
             output = Path(folder) / path.name
-            _go(*verb, _NO_OPTIMIZATION, kubectl.LINKING, "-o", str(output), package)
+            _go(
+                *verb,
+                go_builds.NO_OPTIMIZATION,
+                kubectl.LINKING,
+                "-o",
+                str(output),
+                package,
+                module=module,
+            )
             output.rename(path)
     return path
 
 
-def _go(*arguments: str) -> str:
+def _go(*arguments: str, module: Path = MODULE) -> str:
     variables = {**os.environ, "CGO_ENABLED": "0", "GOGC": "800"}
-    return subprocess.check_output(["go", *arguments], cwd=MODULE, env=variables, text=True)
+    return subprocess.check_output(["go", *arguments], cwd=module, env=variables, text=True)
 
 
 if __name__ == "__main__":

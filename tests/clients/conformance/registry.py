@@ -47,6 +47,10 @@ class _PullHandler(BaseHTTPRequestHandler):
     server: _Server
 
     def do_GET(self) -> None:
+        if self.path == "/v2/":  # CRI-O checks the API's version first.
+            self.send_response(HTTPStatus.OK)
+            self.end_headers()
+            return
         match = _PATH.match(self.path)
         if not match or match[1] not in self.server.archives:
             self.send_error(HTTPStatus.NOT_FOUND)

@@ -16,6 +16,7 @@ from tests.integration.ansible.playbooks import bundle, run_playbook
 from tests.machines import sets
 from tests.machines.light.clusters import Cluster, cluster
 from tests.machines.namespaces import Namespace
+from tests.machines.networks import topologies
 from tests.machines.networks.clusters import cluster_on
 from tests.machines.networks.topologies import TOPOLOGIES
 
@@ -75,12 +76,16 @@ def by_up(group: E2eGroup, nodes: int, flags: Sequence[str]) -> ClusterFactory:
     return local_cluster
 
 
-def on_network(topology: str) -> ClusterFactory:
-    """Return a factory of clusters of three nodes on one of `TOPOLOGIES`."""
+def on_network(topology: str, runtime: str = "") -> ClusterFactory:
+    """Return a factory of clusters of three nodes on one of `TOPOLOGIES`.
+
+    With `runtime`, one of `runtimes.NAMES`, a cluster is instead one node with that runtime.
+    """
 
     @contextlib.contextmanager
     def networked(logs: Path) -> Iterator[ClusterUnderTest]:
-        with TOPOLOGIES[topology]() as machines, cluster_on(machines, logs) as instance:
+        new_network = topologies.lan(1) if runtime else TOPOLOGIES[topology]()
+        with new_network as machines, cluster_on(machines, logs, runtime) as instance:
             _unmark_default_ingress_class(instance)
             yield ClusterUnderTest(
                 instance.home.entering,

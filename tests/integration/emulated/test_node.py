@@ -114,7 +114,7 @@ def test_a_node_without_cni_plugins_is_not_ready(cluster: MixedCluster) -> None:
     on_node("mv /usr/lib/cni/loopback /srv/")
     try:
         conditions = cluster.wait("node/node-1", f"{READY}=False")["status"]["conditions"]
-        assert "where containerd looks: loopback" in json.dumps(conditions)
+        assert "where the runtime looks: loopback" in json.dumps(conditions)
         assert "link them there from /usr/lib/cni" in on_node("! holdfast check")
     finally:
         on_node("mv /srv/loopback /usr/lib/cni/")

@@ -2,8 +2,7 @@
 
     python -m tests.integration.node.containerds
 
-The build takes minutes, so you start it yourself. If the result exists, the container runtime tests
-run on it as well as on the installed containerd.
+The long suite `runtimes` runs the container runtime tests on it.
 """
 
 from __future__ import annotations
@@ -13,6 +12,8 @@ import subprocess
 import sys
 import tempfile
 from pathlib import Path
+
+from tests.clients import go_builds
 
 CURRENT = "v2.2.10"
 """The containerd release to build."""
@@ -24,8 +25,7 @@ _LEFT_OUT = "no_btrfs no_devmapper no_zfs no_tracing"
 
 def directory() -> Path:
     """Return the directory for the built programs."""
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "holdfast"
-    return cache / f"containerd-{CURRENT}"
+    return go_builds.cache_path(f"containerd-{CURRENT}-debug")
 
 
 def build() -> None:
@@ -36,9 +36,9 @@ def build() -> None:
     build_dir.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=build_dir.parent) as name:
         bin_dir = Path(name) / "bin"
-        variables = {**os.environ, "CGO_ENABLED": "0", "GOBIN": str(bin_dir)}
+        variables = {**os.environ, "CGO_ENABLED": "0", "GOGC": "800", "GOBIN": str(bin_dir)}
         packages = [f"{_MODULE}/cmd/{program}@{CURRENT}" for program in _PROGRAMS]
-        argv = ["go", "install", "-trimpath", "-ldflags=-s -w", f"-tags={_LEFT_OUT}"]
+        argv = ["go", "install", go_builds.NO_OPTIMIZATION, "-ldflags=-s -w", f"-tags={_LEFT_OUT}"]
         subprocess.run([*argv, *packages], cwd=name, env=variables, check=True)
         bin_dir.rename(build_dir)
 

@@ -198,6 +198,8 @@ class ScenarioCluster:
 
     def _wait_for_complete_log(self, container_id: str) -> None:
         """Wait until containerd drops the task, which happens after it has written the log."""
+        if not Path(f"{self.socket}.ttrpc").exists():  # Through CRI, an exit follows the log.
+            return
         tasks = ("ctr", "-a", str(self.socket), "-n", "k8s.io", "tasks", "ls", "-q")
         deadline = time.monotonic() + WAIT_S
         while container_id in subprocess.check_output(tasks, text=True).split():

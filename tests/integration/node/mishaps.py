@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import os
 import signal
-import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.runtime import containerd
+from holdfast.runtime.cri import CriRuntime
 from tests.integration.node.harness import (
     IMAGE,
     SLEEP,
@@ -36,8 +36,8 @@ async def crashes(world: ScenarioCluster) -> None:
         pod("hungry", container(script=hungry, resources=limits), restartPolicy="Never")
     )
     before = await world.wait_for_pod("killed", ready, "ready")
-    runtime_id = first_container(before).containerID.removeprefix("containerd://")
-    os.kill(_pid(world.socket, runtime_id), signal.SIGKILL)
+    runtime_id = first_container(before).containerID.rpartition("/")[2]
+    os.kill(await _pid(world.socket, runtime_id), signal.SIGKILL)
     after = await world.wait_for_pod(
         "killed", lambda p: ready(p) and first_container(p).restartCount == 1, "ready again"
     )
@@ -67,13 +67,12 @@ def _is_backing_off(current: core.Pod) -> bool:
     return first_container(current).state.waiting.reason == "CrashLoopBackOff"
 
 
-def _pid(socket: Path, container_id: str) -> int:
-    argv = ["ctr", "-a", str(socket), "-n", "k8s.io", "task", "ls"]
-    for line in subprocess.run(argv, capture_output=True, text=True).stdout.splitlines():
-        words = line.split()
-        if words[0] == container_id:
-            return int(words[1])
-    raise AssertionError(f"{container_id} has no task")
+async def _pid(socket: Path, container_id: str) -> int:
+    runtime = CriRuntime(socket)
+    try:
+        return await runtime._running_pid(container_id)
+    finally:
+        await runtime.close()
 
 
 async def adoption(world: ScenarioCluster) -> None:

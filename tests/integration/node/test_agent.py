@@ -34,9 +34,9 @@ def test_scenarios(names: list[str]) -> None:
     run_scenarios("tests.integration.node.scenarios", names)
 
 
-def run_scenarios(program: str, names: list[str]) -> None:
+def run_scenarios(program: str, names: list[str], runtime: str = "") -> None:
     """Run the named scenarios of the module `program` on a new test machine."""
-    with container_host() as host:
+    with container_host(runtime=runtime) as host:
         argv = (sys.executable, "-m", program, str(host.directory))
         result = host.home.attempt(*argv, *names, timeout_s=280)
         logs = "".join(

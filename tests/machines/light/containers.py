@@ -6,7 +6,6 @@ It has its own root, state and socket, the built-in images and a pod network.
 from __future__ import annotations
 
 import asyncio
-import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -17,12 +16,13 @@ from holdfast.runtime.cri import CriRuntime
 from holdfast.runtime.images import install
 from holdfast.runtime.interface import ContainerRuntimeError
 from tests.machines.claims import claim
+from tests.machines.light import runtimes
 from tests.machines.light.programs import Program
 from tests.machines.namespaces import Namespace
 
 POD_CIDR = "10.244.7.0/24"
 BRIDGE = "hf0"
-READY_S = 20.0
+READY_S = 60.0
 REMOVALS_MAX = 100
 """The maximum number of attempts to remove one sandbox."""
 
@@ -30,19 +30,19 @@ REMOVALS_MAX = 100
 class ContainerHost:
     """A containerd that keeps its files in `directory`.
 
-    `home` is its network namespace. `programs` is an optional directory with another containerd
-    build. Tests put their pods below `cgroup_root`.
+    `home` is its network namespace. `runtime` is one of `runtimes.NAMES`, to run instead of the
+    installed containerd. Tests put their pods below `cgroup_root`.
     """
 
-    def __init__(self, home: Namespace, directory: Path, programs: Path | None = None) -> None:
+    def __init__(self, home: Namespace, directory: Path, runtime: str = "") -> None:
         self.home = home
         self.directory = directory
         self.containerd = containerd.default_layout(directory / "containerd")
         self.cgroup_root = f"/{directory.name}"
-        path = os.environ["PATH"]
-        self._variables = {**os.environ, "PATH": f"{programs}:{path}" if programs else path}
         self._config = directory / "containerd" / "config.toml"
         argv = containerd.command(self._config)
+        if runtime:
+            argv = runtimes.command(runtime, self._config.parent)
         self._program = Program(home, argv, directory / "containerd.log")
 
     def start(self) -> None:
@@ -52,7 +52,7 @@ class ContainerHost:
         self._config.write_text(
             containerd.render_config(layout, containerd.detect_features(layout.root))
         )
-        self._program.start(self._variables)
+        self._program.start()
         (self.directory / "containerd.pid").write_text(str(self._program.pid))
 
     async def wait_ready(self) -> None:
@@ -98,12 +98,12 @@ async def _try_remove(runtime: CriRuntime, sandbox_id: str) -> bool:
 
 
 @contextmanager
-def container_host(programs: Path | None = None) -> Iterator[ContainerHost]:
+def container_host(runtime: str = "") -> Iterator[ContainerHost]:
     """Yield a running `ContainerHost`, and remove it and its pods afterwards."""
     with claim() as directory:  # a private directory, cleaned up at the end
         home = Namespace(directory.name, "host")
         home.make()
-        host = ContainerHost(home, directory, programs)
+        host = ContainerHost(home, directory, runtime)
         text = cni.render_conflist(POD_CIDR, BRIDGE, directory / "cni")
         cni.write(host.containerd.cni_conf_dir, text)
         host.start()

@@ -20,6 +20,7 @@ from holdfast.cli.cluster.plan import EVICTION
 from holdfast.cli.program_table import GATEWAY
 from holdfast.cli.programs import module_argv
 from holdfast.netproxy.routes import kernel
+from tests.machines.light import runtimes
 from tests.machines.light.clusters import Cluster
 from tests.machines.light.programs import Program
 from tests.machines.light.waiting import until
@@ -43,8 +44,10 @@ class MachineNode:
         self.containerd = cluster.program(
             machine, "runtime", "containerd", f"--dir={runtime}", f"--hostname={name}"
         )
+        if cluster.runtime:
+            self.containerd.argv = runtimes.command(cluster.runtime, runtime, name)
         self.agent = cluster.program(
-            *(machine, "node", *own, f"--containerd={self.socket}"),
+            *(machine, "node", *own, f"--runtime-endpoint=unix://{self.socket}"),
             *(f"--join-file={self.directory}/token", f"--server={cluster.server.address}"),
             f"--cgroup-root=/{cluster.network.directory.name}/{name}",
             f"--eviction-hard={EVICTION}",
@@ -105,7 +108,9 @@ class MachineNode:
 class NetworkCluster(Cluster):
     """A cluster on a network. Commands run on its first machine, `server`."""
 
-    def __init__(self, network: MachineNetwork) -> None:
+    def __init__(self, network: MachineNetwork, runtime: str = "") -> None:
+        """`runtime` is one of `runtimes.NAMES`, or "" for the installed containerd."""
+        self.runtime = runtime
         self.network = network
         self.server = network.machines[0]
         super().__init__(self.server.namespace, network.directory / "data")
@@ -154,9 +159,11 @@ class NetworkCluster(Cluster):
 
 
 @contextlib.contextmanager
-def cluster_on(network: MachineNetwork, logs: Path | None = None) -> Iterator[NetworkCluster]:
+def cluster_on(
+    network: MachineNetwork, logs: Path | None = None, runtime: str = ""
+) -> Iterator[NetworkCluster]:
     """Yield a running cluster. When it ends, its logs are copied to the directory `logs`."""
-    cluster = NetworkCluster(network)
+    cluster = NetworkCluster(network, runtime)
     try:
         cluster.boot()
         yield cluster

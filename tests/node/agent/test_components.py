@@ -310,7 +310,7 @@ def test_missing_cni_plugins_make_the_node_not_ready(tmp_path):
         (tmp_path / path).touch()
     assert configurator.missing_plugins(runtime_config) == (
         "container runtime network not ready: CNI plugins are missing in"
-        f" {tmp_path}/a or {tmp_path}/b, where containerd looks: host-local, loopback"
+        f" {tmp_path}/a or {tmp_path}/b, where the runtime looks: host-local, loopback"
     )
     assert (
         cni.CniConfigurator(None).missing_plugins(runtime_config) == ""

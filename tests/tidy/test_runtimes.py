@@ -1,0 +1,37 @@
+"""Only runtime/ and the installers name a container runtime, in code, messages or comments."""
+
+from __future__ import annotations
+
+import re
+
+from tests.tidy.source import product
+
+NAME = re.compile(
+    r"(?<![a-zA-Z])(containerd|cri[-_]?o|runc|crun|conmon|ctr)(?![a-z])"
+    r"|Containerd|Crio|CONTAINERD|CRI[-_]?O(?![A-Z])"
+)
+INSTALLERS = (
+    "api/outside_programs.py",  # The packages that a machine gets.
+    "cli/features/machines/",  # `init` and `join` set up the distribution's runtime.
+    "cli/cluster/",  # `up` and `down` start and stop a private runtime for each node.
+    "cli/commands/down.py",
+    "cli/commands/up.py",
+)
+RELEASED_NAMES = {
+    "cli/checks/collectors/cluster.py": r"\bCONTAINERD\b",
+    "cli/checks/evaluators/versions.py": r"\b(CONTAINERD|CONTAINERD_MIN|is_old_containerd)\b",
+    "node/__main__.py": r'    "containerd",|options\.containerd',
+}
+"""The Python names that earlier releases had, by file."""
+
+
+def test_only_the_runtime_package_names_a_runtime() -> None:
+    found = [
+        f"{source.path}: {match[0]}"
+        for source in product()
+        if not str(source.path).startswith(("runtime/", *INSTALLERS))
+        for match in NAME.finditer(
+            re.sub(RELEASED_NAMES.get(str(source.path), r"\A"), "", source.text)
+        )
+    ]
+    assert not found, 'write "the runtime", or use runtime/traits.py or runtime/endpoints.py'
