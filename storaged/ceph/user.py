@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment
 
 TIMEOUT_S = 8
+DISK_TIMEOUT_S = 1
 _NOT_JSON = re.compile(rb'":-?(?:nan|inf)\b')
 """Numbers that Ceph prints, although JSON has none such."""
 
@@ -57,11 +58,19 @@ class CephUser:
 
     async def send(self, prefix: str, data: bytes = b"", /, **arguments: object) -> bytes:
         """Send a command, with `data` as its input, and return its output."""
-        self._connection = connection = self._connection or await asyncio.to_thread(
+        command = json.dumps({"prefix": prefix, **arguments}).encode()
+        return await asyncio.to_thread((await self._connect()).send, command, data)
+
+    async def ask_disk(self, number: int, prefix: str) -> bytes:
+        """Send a command to an OSD, and return its output."""
+        command = json.dumps({"prefix": prefix, "format": "json"}).encode()
+        return await asyncio.to_thread((await self._connect()).send, command, b"", number)
+
+    async def _connect(self) -> _Connection:
+        self._connection = self._connection or await asyncio.to_thread(
             _Connection, self.name, self.path
         )
-        command = json.dumps({"prefix": prefix, **arguments}).encode()
-        return await asyncio.to_thread(connection.send, command, data)
+        return self._connection
 
     async def query(self, prefix: str, /, **arguments: object) -> Any:
         """Send a command, and return its decoded output."""
@@ -99,13 +108,18 @@ class _Connection:
         _check(library.rados_conf_read_file(self._handle, os.fsencode(path)))
         for option in (b"client_mount_timeout", b"rados_mon_op_timeout"):
             _check(library.rados_conf_set(self._handle, option, b"%d" % TIMEOUT_S))
+        _check(
+            library.rados_conf_set(self._handle, b"rados_osd_op_timeout", b"%d" % DISK_TIMEOUT_S)
+        )
         _check(library.rados_connect(self._handle))
 
-    def send(self, command: bytes, data: bytes) -> bytes:
+    def send(self, command: bytes, data: bytes, osd: int | None = None) -> bytes:
         library = _librados()
         buffers = [(c_void_p(), c_size_t()) for _ in ("output", "message")]
-        result = library.rados_mon_command(
+        call = library.rados_mon_command if osd is None else library.rados_osd_command
+        result = call(
             self._handle,
+            *(() if osd is None else (osd,)),
             *(byref(c_char_p(command)), c_size_t(1), data, c_size_t(len(data))),
             *(byref(part) for buffer in buffers for part in buffer),
         )

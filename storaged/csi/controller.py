@@ -14,7 +14,7 @@ from holdfast.api.csi.v1 import csi_pb2 as csi
 from holdfast.api.features.storagepool import keys
 from holdfast.storaged.ceph import config
 from holdfast.storaged.commands import EngineError, ignoring
-from holdfast.storaged.csi import handles, requests
+from holdfast.storaged.csi import fencing, handles, requests
 
 if TYPE_CHECKING:
     from holdfast.storaged.pool.member import PoolMember
@@ -98,6 +98,8 @@ class ReplicatedController:
         had_clients = await backend.shut_out(request.volume_id, user)
         if not had_clients and request.reason == request.NODE_CLEANUP_SUCCEEDED:
             await self._admin.send("auth rm", entity=f"client.{user}")
+        else:
+            await fencing.wait_for_disks(self._admin)
 
     async def expand_volume(
         self, request: csi.ControllerExpandVolumeRequest

@@ -14,16 +14,17 @@ crash. An image thus has one writer even if the control plane has forgotten an a
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import errno
+import json
 import re
+import time
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from holdfast.storaged.ceph import config
+from holdfast.storaged.ceph.user import CephUser
 from holdfast.storaged.commands import EngineError, ignoring
-
-if TYPE_CHECKING:
-    from holdfast.storaged.ceph.user import CephUser
 
 INSTANCE = "^[^/ ]+:0/[1-9][0-9]*$"
 """The address of one client. With another port or with nonce 0, it is a server or a machine."""
@@ -32,6 +33,8 @@ BLOCKLIST_PERMISSION = (
 )
 """Nonces are random 32-bit numbers. A short one could be read as the length of a network prefix."""
 _UNREGISTER_S = 5.0
+_DISKS_S = 30.0
+_POLL_S = 0.1
 
 
 def image_of(volume_id: str, name: str = config.IMAGE) -> str:
@@ -54,6 +57,30 @@ async def blocklist(user: CephUser, addresses: Iterable[str]) -> None:
     for address in addresses:
         if re.match(INSTANCE, address):
             await user.send("osd blocklist", blocklistop="add", addr=address)
+
+
+async def wait_for_disks(admin: CephUser) -> None:
+    """Return once each disk has the current blocklist, or is down. Raises EngineError.
+
+    The monitors tell only some disks of a change. The others accept a blocklisted client's writes
+    until a peer or a newer client tells them, which can take seconds.
+    """
+    admin = CephUser(admin.name, admin.path)  # Older connections may be stalled by an outage.
+    osd_map, deadline = await admin.query("osd dump"), time.monotonic() + _DISKS_S
+    epoch, behind = osd_map["epoch"], {osd["osd"] for osd in osd_map["osds"]}
+
+    async def update(number: int) -> None:
+        with contextlib.suppress(EngineError):
+            await admin.ask_disk(number, "get_latest_osdmap")
+            if json.loads(await admin.ask_disk(number, "status"))["newest_map"] >= epoch:
+                behind.remove(number)
+
+    while behind := behind & {osd["osd"] for osd in osd_map["osds"] if osd["up"]}:
+        if time.monotonic() > deadline:
+            raise EngineError(errno.ETIMEDOUT, "a disk of the storage pool did not answer")
+        await asyncio.gather(*map(update, behind))
+        await asyncio.sleep(_POLL_S)
+        osd_map = await admin.query("osd dump")
 
 
 async def shut_out_earlier_clients(user: CephUser, volume_id: str) -> None:

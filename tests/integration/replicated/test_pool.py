@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
+import mmap
 import os
 import shutil
 import signal
 import subprocess
+import time
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import pytest
 
 from holdfast.api import storage_files
+from holdfast.api.features.storagepool import pools
 from holdfast.api.features.storagepool.pools import PoolPhase
 from holdfast.cli.cluster.settings import LocalClusterSettings
 from holdfast.storaged.pool import devices
@@ -63,6 +69,7 @@ def test_the_life_of_a_pool(tmp_path):
             a_node_without_disks_reaches_only_its_volumes,
             servers_restart_without_the_control_plane,
             pods_with_broken_mounts_are_replaced,
+            a_full_pool_is_explained,
             a_wiped_disk_waits_to_be_replaced,
             a_machine_is_replaced_with_its_monitor,
             the_cluster_stops_and_starts,
@@ -117,11 +124,53 @@ def pods_with_broken_mounts_are_replaced(lab):
     before, admin = uids(), ("--conf", str(storage_pools.ceph_config(lab)))
     (block,) = storage_dir(lab, "node-4").glob("volumes/block-*")
     address = lab.run("rbd", *admin, "image-meta", "get", f"block/{block.stem}/data", block.name)
-    lab.run("ceph", *admin, "osd", "blocklist", "add", address.strip())
+    mount = json.loads((block / "record.json").read_text())["path"]
+    with ThreadPoolExecutor() as threads:
+        synced = threads.submit(count_until_refused, f"{mount}/count")
+        eventually(lambda: succeeds(lab, "block", "test -s count"), "the counting has begun")
+        lab.run("ceph", *admin, "osd", "blocklist", "add", address.strip())
     (shared,) = storage_dir(lab, "node-4").glob("volumes/shared-*")
     lab.run("ceph", *admin, "tell", "mds.shared:0", "client", "evict", f"auth_name={shared.name}")
     eventually(lambda: len(uids() - before) == 2, "both pods are new")
     assert "VolumeBroken" in lab.holdfast("events")
+    eventually(lambda: succeeds(lab, "block", "true"), "the pod runs")
+    assert int(lab.holdfast("exec", "block-0", "--", "cat", "/data/count")) >= synced.result() > 0
+
+
+def count_until_refused(path):
+    """Write rising numbers to a file until that fails, and return the last one that was synced."""
+    synced, deadline = 0, time.monotonic() + WAIT_S
+    descriptor = os.open(path, os.O_CREAT | os.O_WRONLY | os.O_DIRECT, 0o644)
+    with mmap.mmap(-1, 4096) as page, contextlib.suppress(OSError):
+        while time.monotonic() < deadline:
+            page[:] = b"%4096d" % (synced + 1)
+            os.pwrite(descriptor, page, 0)
+            time.sleep(0.002)  # librbd's cache would hide a write that fails before its flush.
+            os.fdatasync(descriptor)
+            synced += 1
+    os.close(descriptor)
+    return synced
+
+
+def a_full_pool_is_explained(lab):
+    admin = ("--conf", str(storage_pools.ceph_config(lab)))
+    lab.run(
+        "rbd", *admin, "create", "--thick-provision", "--size=250", "block/fill", timeout_s=WAIT_S
+    )
+    lab.holdfast("storage", "reserve", str(pools.RESERVE_PERCENT_MAX))
+    wait_for_explanations(lab, "is full", "holdfast storage")
+    lab.holdfast("storage", "reserve", str(pools.RESERVE_PERCENT_DEFAULT))
+    eventually(lambda: status(lab)["data"]["space"] == pools.PoolSpace.ENOUGH, "there is room")
+    lab.run("rbd", *admin, "remove", "block/fill", timeout_s=WAIT_S)
+
+
+def wait_for_explanations(lab, *phrases):
+    def explains(*command):
+        output = " ".join(lab.attempt(HOLDFAST, *command).stdout.split())
+        return all(phrase in output for phrase in phrases)
+
+    for command in ("storage status", "why -A", "check"):
+        eventually(partial(explains, *command.split()), f"`{command}` says {phrases}")
 
 
 def a_wiped_disk_waits_to_be_replaced(lab):
@@ -129,7 +178,11 @@ def a_wiped_disk_waits_to_be_replaced(lab):
     with block.open("r+b") as file:
         file.write(bytes(1 << 20))
     eventually(lambda: "Lost" in {disk["state"] for disk in status(lab)["disks"]}, "it is lost")
-    assert "holdfast storage replace" in lab.holdfast("storage", "status")
+    wait_for_explanations(lab, "holdfast storage replace", "node-2")
+    drain = lab.attempt(HOLDFAST, "drain", "node-3", "--timeout=5s")
+    assert drain.returncode != 0
+    assert "the storage pool cannot spare node-3" in drain.stdout + drain.stderr
+    lab.holdfast("uncordon", "node-3")
     assert not any(
         node.get("okToStop") for node in status(lab)["nodes"] if node["name"] != "node-2"
     )
