@@ -97,8 +97,8 @@ SUITES = (
     ),
     LongSuite(
         "lifecycle",
-        25,
-        "the Debian package on booted machines: init, join, leave, upgrade, reboot, rotate",
+        30,
+        "the Debian package on booted machines: init, join, leave, upgrade, reboot, rotate, pools",
         tests=("tests/integration/lifecycle",),
         packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
     ),
@@ -132,7 +132,7 @@ SUITES = (
     ),
     LongSuite(
         "seeds",
-        10,
+        15,
         "over a thousand seeds of the simulation, and that a seed replays exactly",
         tests=("tests/sim/test_seeds.py::test_twenty_seeds_are_the_same_runs_in_every_process",),
         commands=(
@@ -140,6 +140,7 @@ SUITES = (
             "bin/sim --quiet --seeds 1..150",
             "bin/sim --quiet --nodes --seeds 1..100",
             "bin/sim --quiet --federation --seeds 1..100",
+            "python -m tests.control.nodepools.simulation 1 1000",
         ),
     ),
     LongSuite(
