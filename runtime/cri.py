@@ -14,7 +14,7 @@ import contextlib
 import re
 import socket
 import time
-from collections.abc import AsyncIterator, Awaitable, Iterator
+from collections.abc import AsyncIterator, Awaitable
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar, cast
@@ -553,14 +553,15 @@ class CriRuntime:
         await self._channel.close()
 
 
-@contextlib.contextmanager
-def _if_supported() -> Iterator[None]:
-    """Skip the rest of the block if the runtime does not implement one of its calls."""
-    try:
-        yield
-    except ContainerRuntimeError as failure:
-        if failure.code is not RuntimeErrorCode.NOT_SUPPORTED:
-            raise
+class _if_supported:  # noqa: N801 (like contextlib.suppress)
+    """Skips the rest of the block if the runtime does not implement one of its calls."""
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> bool:
+        code = error.code if isinstance(error, ContainerRuntimeError) else None
+        return code is RuntimeErrorCode.NOT_SUPPORTED
 
 
 def _stream_names(request: cri.ExecRequest | cri.AttachRequest) -> tuple[str, ...]:
