@@ -90,5 +90,6 @@ def test_bad_usage_gets_one_sentence_and_runs_nothing(arguments: list[str], mess
 def test_arguments_go_to_the_last_command() -> None:
     (suite,), extra = select(["seeds", "--", "-x"])
     *before, last = command_lines(suite, extra)
-    assert before == [shlex.split(command) for command in suite.commands]
+    commands = [command.replace("python", sys.executable, 1) for command in suite.commands]
+    assert before == [shlex.split(command) for command in commands]
     assert (last[0], last[-1]) == (sys.executable, "-x")
