@@ -158,7 +158,8 @@ def a_full_pool_is_explained(lab):
         "rbd", *admin, "create", "--thick-provision", "--size=250", "block/fill", timeout_s=WAIT_S
     )
     lab.holdfast("storage", "reserve", str(pools.RESERVE_PERCENT_MAX))
-    wait_for_explanations(lab, "is full", "holdfast storage")
+    wait_for_explanations(lab, "is full", "holdfast storage add")
+    eventually(lambda: "it is full" in lab.attempt(HOLDFAST, "why", "-A").stdout, "it is listed")
     lab.holdfast("storage", "reserve", str(pools.RESERVE_PERCENT_DEFAULT))
     eventually(lambda: status(lab)["data"]["space"] == pools.PoolSpace.ENOUGH, "there is room")
     lab.run("rbd", *admin, "remove", "block/fill", timeout_s=WAIT_S)
@@ -169,7 +170,7 @@ def wait_for_explanations(lab, *phrases):
         output = " ".join(lab.attempt(HOLDFAST, *command).stdout.split())
         return all(phrase in output for phrase in phrases)
 
-    for command in ("storage status", "why -A", "check"):
+    for command in ("storage status", f"why storagepool/{pools.NAME}", "check"):
         eventually(partial(explains, *command.split()), f"`{command}` says {phrases}")
 
 
