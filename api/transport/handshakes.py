@@ -21,6 +21,8 @@ from typing import Any, cast
 
 import uvloop
 
+from holdfast.api.transport.bulk_writes import RecordPath
+
 HANDSHAKE_S = 20.0
 """A connection whose handshake does not complete within this time is closed."""
 SLICE_S = 0.003
@@ -58,14 +60,18 @@ class HandshakeQueue:
         for transport in list(self.in_progress):
             transport.abort()
 
-    def new_tls_protocol(self, handshake_done: asyncio.Future[None]) -> asyncio.BufferedProtocol:
+    def new_tls_protocol(
+        self, handshake_done: asyncio.Future[None], tcp: asyncio.Transport | None = None
+    ) -> asyncio.BufferedProtocol:
         """Return the loop's own TLS protocol, which resolves `handshake_done` after the handshake.
 
-        `start_tls` is not usable here, because it cannot take bytes that were already read.
+        `start_tls` is not usable here, because it cannot take bytes that were already read. Given
+        the connection's transport `tcp`, the protocol can be written to by a `BulkWriter`.
         """
+        context = self._tls if tcp is None else RecordPath(self._tls, tcp)
         module: Any = uvloop.loop if isinstance(self.loop, uvloop.Loop) else sslproto
         protocol = module.SSLProtocol(
-            self.loop, self._protocol(), self._tls, handshake_done, server_side=True
+            self.loop, self._protocol(), context, handshake_done, server_side=True
         )
         return cast(asyncio.BufferedProtocol, protocol)
 
@@ -140,7 +146,7 @@ class _Handshake(asyncio.Protocol):
         if self.is_closed():
             return
         if self._tls is None:
-            self._tls = self._owner.new_tls_protocol(self._handshake_done)
+            self._tls = self._owner.new_tls_protocol(self._handshake_done, self._transport)
             self._tls.connection_made(self._transport)
         for data in received:
             if not self.is_closed():

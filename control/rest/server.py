@@ -23,6 +23,7 @@ from holdfast.api import traceparent
 from holdfast.api.concurrency import TaskSet
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.transport.acceptor import Acceptor, ProtocolFactory, close_all, serve_socket
+from holdfast.api.transport.bulk_writes import BulkWriter
 from holdfast.api.transport.handshakes import HandshakeQueue
 from holdfast.control.access.impersonation import PREFIX
 from holdfast.control.access.long_running import AccessMonitor, MonitoredRequest
@@ -85,6 +86,7 @@ class RestServer:
         self._handshakes: HandshakeQueue | None = None
         self._stopped = False
         self._adopting = TaskSet()
+        self._bulk_writer = BulkWriter()
         self.divert: Divert | None = None
 
     async def listen(
@@ -103,7 +105,9 @@ class RestServer:
         `dispatch` creates the protocol of each accepted connection, given the server's own factory.
         """
         self._stopped = False
-        protocol_factory = partial(ServerConnection, self._serve, self._handler.clock)
+        protocol_factory = partial(
+            ServerConnection, self._serve, self._handler.clock, self._bulk_writer
+        )
         self._handshakes = None if tls is None else HandshakeQueue(tls, protocol_factory)
         accept: ProtocolFactory = self._handshakes or protocol_factory
         if dispatch is not None:
@@ -164,6 +168,7 @@ class RestServer:
             await asyncio.wait_for(finished, STOP_S)
         for connection in serving:
             connection.abort()
+        self._bulk_writer.close()
 
     async def _serve(
         self, connection: ServerConnection, credentials: RequestCredentials | None = None

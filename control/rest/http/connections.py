@@ -14,6 +14,7 @@ from socket import SO_KEEPALIVE, SOL_SOCKET
 from typing import Any, cast
 
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.transport import bulk_writes
 from holdfast.control.rest.http.parser import IncomingRequest, RequestParser
 
 BODY_BYTES_MAX = 3 << 20
@@ -37,16 +38,19 @@ class ServerConnection(asyncio.Protocol):
 
     `serve` is run as the connection's task, and reads requests with `next`. The task is cancelled
     when the client disconnects, and the connection is closed when the task returns. `clock` returns
-    Unix seconds, for the Date header.
+    Unix seconds, for the Date header. `bulk_writer` takes the writes of `write_chunk_if_ready`.
     """
 
     def __init__(
         self,
         serve: Callable[[ServerConnection], Coroutine[Any, Any, None]],
         clock: Callable[[], float],
+        bulk_writer: bulk_writes.BulkWriter | None = None,
     ) -> None:
         self.clock = clock
         self._serve = serve
+        self._bulk_writer = bulk_writer
+        self._record_path: bulk_writes.RecordPath | None = None
         self._loop = asyncio.get_running_loop()
         self._woken: asyncio.Future[None] | None = None  # resolved when bytes arrive
         self._unconsumed = 0  # bytes received since the task last waited for input
@@ -125,6 +129,8 @@ class ServerConnection(asyncio.Protocol):
         """Write bytes. Raises ConnectionError if the connection is closing."""
         if self.transport.is_closing():
             raise ConnectionResetError
+        if self._record_path and self._record_path.queued and self._bulk_writer:
+            self._bulk_writer.flush()
         self.transport.write(data)
 
     def write_chunk_if_ready(self, part: bytes) -> bool:
@@ -132,7 +138,11 @@ class ServerConnection(asyncio.Protocol):
         transport = self.transport
         if self._is_behind or transport.is_closing():
             return False
-        if part:  # an empty chunk would end the body
+        if not part:  # an empty chunk would end the body
+            return True
+        if self._record_path and self._bulk_writer:
+            self._bulk_writer.add(self._record_path, CHUNK % (len(part), part))
+        else:
             transport.write(CHUNK % (len(part), part))
         return True
 
@@ -154,6 +164,7 @@ class ServerConnection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
+        self._record_path = bulk_writes.attach(self.transport)
         self._parser = RequestParser()
         self._timer = self._loop.call_later(FIRST_REQUEST_S, self._check_deadline)
         self._task = self._loop.create_task(self._serve(self))
@@ -189,6 +200,8 @@ class ServerConnection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._timer.cancel()
         self._parser.close()
+        if self._record_path:
+            self._record_path.detach()
         self._is_behind = False
         self._writable.set()
         assert self._task is not None
