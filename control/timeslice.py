@@ -26,15 +26,16 @@ class Slices:
     Create it where the work begins, and call `pause` after each small piece of the work.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, slice_s: float = SLICE_S) -> None:
         self._time = asyncio.get_running_loop().time
-        self._until = self._time() + SLICE_S
+        self._slice_s = slice_s
+        self._until = self._time() + slice_s
 
     async def pause(self) -> None:
         """Yield to the event loop if the current slice is used up."""
         if self._time() >= self._until:
             await asyncio.sleep(0)
-            self._until = self._time() + SLICE_S
+            self._until = self._time() + self._slice_s
 
 
 async def collect(items: Iterable[Item | None], slices: Slices) -> list[Item]:

@@ -35,6 +35,7 @@ from holdfast.control.rest.negotiation import MediaEncoding, ResponseFormat
 from holdfast.control.rest.objects import ResourceRequest
 from holdfast.control.rest.paths import ResourceTarget
 from holdfast.control.rest.responses import PARTIAL, ResponseEncoder, encode_json
+from holdfast.control.timeslice import SERVING_SLICE_S, Slices
 from holdfast.control.verbs.errors import to_api_error
 from holdfast.control.verbs.verbs import ApiVerbs
 
@@ -51,6 +52,8 @@ SHARED_BYTES_MAX = 16 << 10
 
 Larger batches are initial lists or one watcher's backlog, and are rarely shared.
 """
+PORTION_BYTES = 64 << 10
+"""The encoded events of a large batch are written whenever they have reached this size."""
 
 
 class RestWatchHandler:
@@ -135,17 +138,22 @@ class _EventEncoder:
             return _shared_lines(self._target.kind, batch, self._bookmarks)
         return b"".join(map(self._line, wire.WatchReply.FromString(batch).events))
 
-    async def large_lines(self, batch: bytes) -> bytes:
-        """Like `lines`, for whole objects. Other tasks run meanwhile."""
-        events = wire.WatchReply.FromString(batch).events[:]
-        objects = (event.object for event in events if event.type != _BOOKMARK)
-        texts = iter(await encode_json(self.kind, objects, is_change=True))
-        return b"".join(
-            self._line(event)
-            if event.type == _BOOKMARK
-            else _line(_TYPE_NAMES[event.type], next(texts))
-            for event in events
-        )
+    async def portions(self, batch: bytes) -> AsyncGenerator[bytes, None]:
+        """Like `lines`, in portions that end between events. Other tasks run meanwhile.
+
+        A batch's JSON can have megabytes, and every layer below would copy it and keep a buffer.
+        """
+        slices, lines, size = Slices(SERVING_SLICE_S), [], 0
+        for event in wire.WatchReply.FromString(batch).events[:]:
+            if self.whole and len(data := event.object) > LARGE_BYTES:
+                await encode_json(self.kind, (data,), is_change=True)  # caches it from a thread
+            lines.append(line := self._line(event))
+            size += len(line)
+            if size >= PORTION_BYTES:
+                yield b"".join(lines)
+                lines, size = [], 0
+                await slices.pause()
+        yield b"".join(lines)
 
     def error(self, error: ApiError) -> bytes:
         """Encode the ERROR event that ends a watch."""
@@ -283,11 +291,12 @@ async def _lines(
             with revocation_as_error():
                 async for stored in batches:
                     batch = await _in_version(stored, kind, verbs) if needs_conversion else stored
-                    if len(batch) > LARGE_BYTES and events_encoder.whole:
-                        lines = await events_encoder.large_lines(batch)
-                    else:
-                        lines = events_encoder.lines(batch)
-                    if lines:
+                    if len(batch) > LARGE_BYTES:
+                        async with contextlib.aclosing(events_encoder.portions(batch)) as portions:
+                            async for lines in portions:
+                                if lines:
+                                    yield lines
+                    elif lines := events_encoder.lines(batch):
                         yield lines
         except Exception as error:
             api_error = to_api_error("watch", error)

@@ -226,6 +226,7 @@ class NodeSession:
                 if self._sent_subscription is not self.subscription:
                     await self._send_subscription(self.subscription)
                 self._receive(message, commit, check_policies)
+                del message, heartbeat  # Thousands of idle sessions would each keep a batch.
         except asyncio.CancelledError:
             if self._ended is None:
                 raise
