@@ -15,7 +15,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import islice, takewhile
 from typing import TYPE_CHECKING, NamedTuple, Protocol
@@ -180,12 +180,21 @@ def create_view(
     return view
 
 
-def place(view: PlacementView, pods: Sequence[PendingPod], rng: np.random.Generator) -> Placement:
+def place(
+    view: PlacementView,
+    pods: Sequence[PendingPod],
+    rng: np.random.Generator,
+    backlog_of: Callable[[PendingPod], int] = lambda _: 0,
+) -> Placement:
     """Place the pods in order.
 
     The view counts each placed pod against its node until `table.forget` is called. Once a pod has
     found no node, later pods of the same shape fail without another attempt, because placing pods
     never frees any resources.
+
+    `backlog_of` returns how many pods like this one are known to need a node, now or later. In a
+    large cluster, each node then gets its share of them together, and reports their statuses
+    together. That costs the leader much less than one message for each pod.
     """
     placement = Placement()
     failed: dict[PodShape, FitFailure] = {}
@@ -202,7 +211,7 @@ def place(view: PlacementView, pods: Sequence[PendingPod], rng: np.random.Genera
             and waiting[last].shape is pod.shape
             and pod.shape not in one_by_one_shapes
         ):
-            batch = _place_alike(view, waiting, index, rng)
+            batch = _place_alike(view, waiting, index, rng, backlog_of)
             if batch:
                 placement.bindings += batch
                 next_index = index + len(batch)
@@ -226,9 +235,13 @@ def place(view: PlacementView, pods: Sequence[PendingPod], rng: np.random.Genera
 
 
 def _place_alike(
-    view: PlacementView, pods: Sequence[PendingPod], first: int, rng: np.random.Generator
+    view: PlacementView,
+    pods: Sequence[PendingPod],
+    first: int,
+    rng: np.random.Generator,
+    backlog_of: Callable[[PendingPod], int],
 ) -> list[PodBinding]:
-    """Place the run of equal pods that starts at `first` at once, each on a different node.
+    """Place the run of equal pods that starts at `first` at once.
 
     Return an empty list if placing them one by one would give another result.
     """
@@ -236,7 +249,9 @@ def _place_alike(
     if shape.traits is not None or shape.needs_volumes or shape.ports or table.packs:
         return []
     alike = list(takewhile(lambda pod: pod.shape is shape, islice(pods, first, None)))
-    slots = [int(slot) for slot in view.rankings.of(shape, rng).several(len(alike))]
+    ranking, backlog = view.rankings.of(shape, rng), backlog_of(alike[0])
+    slots: list[int] = ranking.shares(len(alike), backlog).tolist() if backlog > len(alike) else []
+    slots = slots or ranking.several(len(alike)).tolist()
     if not slots or any(table.node_of(pod.key) for pod in alike):
         return []
     table.assume_each([(pod.key, pod.traits) for pod in alike], slots, shape)

@@ -42,6 +42,10 @@ if TYPE_CHECKING:
 NO_CONSTRAINTS = VolumeConstraints()
 ONE_BY_ONE_MAX = 16
 """Up to this many changed nodes are rescored one by one, and more in one vector operation."""
+SHARING_NODES_MIN = 100
+"""With fewer feasible nodes, the batches of a backlog already give each node several pods."""
+SHARE_MAX = 8
+"""The most pods of a backlog that one node gets together."""
 TIE_BREAK = 1e-3
 """The upper bound of the random term that is added to each node's score."""
 
@@ -95,13 +99,38 @@ class NodeRanking:
         lowest = self._score[top].min()
         if lowest == NEVER:
             return no_slots
-        spread = self._spread_scores[top]
-        # The spread scores that these nodes would have after receiving one more pod.
-        spread = spread * scores.SPREAD_WEIGHT / (spread + scores.SPREAD_WEIGHT)
-        second_scores = (
-            scores.resource_scores(self.shape, self._table, top, pods=2) + self._base[top] + spread
-        )
-        return top if second_scores.max() <= lowest else no_slots
+        return top if self._scores_after(top, 1).max() <= lowest else no_slots
+
+    def shares(self, count: int, backlog: int) -> Slots:
+        """Return a node for each of `count` pods that are the first of `backlog` equal ones.
+
+        Each node appears once for every pod that repeated calls of `best` would give it by the end
+        of the backlog, up to SHARE_MAX times, and the best nodes come first. The pods thus end up
+        where they would one by one, but a node gets its pods together. Return an empty array if
+        this finds too few places.
+        """
+        self._catch_up()
+        slots = np.flatnonzero(self._score > NEVER)
+        if len(slots) < max(count, SHARING_NODES_MIN):
+            return np.empty(0, np.intp)
+        # Row n has each node's score for its (n + 1)th pod. `best` takes them in descending order.
+        rows = np.minimum.accumulate([self._scores_after(slots, n) for n in range(SHARE_MAX + 1)])
+        rank = min(backlog, rows.size)
+        lowest = np.partition(rows.ravel(), -rank)[-rank]
+        shares = ((rows >= lowest) & (rows > rows[SHARE_MAX].max())).sum(axis=0)
+        best = np.argpartition(rows[0], -count)[-count:]
+        best = best[np.argsort(-rows[0, best])]
+        chosen = np.repeat(slots[best], shares[best])[:count]
+        return chosen if len(chosen) == count else np.empty(0, np.intp)
+
+    def _scores_after(self, slots: Slots, pods: int) -> scores.Floats:
+        """Return the scores that feasible nodes would have after receiving `pods` more pods."""
+        table, spread = self._table, self._spread_scores[slots]
+        score = scores.resource_scores(self.shape, table, slots, pods + 1) + self._base[slots]
+        score += spread * scores.SPREAD_WEIGHT / (pods * spread + scores.SPREAD_WEIGHT)
+        for resource, amount in self.shape.requests.items():
+            score[table.free[table.rows[resource], slots] // (pods + 1) < amount] = NEVER
+        return score
 
     def fits(self, slot: int, traits: PodTraits | None = None) -> bool:
         """Return whether one node is feasible. `traits` is as for `best`."""

@@ -17,7 +17,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.metrics.histogram import BucketCounts, doubling_bounds
-from holdfast.api.objects import events, readiness
+from holdfast.api.objects import events, owners, readiness
+from holdfast.api.objects.quotas.names import QUOTAS
 from holdfast.api.objects.storage.claims import CLAIMS
 from holdfast.control.cache.indexes import NODE_AT
 from holdfast.control.scheduler import intents, scores, volumebinding
@@ -308,7 +309,7 @@ class Scheduler:
         busy = self._retrier.under_way or writes or self._gang_placer.under_way or gang_result
         if not pods and not self._volumes_bound and not placed and not busy:
             return None
-        placement = place(self._view, pods, self._rng)
+        placement = place(self._view, pods, self._rng, self._backlog_of)
         for pod in placement.untried:
             self._queue.offer(pod)
         for binding in placed:
@@ -328,6 +329,21 @@ class Scheduler:
                 # This pod fitted, so the unschedulable pods of the same shape may fit too.
                 self._retrier.schedule_recheck(now)
         return SchedulerStep(placement, [*bindings, *writes, *status_writes], deletions)
+
+    def _backlog_of(self, pod: PendingPod) -> int:
+        """Return how many replicas of the pod's ReplicaSet have no node, even if they do not exist.
+
+        Return 0 if a quota could prevent some, because the others would then be spread unevenly.
+        """
+        namespace, entry = pod.key[0], self._objects.get("pods", *pod.key)
+        reference = None if entry is None else owners.controller_of(entry.message.metadata)
+        if reference is None or self._objects.count(QUOTAS, namespace):
+            return 0
+        owner = self._objects.get("replicasets.apps", namespace, reference.name)
+        if owner is None or owner.message.metadata.uid != pod.shape.owner:
+            return 0
+        placed = sum(self.table.owner_counts(pod.shape.owner).values())
+        return int(owner.message.spec.replicas) - placed
 
     def _bind_nominated(self) -> list[PodBinding]:
         """Return the bindings of nominated pods whose victims are gone. Requeue those that fail."""

@@ -201,16 +201,16 @@ class NodeTable:
     def assume_each(
         self, pods: Sequence[tuple[PodKey, PodTraits]], slots: Sequence[int], shape: PodShape
     ) -> None:
-        """Count new pods of one shape, each on a different node.
+        """Count new pods of one shape.
 
         The pods go to the nodes in `slots`, in order. The shape must have no claims or host ports.
         """
-        indices = np.array(slots, np.intp)
+        indices, counts = np.unique(np.array(slots, np.intp), return_counts=True)
         usage = self.priority_usage.of(shape.priority, len(self.rows), self.capacity)
         for resource, amount in shape.requests.items():
             row, amount = self.rows[resource], min(amount, AMOUNT_MAX)
-            self.free[row, indices] -= amount
-            usage[row, indices] += amount
+            self.free[row, indices] -= counts * amount
+            usage[row, indices] += counts * amount
         owner_pods = self._owner_counts.setdefault(shape.owner, {}) if shape.owner else {}
         for (pod, traits), slot in zip(pods, slots, strict=True):
             node = self.nodes[slot]

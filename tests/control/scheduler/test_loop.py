@@ -18,8 +18,9 @@ from holdfast.control import informer
 from holdfast.control.cache import CacheUpdate
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.scheduler.loop import CONGESTED_EVERY_S
+from holdfast.control.scheduler.ranking import SHARING_NODES_MIN
 from holdfast.control.store.commands import Commit, CommitResult
-from tests.control.controllers.world import World
+from tests.control.controllers.world import World, owned_by, replica_set
 from tests.control.scheduler.harness import (
     create_node,
     node_of,
@@ -253,3 +254,24 @@ async def test_makes_progress_when_its_commits_complete_together(
     world.engine.commit = GroupCommitStore(world.engine).commit
     async with run_scheduler(world) as (loop, _):
         await until(world, lambda: loop.counters.bound == 300)
+
+
+@pytest.mark.parametrize(("has_quota", "nodes_used"), [(False, 5), (True, 20)])
+async def test_a_node_gets_its_replicas_together_unless_a_quota_may_stop_the_rest(
+    has_quota: bool, nodes_used: int
+) -> None:
+    world = await World().boot()
+    for number in range(SHARING_NODES_MIN):
+        await create_node(world, f"n{number}")
+    owner = await world.create("replicasets.apps", replica_set(replicas=4 * SHARING_NODES_MIN))
+    reference = owned_by(owner, "apps/v1", "ReplicaSet", controller=True)
+    for number in range(20):
+        tree = pod_requesting(f"p{number}", "10m")
+        tree["metadata"]["ownerReferences"] = [reference]
+        await world.create("pods", tree)
+    if has_quota:
+        quota = {"metadata": {"name": "q", "namespace": "default"}, "spec": {"hard": {"pods": 20}}}
+        await world.create("resourcequotas", quota)
+    async with run_scheduler(world):
+        await until(world, lambda: all(pod.spec.nodeName for pod in world.all("pods")))
+    assert len({pod.spec.nodeName for pod in world.all("pods")}) == nodes_used

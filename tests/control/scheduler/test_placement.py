@@ -7,6 +7,7 @@ scheduling requirements that identical pods share.
 
 from __future__ import annotations
 
+import random
 from collections import Counter
 from collections.abc import Callable
 from typing import Any
@@ -18,6 +19,7 @@ from hypothesis import strategies as st
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import taints
 from holdfast.control.scheduler.placement import Placement, PlacementView, place
+from holdfast.control.scheduler.scheduler import BATCH_MAX
 from tests.control.scheduler.clusters import (
     many,
     node,
@@ -300,3 +302,24 @@ def test_no_node_is_ever_overcommitted(acts: list[tuple[object, ...]], seed: int
         assert table.free[1, slot] >> 30 == memory_ - sum(
             m for n, _, m in placed.values() if n == name
         )
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_a_backlog_is_placed_node_by_node_where_it_would_be_pod_by_pod(seed: int) -> None:
+    """The nodes differ in size, some fill up, and a taint makes some of them the last choice."""
+    draw = random.Random(seed)
+    nodes = [
+        node(f"n{number}", draw.choice(("1", "4", "16")), draw.choice(("2Gi", "8Gi")))
+        for number in range(150)
+    ]
+    for avoided in nodes[: draw.choice((0, 20))]:
+        tainted(avoided, "slow", "PreferNoSchedule")
+    pods = many(draw.choice((600, 1000, 1500)), cpu="300m", memory="100Mi")
+    one_by_one, together, ties = view(*nodes), view(*nodes), rng(seed)
+    expected = Counter(place(one_by_one, [each], ties).bindings[0].node for each in pods)
+    batches, ties = [], rng(seed)
+    for start in range(0, len(pods), BATCH_MAX):
+        batch, backlog = pods[start : start + BATCH_MAX], len(pods) - start
+        batches.append(pods_per_node(place(together, batch, ties, lambda _, n=backlog: n)))
+    assert sum(batches, Counter()) == expected
+    assert len(batches[0]) <= BATCH_MAX // 3
