@@ -8,12 +8,14 @@ from pathlib import Path
 import pytest
 from aiohttp import ClientResponse, WSMsgType
 
+from holdfast.api import codec
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.meta.v1 import meta_pb2
 from holdfast.control.cache.hub import WAKES_MAX
+from holdfast.control.offload import LARGE_BYTES
 from holdfast.control.rest import bodies
 from holdfast.control.rest.negotiation import PROTOBUF
-from holdfast.control.rest.watch import INITIAL_END
+from holdfast.control.rest.watch import INITIAL_END, PORTION_BYTES
 from tests.control.registry.world import config_map
 from tests.kubernetes.rest.harness import gateway, over_http
 
@@ -121,6 +123,27 @@ async def test_a_client_that_accepts_only_protobuf_gets_frames(tmp_path: Path) -
             assert (type_, meta_pb2.Status.FromString(data).status) == ("ERROR", "Failure")
         async with client.get(WATCH_LIST, headers={"Accept": f"{PROTOBUF},*/*"}) as response:
             assert response.content_type == "application/json"
+
+
+@pytest.mark.parametrize("accept", ["application/json", PROTOBUF])
+async def test_a_large_batch_arrives_whole_and_in_order(tmp_path: Path, accept: str) -> None:
+    sizes = {f"m{n:02}": 2 * LARGE_BYTES if n == 7 else PORTION_BYTES // 8 for n in range(30)}
+    async with gateway(tmp_path / "data") as (rest, cluster), over_http(rest) as client:
+        for name, size in sizes.items():
+            await cluster.create("configmaps", config_map(name, key="x" * size))
+        received = []
+        async with client.get(
+            WATCH_LIST, headers={"Accept": accept}, read_bufsize=1 << 20
+        ) as watch:
+            for _ in range(len(sizes) + 1):
+                if accept == PROTOBUF:
+                    sent = core.ConfigMap.FromString((await _read_frame(watch, "ConfigMap"))[1])
+                else:
+                    tree = json.loads(await watch.content.readline())["object"]
+                    sent = codec.from_json(core.ConfigMap, tree)[0]
+                received.append((sent.metadata.name, len(sent.data.get("key", ""))))
+        assert received[:-1] == list(sizes.items())
+        assert INITIAL_END in sent.metadata.annotations
 
 
 async def test_an_invalid_timeout_is_rejected_except_in_a_watch(tmp_path: Path) -> None:
