@@ -23,6 +23,10 @@ _USERS = {
     "user-username-group": "www-data:www-data",
 }
 _PASSWD = b"root:x:0:0::/root:/bin/sh\nnobody:x:65534:65534::/:/bin/sh\n"
+_PGREP = b"""#!/bin/sh
+ps -o pid,ppid,stat,comm | awk -v name="$1" '$4 == name && $2 != 1 && $3 !~ /Z/ { print $1 }'
+"""
+"""Leaves out the sandbox image's own `sleep`, and zombies, which the host's init may reap late."""
 _GROUP = b"root:x:0:\ndefault-user:x:1000:\ngroup-defined-in-image:x:50000:default-user\n"
 
 
@@ -48,9 +52,14 @@ def _recipes() -> dict[str, Recipe]:
     nginx = public_images.RECIPES["nginx:1.28"]
     nnp = programs.tool("k8s.io/kubernetes/test/images/nonewprivs").read_bytes()
     users = LayerEntry("etc/passwd", _PASSWD + b"default-user:x:1000:1000::/:/bin/sh\n")
-    pgrep = LayerEntry("bin/pgrep", b'#!/bin/sh\nexec pidof "$1"\n', 0o755)
+    tools = (
+        LayerEntry("bin/ipcs", b"#!/bin/sh\nawk '{print $2}' /proc/sysvipc/shm\n", 0o755),
+        LayerEntry("bin/pgrep", _PGREP, 0o755),
+        # A test masks this file, which must not hide the other programs.
+        LayerEntry("bin/ls", b'#!/bin/sh\nexec busybox ls "$@"\n', 0o755),
+    )
     return {
-        "busybox": Recipe(files=(LayerEntry("etc/passwd", _PASSWD), pgrep)),
+        "busybox": Recipe(files=(LayerEntry("etc/passwd", _PASSWD), *tools)),
         "hostnet": _web_server(12003),
         "httpd": _web_server(80),
         "nginx": replace(nginx, files=(*nginx.files, LayerEntry("var/run", link="/run"))),

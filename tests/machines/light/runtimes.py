@@ -31,13 +31,17 @@ _MIRRORED = ("gcr.io", "registry.k8s.io")
 """The registries of critest's images, for which the test registry stands in."""
 _RUNC = """#!/bin/sh
 for argument; do
-    [ "$previous" != --bundle ] ||
-        sed -i -E 's/("oomScoreAdj": ?)-[0-9]+/\\10/' "$argument/config.json"
+    case $previous in
+    --bundle) spec=$argument/config.json ;;
+    --process) spec=$argument ;;
+    esac
     previous=$argument
 done
+[ -z "$spec" ] ||
+    sed -i -E -e 's/("oomScoreAdj": ?)-[0-9]+/\\10/' -e 's/"CAP_SYS_RESOURCE",//g' "$spec"
 exec {runc} "$@"
 """
-"""Does for CRI-O what containerd's restrict_oom_score_adj does, without CAP_SYS_RESOURCE."""
+"""Keeps CRI-O from asking for what a host without CAP_SYS_RESOURCE cannot give, like containerd."""
 _CRIO_CONF = """[crio]
 root = "{layout.root}"
 runroot = "{layout.state}/storage"
