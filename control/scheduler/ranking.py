@@ -126,7 +126,8 @@ class NodeRanking:
     def _scores_after(self, slots: Slots, pods: int) -> scores.Floats:
         """Return the scores that feasible nodes would have after receiving `pods` more pods."""
         table, spread = self._table, self._spread_scores[slots]
-        score = scores.resource_scores(self.shape, table, slots, pods + 1) + self._base[slots]
+        score = scores.resource_scores(self.shape, table, slots, pods + 1)
+        score += self._base[slots]
         score += spread * scores.SPREAD_WEIGHT / (pods * spread + scores.SPREAD_WEIGHT)
         for resource, amount in self.shape.requests.items():
             score[table.free[table.rows[resource], slots] // (pods + 1) < amount] = NEVER
