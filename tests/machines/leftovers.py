@@ -24,6 +24,7 @@ CGROUPS = Path("/sys/fs/cgroup")
 KILLED_S = 10.0
 """How long to wait for processes to exit after SIGKILL."""
 POLL_S = 0.05
+_CEPH_SERVERS = ("ceph-mds", "ceph-mgr", "ceph-mon", "ceph-osd")
 
 
 def list_resources(directory: Path, name: str) -> list[str]:
@@ -116,9 +117,9 @@ def _processes(directory: Path) -> list[psutil.Process]:
     }
     processes: dict[int, psutil.Process] = {}
     for process in psutil.process_iter(["cmdline", "cwd", "name"]):
-        # HAProxy runs in its own directory, and its command line has only relative paths.
-        is_haproxy = process.info["name"] == "haproxy"
-        words = [process.info["cwd"] or ""] if is_haproxy else process.info["cmdline"] or ()
+        # These run in their own directories, and their command lines have only relative paths.
+        is_relative = process.info["name"] in ("haproxy", *_CEPH_SERVERS)
+        words = [process.info["cwd"] or ""] if is_relative else process.info["cmdline"] or ()
         mentions_dir = any(str(directory) in word for word in words)
         if mentions_dir or process.pid in netns_pids:
             with contextlib.suppress(psutil.NoSuchProcess):
