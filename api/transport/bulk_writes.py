@@ -116,7 +116,7 @@ class BulkWriter:
             _write_each(remaining, leftovers)
         else:
             self._helper = self._helper or ThreadPoolExecutor(1, "bulk-writer")
-            # Both threads take from one iterator, so a helper that gets no CPU delays nothing.
+            # Both threads take from one iterator, so the loop waits for at most one other write.
             helping = self._helper.submit(_write_each, remaining, leftovers)
             try:
                 _write_each(remaining, leftovers)
