@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from types import TracebackType
 from typing import Any, Self
 
@@ -54,6 +54,8 @@ class Caller:
         self._manager = manager
         self.warned: Callable[[str], None] | None = None
         """An optional callback that gets each warning that the server returns for a write."""
+        self.before_resuming: Callable[[], Awaitable[None]] | None = None
+        """An optional wait before a watch resumes, so that many clients do not do so together."""
 
     @classmethod
     def connect(cls, endpoint: Endpoint, manager: str = "", others: Metadata = ()) -> Self:

@@ -24,6 +24,7 @@ from typing import Any
 
 from holdfast.api.client import cluster_ids
 from holdfast.api.client.endpoint import Endpoint, in_preferred_order, is_external, token_listener
+from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.transport import failures, race, tls_contexts
 from holdfast.api.transport.channel import GrpcChannel
@@ -49,6 +50,7 @@ class Channels:
         self._unreachable: dict[str, float] = {}
         self._leader: Sequence[str] = ()  # the addresses in the last redirect
         self._opened: dict[str, GrpcChannel] = {}
+        self._search: asyncio.Task[None] | None = None  # the latest one that `reach` has started
         self.responded = asyncio.Event()
         """Set at the first response from any control node. Progress indicators wait for it."""
         self.learned: Callable[[tuple[str, ...]], None] | None = None
@@ -141,9 +143,24 @@ class Channels:
         """Wait until the current address is connected.
 
         If it is slow to respond, the other addresses are tried in parallel, and the first to
-        connect becomes current. Raises AioRpcError if none does.
+        connect becomes current. Raises AioRpcError if none does. Concurrent calls share one search.
         """
-        while self.count > 1 and not self.channel().is_connected:
+        if not self._must_search():
+            return
+        search = self._search
+        if search is None or search.done():
+            search = self._search = asyncio.create_task(self._find_reachable())
+            # Every caller may have been cancelled by the time that it fails.
+            search.add_done_callback(lambda task: task.cancelled() or task.exception())
+        await asyncio.wait([search])
+        if not search.cancelled():  # by `close`
+            search.result()
+
+    def _must_search(self) -> bool:
+        return self.count > 1 and not self.channel().is_connected
+
+    async def _find_reachable(self) -> None:
+        while self._must_search():
             current = self._address
             index = self._addresses.index(current) if current in self._addresses else 0
             attempted: list[str] = []
@@ -228,6 +245,8 @@ class Channels:
 
     async def close(self) -> None:
         """Close every channel and cancel the calls in flight."""
+        if self._search is not None:
+            await cancel_and_wait(self._search)
         await asyncio.gather(*(channel.close(None) for channel in self._opened.values()))
         self._opened.clear()
 

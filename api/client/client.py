@@ -332,6 +332,8 @@ class Client(Caller):
         )
         policy: RetryPolicy | None = None
         while True:
+            if request.after_revision and self.before_resuming is not None:
+                await self.before_resuming()
             await self.reach()  # switches to another control node if this one is unreachable
             address = self._channels.address
             try:

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import lru_cache
 
 from holdfast.api import ip_families
 from holdfast.api.ip_families import IpRange
@@ -59,6 +60,7 @@ def token_listener(address: str) -> str:
     return f"{host}:{int(port) + 1}" if colon and port.isdigit() else address
 
 
+@lru_cache(maxsize=256)
 def is_external(address: str) -> bool:
     """Return whether a "host:port" has a public IPv4 address."""
     return ip_families.is_public_ipv4(ip_families.host_of(address))

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Generator
+from functools import cache
 from typing import Any, NamedTuple, NoReturn, Protocol
 
 import grpc
@@ -64,6 +65,12 @@ class CallSpec(NamedTuple):
     """The encoded request headers."""
     deadline: float | None
     """The deadline on the event loop's clock, if any."""
+
+
+@cache
+def _codes_by_number() -> dict[int, grpc.StatusCode]:
+    """Return the status codes. This is no constant, because the command line defers `grpc`."""
+    return {code.value[0]: code for code in grpc.StatusCode}
 
 
 def rpc_error(
@@ -167,8 +174,7 @@ class ClientCall(CallStream):
         """Raise AioRpcError if the call has failed."""
         status = self.status
         if status is not None and status.code:
-            known = (code for code in grpc.StatusCode if code.value[0] == status.code)
-            code = next(known, grpc.StatusCode.UNKNOWN)
+            code = _codes_by_number().get(status.code, grpc.StatusCode.UNKNOWN)
             raise rpc_error(code, status.details, status.metadata, self.initial())
 
     def initial(self) -> Metadata:

@@ -52,7 +52,7 @@ class CallStream(ABC):
         self.over = False  # no more data will arrive
         self.waiter: Future[None] | None = None  # resolved to wake the reader
         self._splitter = MessageSplitter(message_bytes_max)
-        self._waiting: deque[bytes] = deque()
+        self._waiting: deque[bytes] | None = None  # an empty deque takes 760 bytes
         self._waiting_bytes = 0
         self._owed = 0  # window bytes not yet returned to the peer
         self._held = 0  # this stream's share of `link.held_bytes`, the received but unread bytes
@@ -66,6 +66,8 @@ class CallStream(ABC):
         link.held_bytes += size
         self._owed += event.size
         for message in self._splitter.split(event.data):
+            if self._waiting is None:
+                self._waiting = deque()
             self._waiting.append(message)
             self._waiting_bytes += len(message)
         if event.ended:
@@ -84,6 +86,8 @@ class CallStream(ABC):
         if not self._waiting:
             return None
         message = self._waiting.popleft()
+        if not self._waiting:
+            self._waiting = None
         size = len(message)
         self._waiting_bytes -= size
         if not self._released:

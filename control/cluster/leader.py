@@ -154,9 +154,16 @@ class TermComponents:
         return run(self._term)
 
     def _run_scheduler(self, term: LeaderTerm) -> Running:
-        assert self.scheduler is not None
+        scheduler, sessions = self.scheduler, self._manager.sessions
+        assert scheduler is not None
         self._manager.planner.lead(term.node_table)
-        return self.scheduler.run(term.number, self._manager.sessions.write_gate.is_congested)
+        sessions.observe_sessions(term.node_table.set_session)
+
+        async def run() -> None:
+            await sessions.wait_for_first_nodes()
+            await scheduler.run(term.number, sessions.write_gate.is_congested)
+
+        return run()
 
     def _run_api_service_status(self, number: int) -> Running:
         manager = self._manager

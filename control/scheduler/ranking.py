@@ -251,6 +251,7 @@ class NodeRanking:
         self._jitter = self._rng.random(size) * TIE_BREAK
         # The part of each score that does not depend on the node's pods.
         self._base = np.array(taint_scores)[table.node_class] + self._jitter
+        self._base += scores.SESSION_WEIGHT * table.has_session
         # Spread the pods of one owner over the nodes, unless the scheduler does bin packing.
         self._spreads_owner = bool(shape.owner) and not table.packs
         self._spread_scores = np.full(size, scores.spread_score(0) if self._spreads_owner else 0.0)
@@ -360,7 +361,8 @@ class NodeRanking:
         static_score = scores.static_score(self.shape, node, labels) + self._image_scores.get(
             slot, 0.0
         )
-        self._base[slot] = static_score + self._jitter[slot]
+        session_score = scores.SESSION_WEIGHT if self._table.has_session[slot] else 0.0
+        self._base[slot] = static_score + session_score + self._jitter[slot]
 
     def _code(self, reason: str) -> int:
         return self._reasons.setdefault(reason, len(self._reasons))

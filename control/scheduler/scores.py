@@ -37,6 +37,11 @@ PREFERENCE_WEIGHT = 200.0
 TAINT_WEIGHT = 300.0
 USE_WEIGHT = 100.0
 """The weight of the score for resource use."""
+SESSION_WEIGHT = 5.0
+"""The score of a node that has a session with the leader, and so can start a pod at once.
+
+It matters while the nodes find a new leader, and only decides between nearly equal nodes.
+"""
 COUNTED = (CPU, MEMORY, PODS)
 """The resources that count towards the score for resource use, unless bin packing is on."""
 IMAGES_WEIGHT = 100.0

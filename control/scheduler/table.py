@@ -52,7 +52,7 @@ class NodeChange(NamedTuple):
 
     slot: int
     node_changed: bool
-    """Whether the node itself changed (labels, taints, existence), and not only its use."""
+    """Whether the node itself changed (labels, taints, session, existence), not only its use."""
 
 
 class NodeTable:
@@ -82,6 +82,8 @@ class NodeTable:
         self.images: dict[str, dict[int, int]] = {}  # image sizes in bytes, by name and slot
         self.node_classes = NodeClasses()
         self.node_class: ClassNumbers = np.zeros(SLOTS_MIN, np.int32)
+        self.has_session: npt.NDArray[np.bool_] = np.zeros(SLOTS_MIN, np.bool_)
+        self._sessions: set[str] = set()  # A session can open before its Node exists.
         self._free_slots: list[int] = list(range(SLOTS_MIN - 1, -1, -1))
         self._owner_counts: dict[str, dict[int, int]] = {}  # pod counts by owner and slot
         self._node_of: dict[PodKey, str] = {}
@@ -148,6 +150,13 @@ class NodeTable:
         self.node_class[slot] = self.node_classes.of(node)
         self._index_images(slot, node)
         self._log_change(NodeChange(slot, node_changed=True))
+
+    def set_session(self, name: str, is_open: bool) -> None:
+        """Record whether a node has a session with the leader."""
+        (self._sessions.add if is_open else self._sessions.discard)(name)
+        if (slot := self.slots.get(name)) is not None:
+            self.has_session[slot] = is_open
+            self._log_change(NodeChange(slot, node_changed=True))
 
     def drop_node(self, name: str) -> None:
         """Remove a node. Its pods stay assumed, in case it comes back."""
@@ -301,9 +310,11 @@ class NodeTable:
             self.nodes += [None] * extra_slots
             self.node_labels += [{}] * extra_slots
             self.node_class = np.concatenate([self.node_class, np.zeros(extra_slots, np.int32)])
+            self.has_session = np.concatenate([self.has_session, np.zeros(extra_slots, np.bool_)])
             self.affinity_index.resize(self.capacity)
         slot = self._free_slots.pop()
         self.slots[name] = slot
+        self.has_session[slot] = name in self._sessions
         return slot
 
     def _log_change(self, change: NodeChange) -> None:

@@ -66,6 +66,12 @@ BEGIN_S = 1.0
 """How long a connecting node waits for `run`, which starts after the new leader's first writes."""
 STATUSES_PER_S = 250
 """How fast the Ready nodes repeat their statuses to a new leader."""
+FIRST_NODES = 200
+FIRST_NODES_S = 3.0
+"""A large cluster's new leader schedules once FIRST_NODES have sessions, or after this long."""
+
+SessionObserver = Callable[[str, bool], None]
+"""Takes a node's name and whether it has a session."""
 
 _log = structlog.get_logger()
 
@@ -124,6 +130,7 @@ class NodeSessions:
         self._endpoints: tuple[str, ...] = ()
         self._redirect_error = not_leader_error
         self._begun = asyncio.Event()  # set while `run` is running; `serve` waits for it
+        self._has_first_nodes = asyncio.Event()
         self._cache = cache
         self._registry = registry
         self._clock = clock
@@ -133,6 +140,7 @@ class NodeSessions:
         self._interval_s = liveness.interval_s(0)
         self._suspended = False
         self._pod_metrics_observer: PodMetricsObserver = ignore_report
+        self._session_observer: SessionObserver = lambda _node, _is_open: None
         self.progress: ProgressObserver | None = None
         """Set it before the first session opens."""
         self._reset(0, 0.0)
@@ -159,6 +167,20 @@ class NodeSessions:
 
     def _on_pod_metrics(self, node: str, report: Followed) -> None:
         self._pod_metrics_observer(node, report)
+
+    def observe_sessions(self, observer: SessionObserver) -> None:
+        """Report the open sessions and each later change to an observer, replacing any other."""
+        self._session_observer = observer
+        for node in self._open:
+            observer(node, True)
+
+    async def wait_for_first_nodes(self) -> None:
+        """Wait until the scheduler has enough nodes with a session to choose from.
+
+        This returns at once in a small cluster, all of whose nodes reconnect without delay.
+        """
+        if liveness.interval_s(self._cache.count("nodes")) > liveness.INTERVAL_S_MIN:
+            await wait_for_event(self._has_first_nodes, FIRST_NODES_S)
 
     def connected(self) -> int:
         """Return the number of open sessions."""
@@ -258,6 +280,7 @@ class NodeSessions:
             for unsubscribe in unsubscribers:
                 unsubscribe()
             self._begun.clear()
+            self._has_first_nodes.clear()
             self._leases.stop()
             self._reachability.stop()
             for session in list(self._open.values()):
@@ -335,6 +358,9 @@ class NodeSessions:
         session = self._open[node] = NodeSession(
             hello_message, stream, self.write_gate.admit, self._policy_status, self._on_pod_metrics
         )
+        self._session_observer(node, True)
+        if len(self._open) >= FIRST_NODES:
+            self._has_first_nodes.set()
         self._probing.pop(node, None)
         if hello_message.probes_peers:
             self._probing[node] = session
@@ -367,6 +393,7 @@ class NodeSessions:
         """
         if self._open.get(session.node) is session:
             del self._open[session.node]
+            self._session_observer(session.node, False)
             self._probing.pop(session.node, None)
             if session.shutting_down:
                 self._liveness.left(session.node, asyncio.get_running_loop().time())

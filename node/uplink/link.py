@@ -105,6 +105,7 @@ class Uplink:
         self.session = UplinkSession(
             client, identity, self._on_session_opened, self._on_ticket, handlers.session
         )
+        client.before_resuming = self.session.wait_to_reconnect
         limit_size = handlers.limit_volume_size
         self._sizes = VolumeSizeReporter(client, limit_size) if limit_size else None
         self.volumes = LocalVolumeDeleter(
@@ -270,7 +271,7 @@ class Uplink:
             await wait_for_event(self._status_changed, STATUS_EVERY_S)
             self._status_changed.clear()
             self._is_status_written = False
-            if not self.session.connected:
+            if not self.session.require():
                 continue  # The next Welcome triggers the write.
             try:
                 await self._write_node(create=False)

@@ -10,6 +10,10 @@ some of the heartbeats. If it stays silent for too long, the node tries another 
 The leader sets the heartbeat interval in its Welcome. Any message counts as a heartbeat, so a
 separate one is sent only after an idle interval. A broken stream is reopened, quickly at first,
 because the node counts as silent until then. The outcome of an unanswered write is unknown.
+
+When a leader dies, all nodes lose their sessions together. In a large cluster, a node with nothing
+to send therefore waits a random time before it reconnects, and so do its watches. That leaves the
+new leader time for the nodes that have work.
 """
 
 from __future__ import annotations
@@ -30,7 +34,7 @@ import structlog
 from holdfast.api.client import Client, Outcome, Write
 from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.client.decoding import outcomes
-from holdfast.api.concurrency import TaskSet
+from holdfast.api.concurrency import TaskSet, wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.grpc_status import parse_status
 from holdfast.api.rpc.v1 import sessions_pb2, sessions_pb2_grpc
@@ -71,6 +75,15 @@ The slack lets the heartbeats of many nodes in one process be sent and received 
 """
 
 log = structlog.get_logger()
+
+
+def reconnect_within_s(interval_s: float) -> float:
+    """Return how soon after its last message an idle node reconnects, given its heartbeat interval.
+
+    That is 0 for the interval of up to 500 nodes. It leaves some time to spare, because the leader
+    may well be alive, and then counts the node as lost after 2.5 intervals.
+    """
+    return 2 * interval_s - 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,6 +141,8 @@ class UplinkSession:
         self._send_lock = asyncio.Lock()  # A stream accepts one write at a time.
         self._sent_at = 0.0
         self._received_at = 0.0
+        self._reconnect_at: float | None = 0.0  # None until it is drawn after a session has ended.
+        self._is_needed = asyncio.Event()  # Set when there is work for the next session.
         self._batch_number = 0  # The number of the last batch of writes.
         self._sequence = 0  # The sequence number of the last heartbeat.
         self._interval_s = 0.0
@@ -176,6 +191,7 @@ class UplinkSession:
             if welcomed:
                 backoff.reset()
                 redirects = 0
+                await self.wait_to_reconnect()
             redirected = rejection is not None and rejection.reason is Reason.NOT_LEADER
             if redirected and self._client.address != address and redirects < REDIRECTS_MAX:
                 redirects += 1
@@ -183,13 +199,31 @@ class UplinkSession:
             redirects = 0
             await asyncio.sleep(backoff.next_s(random.random()))  # noqa: S311
 
+    async def wait_to_reconnect(self) -> None:
+        """Wait for this node's turn to reconnect. This returns at once while a session is open."""
+        # A watch on the same connection can learn of its loss before `run` does.
+        if self.connected and self._stream is not None and not self._stream.done():
+            return
+        now = asyncio.get_running_loop().time()
+        if self._reconnect_at is None:
+            latest = self._sent_at + reconnect_within_s(self._interval_s)
+            self._reconnect_at = random.uniform(now, max(now, latest))  # noqa: S311
+        if now < self._reconnect_at:
+            await wait_for_event(self._is_needed, self._reconnect_at - now)
+
+    def require(self) -> bool:
+        """Return whether a session is open. If none is, reconnect without waiting for a turn."""
+        if not self.connected:
+            self._is_needed.set()
+        return self.connected
+
     async def batch(self, writes: Sequence[Write]) -> list[Outcome]:
         """Send a batch of writes like Resources.Batch, over this stream. Only one may be in flight.
 
         Raises ApiError: Unavailable if there is no session or it ends first, Timeout, or the error
         with which the control node rejects the whole batch.
         """
-        if not self.connected:
+        if not self.require():
             raise ApiError(Reason.UNAVAILABLE, "no session with a control node yet")
         assert self._written is None, "one batch at a time"
         self._batch_number += 1
@@ -227,7 +261,7 @@ class UplinkSession:
         This returns at once without a session, or if the control node does not support draining.
         Return whether the pod may have had traffic until now. If no ack arrives, return True.
         """
-        if not self.connected:
+        if not self.require():
             return True
         reply = await self._request(leaving=uid)
         return reply.served or not reply.sequence
@@ -238,7 +272,7 @@ class UplinkSession:
         The node needs that lease to run pods that opted in to self-fencing. Control nodes that run
         an older Holdfast release do not support leases, so any ack from them counts as a renewal.
         """
-        if not self.connected:
+        if not self.require():
             return False
         reply = await self._request(lease=True)
         return reply.leased if reply.HasField("leased") else reply.sequence > 0
@@ -250,7 +284,7 @@ class UplinkSession:
 
         If the leader runs a Holdfast release without NetworkPolicy support, every check passes.
         """
-        if not self.connected:
+        if not self.require():
             return None
         if not self._leader_checks_policies:
             self._report_policies(sessions_pb2.PolicyStatus(revision=check.revision))
@@ -399,7 +433,8 @@ class UplinkSession:
                     self._client.answered(address)
                     self._client.learn(message.welcome.endpoints)
                     if not self.connected:
-                        self.connected = True
+                        self.connected, self._reconnect_at = True, None
+                        self._is_needed.clear()
                         self.status_delay_s = message.welcome.status_delay_ms / 1000
                         self._opened()
                 else:
@@ -411,6 +446,8 @@ class UplinkSession:
                 await self._send_farewell(stream)
             raise
         finally:
+            if self._written or self._pending_acks or self._pending_checks:
+                self._is_needed.set()
             for sequence in self._pending_acks:
                 self._resolve_ack(sequence, sessions_pb2.Echo())
             for number in self._pending_checks:

@@ -26,7 +26,7 @@ class _Stream:
 
     def __init__(self, window: int) -> None:
         self.window = window
-        self.waiting: deque[bytes] = deque()
+        self.waiting: deque[bytes] | None = None  # created on demand, as few streams ever block
         self.offset = 0
         self.unsent = 0
         self.trailers: bytes | None = None  # sent once the queue is empty
@@ -103,6 +103,8 @@ class SendQueues:
             if ended:
                 self._end(stream)
             return
+        if state.waiting is None:
+            state.waiting = deque()
         state.waiting.append(data)
         state.unsent += size
         self.unsent_bytes += size
@@ -178,6 +180,7 @@ class SendQueues:
 
     def _send_frame(self, stream: int, state: _Stream) -> bool:
         """Send one frame from a stream's queue. Return False if a window is closed."""
+        assert state.waiting
         data, start = state.waiting[0], state.offset
         size = len(data) - start
         budget = max(0, min(state.window, self._window, self._frame_bytes))

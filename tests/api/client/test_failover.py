@@ -190,9 +190,12 @@ async def test_watch_resumes_on_another_control_node(tmp_path: Path) -> None:
             await leader.world.create("configmaps", config_map("a"))
             batches = client.watch("configmaps", "default")
             received = [event.object for event in await anext(batches) if event.object]
+            turn = asyncio.Semaphore(1)
+            client.before_resuming = turn.acquire
             await stopping_server.stop(0)
             await leader.world.create("configmaps", config_map("b"))
             received += [event.object for event in await anext(batches) if event.object]
+            assert turn.locked()
             assert [message.metadata.name for message in received] == ["a", "b"]
             assert client.address == leader.address
             await batches.aclose()  # type: ignore[attr-defined]
@@ -209,6 +212,32 @@ async def test_frozen_control_node_is_skipped(tmp_path: Path) -> None:
             async with timeout_without_stalls(2.5):
                 await client.create("configmaps", config_map())
             assert client.address == server.address
+
+
+async def test_calls_share_the_search_for_a_control_node(tmp_path: Path) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as frozen:
+        frozen_address = f"127.0.0.1:{frozen.getsockname()[1]}"
+        async with (
+            site(tmp_path) as server,
+            Client.connect(Endpoint((frozen_address, server.address))) as client,
+        ):
+            tasks_before = len(asyncio.all_tasks())
+            first, *others = (asyncio.create_task(client.reach()) for _ in range(50))
+            for _ in range(5):
+                await asyncio.sleep(0)
+            assert len(asyncio.all_tasks()) < tasks_before + 60
+            first.cancel()
+            await asyncio.gather(*others)
+            assert client.address == server.address
+
+
+async def test_closing_a_client_ends_its_search_for_a_control_node() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as frozen:
+        port, tasks_before = frozen.getsockname()[1], asyncio.all_tasks()
+        async with Client.connect(Endpoint((f"127.0.0.1:{port}", f"localhost:{port}"))) as client:
+            with pytest.raises(ApiError, match="did not answer in time"):
+                await client.reach(asyncio.get_running_loop().time() + 0.01)
+        assert asyncio.all_tasks() == tasks_before
 
 
 async def test_call_fails_over_when_its_control_node_freezes(tmp_path: Path) -> None:

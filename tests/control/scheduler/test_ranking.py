@@ -17,7 +17,7 @@ from tests.control.scheduler.clusters import many, node, pending, pod, rng, tain
 
 # Random (action, owner, number) steps. "place" schedules up to `number` of the owner's pods, and
 # "forget" removes the owner's pod with that number. "taint", "drop" and "grow" taint, remove and
-# add the node with that number.
+# add the node with that number, and "open" and "close" change its session.
 action_lists = st.lists(
     st.one_of(
         st.tuples(st.just("place"), st.sampled_from("ab"), st.integers(1, 40)),
@@ -25,6 +25,7 @@ action_lists = st.lists(
         st.tuples(st.just("taint"), st.just(""), st.integers(0, 9)),
         st.tuples(st.just("drop"), st.just(""), st.integers(0, 9)),
         st.tuples(st.just("grow"), st.just(""), st.integers(10, 12)),
+        st.tuples(st.sampled_from(["open", "close"]), st.just(""), st.integers(0, 12)),
     ),
     max_size=12,
 )
@@ -51,6 +52,8 @@ def test_incrementally_updated_ranking_equals_a_fresh_one(
             cluster.table.set_node(tainted(node(f"n{number}"), "k"))
         elif action == "drop":
             cluster.table.drop_node(f"n{number}")
+        elif action in ("open", "close"):
+            cluster.table.set_session(f"n{number}", action == "open")
         else:
             cluster.table.set_node(node(f"n{number}", zone="b"))
         for ranked_owner, ranking in rankings.items():
@@ -61,6 +64,16 @@ def test_incrementally_updated_ranking_equals_a_fresh_one(
             found, expected = ranking.rejections(), fresh.rejections()
             assert found.keys() == expected.keys()
             assert all((found[reason] == expected[reason]).all() for reason in expected)
+
+
+def test_nodes_with_a_session_are_preferred_but_replicas_still_spread() -> None:
+    cluster = view(*(node(f"n{number}") for number in range(2 * SLOTS_MIN)))
+    cluster.table.set_session("n100", True)
+    cluster.table.set_session("late", True)
+    cluster.table.set_node(node("late"))
+    nodes = [binding.node for binding in place(cluster, many(5), rng()).bindings]
+    assert set(nodes[:2]) == {"n100", "late"}
+    assert len(set(nodes)) == 5
 
 
 def test_a_ranking_follows_a_table_that_grows() -> None:

@@ -39,6 +39,28 @@ async def test_end_of_a_term_closes_the_sessions(control: Control) -> None:
         await until(lambda: control.sessions.connected() == 0)
 
 
+async def test_scheduler_learns_of_sessions_and_waits_for_the_first_in_a_large_cluster(
+    control: Control, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(sessions, "FIRST_NODES", 1)
+    monkeypatch.setattr(sessions, "FIRST_NODES_S", 1000)
+    await control.create("nodes", _node("n1"))
+    await control.sessions.wait_for_first_nodes()
+    monkeypatch.setattr(liveness, "HEARTBEATS_PER_S_MAX", 1)  # One node is now a large cluster.
+    waiting = asyncio.create_task(control.sessions.wait_for_first_nodes())
+    changes = []
+    async with control.agent("n1") as stub:
+        call = stub.Open()
+        await asyncio.sleep(0)
+        assert not waiting.done()
+        await call.write(hello("n1"))
+        await waiting
+        control.sessions.observe_sessions(lambda *change: changes.append(change))
+        call.cancel()
+        await until(lambda: control.sessions.connected() == 0)
+    assert changes == [("n1", True), ("n1", False)]
+
+
 async def test_new_term_gives_every_node_a_new_grace_period(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from types import SimpleNamespace
 
 import grpc
@@ -16,9 +16,11 @@ from holdfast.api.grpc_status import abort, status_bytes
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1 import sessions_pb2_grpc
 from holdfast.api.transport.server import GrpcServer
+from holdfast.control.sessions import liveness
 from holdfast.control.sessions.session import ACK_EVERY
 from holdfast.node.uplink import session as module
 from holdfast.node.uplink.session import SessionHooks, SessionIdentity, UplinkSession
+from tests.control.sessions.conftest import until
 
 INTERVAL_MS = 300
 
@@ -54,7 +56,7 @@ class FakeSessionsService(sessions_pb2_grpc.SessionsServicer):
 
 
 @asynccontextmanager
-async def session(path, hooks=None):
+async def session(path, hooks=None, interval_ms=INTERVAL_MS):
     """Yield an open session with a fake Sessions service on a Unix socket in the directory `path`.
 
     The result has the `service`, the agent's `session`, the task `running` that runs it, and the
@@ -62,6 +64,7 @@ async def session(path, hooks=None):
     """
     server = GrpcServer()
     service = FakeSessionsService()
+    service.welcome.beat_interval_ms = interval_ms
     sessions_pb2_grpc.add_SessionsServicer_to_server(service, server)
     address = f"unix:{path}/sessions.sock"
     await server.listen(address)
@@ -126,6 +129,46 @@ async def test_a_stream_that_ends_leaves_the_outcome_unknown_and_is_opened_again
         await asyncio.wait_for(harness.opened.wait(), 30)
         harness.service.answer = success_reply
         assert (await harness.session.batch([write()]))[0].revision
+
+
+@pytest.mark.parametrize("nodes", [1, 500, 501, 1000, 5000, 50_000])
+def test_an_idle_node_reconnects_before_the_leader_gives_up_on_it(nodes):
+    interval_s = liveness.interval_s(nodes)
+    within_s = module.reconnect_within_s(interval_s)
+    assert (within_s > 0) == (nodes > 500)
+    assert within_s + 1 < liveness.limit_s(interval_s, silent_s=0)
+
+
+@pytest.mark.parametrize(
+    "work",
+    [
+        lambda uplink: uplink.batch([write()]),
+        lambda uplink: uplink.lease(),
+        lambda uplink: uplink.wait_drained("uid"),
+        lambda uplink: uplink.check_policies(wire.PolicyCheck()),
+    ],
+    ids=["write", "lease", "drain", "policies"],
+)
+async def test_an_idle_node_and_its_watches_wait_to_reconnect_until_there_is_work(tmp_path, work):
+    async with session(tmp_path, interval_ms=2**31 - 1) as harness:
+        await harness.session.wait_to_reconnect()  # A watch that fails alone does not wait.
+        harness.opened.clear()
+        await harness.session.report(wire.NodeMessage(writes={}))  # This ends the stream.
+        await until(lambda: not harness.session.connected)
+        watch = asyncio.create_task(harness.session.wait_to_reconnect())
+        await asyncio.sleep(2 * module.RETRY_FIRST_S)
+        assert (harness.service.streams, watch.done()) == (1, False)
+        with suppress(ApiError):
+            await work(harness.session)
+        await asyncio.wait_for(asyncio.gather(harness.opened.wait(), watch), 30)
+
+
+async def test_a_node_reconnects_at_once_if_a_write_was_in_flight(tmp_path):
+    async with session(tmp_path, interval_ms=2**31 - 1) as harness:
+        harness.opened.clear()
+        with pytest.raises(ApiError, match="session ended"):
+            await harness.session.batch([write()])
+        await asyncio.wait_for(harness.opened.wait(), 30)
 
 
 async def test_writes_replace_heartbeats(tmp_path, monkeypatch):
