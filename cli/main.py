@@ -7,6 +7,8 @@ needs. An ApiError or a click error ends as a message on standard error and an e
 
 from __future__ import annotations
 
+import atexit
+import contextlib
 import gc
 import importlib
 import os
@@ -227,10 +229,24 @@ def main() -> None:
     """Run the `holdfast` script."""
     import_hook.uninstall()
     gc.set_threshold(GC_THRESHOLD)
+    exit_codes: list[int] = []
+    if import_hook.IS_OWN_PROGRAM:
+        atexit.register(_exit_quickly, exit_codes)  # This runs after the handlers that follow it.
     try:
         cli.main()
+    except SystemExit as end:
+        exit_codes += [end.code] if isinstance(end.code, int) else []
+        raise
     finally:
         gc.freeze()  # Otherwise Python collects every module as it exits, for a sixth of the time.
+
+
+def _exit_quickly(exit_codes: list[int]) -> None:
+    """End the process without freeing its modules. Python itself handles any unusual exit."""
+    with contextlib.suppress(OSError, ValueError, AttributeError, IndexError):
+        sys.stdout.flush()
+        sys.stderr.flush()
+        os._exit(exit_codes[0])
 
 
 if __name__ == "__main__":

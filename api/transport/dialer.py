@@ -10,6 +10,8 @@ A link (`Http2Link`) is one HTTP/2 connection on an asyncio transport.
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import ipaddress
 import socket
 import ssl
 from collections.abc import Callable, Coroutine
@@ -42,9 +44,7 @@ async def dial(
     host, _, port = address.rpartition(":")
     host = host.strip("[]")
     server_hostname = host if tls is not None else None
-    async with asyncio.timeout(CONNECT_TIMEOUT_S):
-        addr_infos = await loop.getaddrinfo(host, int(port), type=socket.SOCK_STREAM)
-    ips = dict.fromkeys(_ip_address(sockaddr) for *_, sockaddr in addr_infos)
+    ips = await _resolve(host, int(port))
 
     def attempt(ip: str) -> Coroutine[Any, Any, Http2Link]:
         connect = partial(
@@ -60,6 +60,15 @@ async def dial(
     return await race.first_successful(
         attempts, lambda link: link.abort("another address was faster")
     )
+
+
+async def _resolve(host: str, port: int) -> list[str]:
+    """Return a host's IP addresses. Only a name needs the resolver, which runs in a thread."""
+    with contextlib.suppress(ValueError):
+        return [str(ipaddress.IPv4Address(host))]
+    async with asyncio.timeout(CONNECT_TIMEOUT_S):
+        found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    return list(dict.fromkeys(_ip_address(sockaddr) for *_, sockaddr in found))
 
 
 async def _handshake(link: Http2Link, connect: Connect) -> Http2Link:
