@@ -43,8 +43,22 @@ SCAN_RATE = 2_000
 
 The rate is exceeded only when there are `YOUNG_MAX` young objects.
 """
+SKIPS_MAX = 3
+"""The most intervals in a row in which the young objects are not counted.
+
+Counting them in every interval of a burst would cost as much as the collections do.
+"""
 NEVER = 1 << 30
 """A collector threshold so high that it is never reached."""
+
+
+def intervals_to_skip(young: int, growth: int, ahead: int) -> int:
+    """Return in how many intervals no collection can be due, if each adds `growth` young objects.
+
+    `ahead` is the number of objects that were scanned ahead of the average rate.
+    """
+    until_full = (YOUNG_MAX - young) // max(growth, 1)
+    return max(0, min(SKIPS_MAX, ahead // SCAN_RATE - 1, until_full))
 
 
 class GcScheduler:
@@ -53,6 +67,8 @@ class GcScheduler:
     def __init__(self) -> None:
         self._thresholds = gc.get_threshold()
         self._ahead = 0  # objects scanned ahead of the average rate
+        self._young = 0  # the young objects after the latest `collect_if_due`
+        self._growth = 0  # how many more there were than after the one before
         gc.disable()
 
     def finish_startup(self) -> None:
@@ -64,14 +80,16 @@ class GcScheduler:
 
     async def run(self) -> None:
         """Collect periodically until cancelled, then restore the default behaviour."""
-        interval_s = INTERVAL_S
+        interval_s, skips = INTERVAL_S, 0
         try:
             while True:
                 cpu_before_s = time.thread_time()
                 await asyncio.sleep(interval_s)
                 is_idle = time.thread_time() - cpu_before_s < IDLE_CPU_SHARE * interval_s
-                interval_s = IDLE_INTERVAL_S if is_idle else INTERVAL_S
+                self._ahead = max(0, self._ahead - skips * SCAN_RATE)
                 self.collect_if_due()
+                skips = intervals_to_skip(self._young, self._growth // (1 + skips), self._ahead)
+                interval_s = IDLE_INTERVAL_S if is_idle else (1 + skips) * INTERVAL_S
         finally:
             self.restore_defaults()
 
@@ -86,15 +104,18 @@ class GcScheduler:
         # reference a tuple that another thread is still building, and that thread would get a
         # SystemError when it resized the tuple.
         sizes = map(len, map(gc.get_objects, range(3)))
-        young, middle = next(sizes), next(sizes)
+        young = next(sizes)  # Listing takes time, so the older ones are listed only when needed.
+        self._young, self._growth = young, young - self._young
         self._ahead = max(0, self._ahead - SCAN_RATE)
-        if young + middle < YOUNG_MIN or (self._ahead and young < YOUNG_MAX):
+        if self._ahead and young < YOUNG_MAX:
             return
-        count = young + middle + next(sizes)  # Listing the oldest takes longest, so it comes last.
+        if (count := young + next(sizes)) < YOUNG_MIN:
+            return
+        count += next(sizes)
         if count <= SCAN_MAX:
             gc.collect()  # scans everything that is not frozen
         elif young <= SCAN_MAX:
             gc.collect(0)
-        self._ahead = count
+        self._young, self._ahead = 0, count
         if count > OLDER_MAX:
             gc.freeze()

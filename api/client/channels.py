@@ -152,7 +152,7 @@ class Channels:
             search = self._search = asyncio.create_task(self._find_reachable())
             # Every caller may have been cancelled by the time that it fails.
             search.add_done_callback(lambda task: task.cancelled() or task.exception())
-        await asyncio.wait([search])
+        await asyncio.wait([search])  # noqa: TID251 - it neither cancels nor raises
         if not search.cancelled():  # by `close`
             search.result()
 

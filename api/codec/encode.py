@@ -65,11 +65,11 @@ def to_json(message: Message, kind: Kind | None = None) -> dict[str, Any]:
 
 def to_json_bytes(message: Message, kind: Kind | None = None) -> bytes:
     """Return a message as compact UTF-8 JSON, with the same content as `to_json`."""
-    return _text(_tree(message, kind, _TEXTS))
+    return dump_json(_tree(message, kind, _TEXTS))
 
 
-def _text(tree: Any) -> bytes:
-    """Serialize a tree into an exactly sized buffer. orjson's own takes at least 4 KiB."""
+def dump_json(tree: Any) -> bytes:
+    """Return a tree as JSON that is cheap to keep. orjson's own buffer takes at least 4 KiB."""
     return bytes(memoryview(orjson.dumps(tree)))
 
 
@@ -120,7 +120,7 @@ def _compile_first(scope: dict[str, Any], message: Any) -> Any:
 def _with_cache(write: Callable[[Any], Any], message_type: type[Message]) -> Callable[[Any], Any]:
     @lru_cache(maxsize=CACHED_MAX)
     def text(data: bytes) -> orjson.Fragment:
-        return orjson.Fragment(_text(write(message_type.FromString(data))))
+        return orjson.Fragment(dump_json(write(message_type.FromString(data))))
 
     def cached(message: Message) -> Any:
         data = message.SerializeToString()

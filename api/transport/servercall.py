@@ -333,6 +333,7 @@ class ServerCall(CallStream):
         try:
             async for reply in replies:
                 await self.write(reply)
+                del reply  # Thousands of idle watches would each keep their last one.
         finally:
             if hasattr(replies, "aclose"):
                 await replies.aclose()

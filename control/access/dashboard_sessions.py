@@ -23,6 +23,7 @@ from typing import Any, NamedTuple
 import orjson
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from holdfast.api.codec.encode import dump_json
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
 from holdfast.control.store.commands import ABSENT, ANY, Commit, Key, StoreWrite
@@ -141,7 +142,7 @@ class DashboardSessions:
             message = f"the dashboard has {ROWS_MAX} open logins or sessions: try again later"
             raise ApiError(Reason.TOO_MANY_REQUESTS, message)
         deletions = [StoreWrite(old_key, None, ANY) for old_key in (*outdated, *replaced)]
-        return [StoreWrite(key, orjson.dumps(row), ABSENT), *deletions]
+        return [StoreWrite(key, dump_json(row), ABSENT), *deletions]
 
     async def _commit(self, writes: Sequence[StoreWrite]) -> bool:
         """Commit the first write, and then the others. Return False if the first is rejected."""

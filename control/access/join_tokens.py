@@ -20,6 +20,7 @@ from typing import Any
 
 import orjson
 
+from holdfast.api.codec.encode import dump_json
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.tls.tokens import JoinToken
 from holdfast.control.access.ca import SecureRandom
@@ -69,7 +70,7 @@ class TokenRow:
             del fields["federation"], fields["may_coordinate"]
         if not self.node:
             del fields["node"]
-        return orjson.dumps(fields)
+        return dump_json(fields)
 
     @staticmethod
     def decode(data: bytes) -> TokenRow:

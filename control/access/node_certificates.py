@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import orjson
 
+from holdfast.api.codec.encode import dump_json
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import for_node
 from holdfast.control.access import revocations
@@ -89,7 +90,7 @@ class NodeCertificateLedger:
 
     async def _write(self, name: str, serials: tuple[str, ...], issued_at_ms: int) -> None:
         before = self._read(name)
-        value = orjson.dumps({"serials": serials, "latest_ms": max(before.latest_ms, issued_at_ms)})
+        value = dump_json({"serials": serials, "latest_ms": max(before.latest_ms, issued_at_ms)})
         write = StoreWrite(Key(RESOURCE, "", name), value, before.revision)
         if (await self._engine.commit(Commit(b"", (write,)))).outcomes[0].rejection:
             message = f'the certificates of node "{name}" have just changed: try again'

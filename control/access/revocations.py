@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 import orjson
 
+from holdfast.api.codec.encode import dump_json
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
 from holdfast.control.store.engine import Engine
 
@@ -50,7 +51,7 @@ class Revocations:
         Raises StoreError.
         """
         revoked_at_ms = max(int(until * 1000), self._revoked_at_ms.get(name, 0))
-        value = orjson.dumps({"revoked_at_ms": revoked_at_ms})
+        value = dump_json({"revoked_at_ms": revoked_at_ms})
         write = StoreWrite(Key(RESOURCE, "", name), value, ANY)
         await self._engine.commit(Commit(request_id, (write,)))
 

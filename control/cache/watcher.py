@@ -346,7 +346,8 @@ class CacheWatcher:
             is_batch_ready = builder.full or (len(builder) > 0 and not self._latest_only)
             if is_batch_ready or cursor >= self._hub.ring.revision:
                 batch = EventBatch(builder.events(), cursor)
-                self._filter.newest = after, batch
+                if not self._filter.is_whole_node:  # Only the node's own agent watches that.
+                    self._filter.newest = after, batch
                 return batch
             await asyncio.sleep(0)
         raise _closed()

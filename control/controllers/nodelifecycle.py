@@ -101,15 +101,18 @@ class NodeLifecycleController:
         if (taint_write := _update_taints(entry, now)) is not None:
             return Decision([taint_write], now, pending_events)
         actions, requeue_times = self._fail_over(view, node, now)
-        failing_over = {(action.intent.namespace, action.intent.name) for action in actions}
-        pods = [pod for pod in pods if (pod.key.namespace, pod.key.name) not in failing_over]
+        if failing_over := {(action.intent.namespace, action.intent.name) for action in actions}:
+            pods = [pod for pod in pods if (pod.key.namespace, pod.key.name) not in failing_over]
         requeue_times += _lingering_taints(node, now).values()
         evicts = bool(tainteviction.no_execute_taints(node)) or taints.is_out_of_service(node)
+        is_dead = tainteviction.is_dead(node)
+        if not evicts:  # Otherwise a new leader would decode every pod.
+            pods = [pod for pod in pods if _REPLACING_BYTES in pod.data]
         for pod in pods:
             if len(actions) >= WRITES_MAX:
                 return Decision(actions, now, pending_events)
             action, requeue_at = self._evict(view, pod, node, now) if evicts else (None, None)
-            if action is None and not tainteviction.is_dead(node):
+            if action is None and not is_dead:
                 action = self._cancel_replacement(pod)
             if action is not None:
                 actions.append(action)
@@ -169,8 +172,6 @@ class NodeLifecycleController:
         This waits for the node's own report on the pod. Otherwise the ReplicaSet would see a
         surplus while the pod still looks unready, and might delete it.
         """
-        if _REPLACING_BYTES not in entry.data:  # Otherwise a new leader would decode every pod.
-            return None
         pod: core.Pod = entry.message
         if unreachable.replacing_since(pod) is None:
             return None

@@ -119,6 +119,7 @@ def streaming_handler(
                 arguments.append(getattr(context, "write_now", None))  # grpc.aio has none
             async for reply in method(*arguments):
                 yield reply
+                del reply  # An idle watch would keep it.
         except grpc.aio.AbortError:
             raise
         except Exception as error:

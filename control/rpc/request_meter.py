@@ -138,6 +138,7 @@ class _MeteredService(grpc.GenericRpcHandler):
                     async for reply in replies:
                         has_replied = True
                         yield reply
+                        del reply  # An idle watch would keep it.
             except Exception as error:
                 if not has_replied:  # as in HTTP, the status is settled once the response starts
                     code = _error_code(error)

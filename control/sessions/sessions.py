@@ -67,7 +67,7 @@ BEGIN_S = 1.0
 STATUSES_PER_S = 250
 """How fast the Ready nodes repeat their statuses to a new leader."""
 FIRST_NODES = 200
-FIRST_NODES_S = 3.0
+FIRST_NODES_S = 10.0
 """A large cluster's new leader schedules once FIRST_NODES have sessions, or after this long."""
 
 SessionObserver = Callable[[str, bool], None]

@@ -109,6 +109,7 @@ class WatchHandler:
                     yield batch.serialize()
                     if batch.revision:  # the initial objects have all been sent
                         reservation.release()
+                    del batch  # An idle watch would keep it.
             finally:
                 watcher.close()
 

@@ -24,9 +24,11 @@ from holdfast.api.gc_scheduler import (
     OLDER_MAX,
     SCAN_MAX,
     SCAN_RATE,
+    SKIPS_MAX,
     YOUNG_MAX,
     YOUNG_MIN,
     GcScheduler,
+    intervals_to_skip,
 )
 
 
@@ -136,6 +138,20 @@ def test_survivors_of_a_large_collection_are_frozen(gc_scheduler: GcScheduler) -
     gc_scheduler.collect_if_due()
     assert gc.get_freeze_count() - before >= len(survivors)
     assert len(gc.get_objects()) < YOUNG_MIN
+
+
+@pytest.mark.parametrize(
+    ("young", "growth", "ahead", "skips"),
+    [
+        (0, 0, 0, 0),
+        (0, -5, YOUNG_MAX, SKIPS_MAX),
+        (0, 100, 2 * SCAN_RATE, 1),
+        (0, YOUNG_MAX // 2, YOUNG_MAX, 2),
+        (YOUNG_MAX - 1, 100, YOUNG_MAX, 0),
+    ],
+)
+def test_objects_are_not_counted_while_no_collection_can_be_due(young, growth, ahead, skips):
+    assert intervals_to_skip(young, growth, ahead) == skips
 
 
 def test_large_collection_delays_the_next_one(gc_scheduler: GcScheduler) -> None:
