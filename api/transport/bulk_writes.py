@@ -112,17 +112,19 @@ class BulkWriter:
         """Write everything that was added."""
         paths, self._paths = self._paths, []
         remaining, leftovers = iter(paths), list[_Leftover]()
-        if len(paths) < SHARED_WRITES_MIN or not self._has_two_cores:
-            _write_each(remaining, leftovers)
-        else:
+        helping = None
+        if len(paths) >= SHARED_WRITES_MIN and self._has_two_cores:
             self._helper = self._helper or ThreadPoolExecutor(1, "bulk-writer")
             # Both threads take from one iterator, so the loop waits for at most one other write.
-            helping = self._helper.submit(_write_each, remaining, leftovers)
             try:
-                _write_each(remaining, leftovers)
-            finally:
-                if not helping.cancel():
-                    helping.result()
+                helping = self._helper.submit(_write_each, remaining, leftovers)
+            except RuntimeError:  # The process may start no more threads.
+                self._helper = None
+        try:
+            _write_each(remaining, leftovers)
+        finally:
+            if helping is not None and not helping.cancel():
+                helping.result()
         for transport, data in leftovers:
             if not transport.is_closing():
                 transport.write(data)

@@ -8,6 +8,7 @@ import random
 import socket
 import ssl
 import struct
+import threading
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -82,6 +83,22 @@ def test_bulk_and_ordinary_writes_arrive_in_order(tmp_path: Path, loop: Any, cou
                 client.transport.resume_reading()
             for (_, reader, _), expected in zip(pairs, sent, strict=True):
                 assert await reader.readexactly(len(expected)) == expected
+
+    run(loop, main())
+
+
+def test_everything_is_written_if_no_thread_can_start(tmp_path: Path, loop: Any) -> None:
+    async def main() -> None:
+        async with connected(tmp_path, 2 * SHARED_WRITES_MIN) as pairs:
+            stack_bytes = threading.stack_size(1 << 60)
+            try:
+                assert all(server.write_chunk_if_ready(b"event") for server, _, _ in pairs)
+                await asyncio.sleep(0)
+            finally:
+                threading.stack_size(stack_bytes)
+            async with asyncio.timeout(30):
+                for _, reader, _ in pairs:
+                    assert await reader.readexactly(len(chunk(b"event"))) == chunk(b"event")
 
     run(loop, main())
 
