@@ -12,6 +12,7 @@ call, because a connection can outlive both.
 
 from __future__ import annotations
 
+import asyncio
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import replace
@@ -40,6 +41,11 @@ from holdfast.control.store import formats
 
 CACHE_SIZE = 16_384
 """The maximum number of cached callers (about 1.5 KiB each). The oldest is evicted first."""
+VERIFICATIONS_AT_ONCE = 64
+"""The most new assertions that one iteration of the event loop verifies, in order of arrival.
+
+They take turns as TLS handshakes do, so that thousands of reconnecting nodes stall no other call.
+"""
 
 IMPERSONATION_FORMAT_MIN = 2
 """The lowest storage format at which every control node supports impersonation.
@@ -88,6 +94,7 @@ class Authenticator:
         self._revocations = revocations
         self._clock = clock
         self._cache: OrderedDict[bytes | str, CertifiedUser] = OrderedDict()
+        self._verifications = asyncio.Semaphore(VERIFICATIONS_AT_ONCE)
 
     def follow(self, ca: CertificateAuthority) -> None:
         """Accept the certificates of exactly the CAs that `ca` trusts, now and after a rotation."""
@@ -109,6 +116,10 @@ class Authenticator:
         if self._oidc and isinstance(credential, str) and _is_from(self._oidc, credential):
             token = credential.removeprefix(BEARER)
             caller = with_authenticated_group(await self._oidc.identify(token))
+        elif _is_assertion(credential) and credential not in self._cache:
+            async with self._verifications:
+                await asyncio.sleep(0)
+                caller = self._identify(credential)
         else:
             caller = self._identify(credential)
         recording.record_user(caller, None)
@@ -327,6 +338,10 @@ def bearer_token(credentials: RequestCredentials) -> str:
 def is_session(credentials: RequestCredentials) -> bool:
     """Return whether the credentials have the form of a dashboard session's token."""
     return bearer_token(credentials).startswith(TOKEN_PREFIX)
+
+
+def _is_assertion(credential: bytes | str) -> bool:
+    return isinstance(credential, str) and credential.startswith(assertion.SCHEME)
 
 
 def _is_from(oidc: OidcAuthenticator, header: str) -> bool:

@@ -36,7 +36,7 @@ from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.client.decoding import outcomes
 from holdfast.api.concurrency import TaskSet, wait_for_event
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.grpc_status import parse_status
+from holdfast.api.grpc_status import has_status, parse_status
 from holdfast.api.rpc.v1 import sessions_pb2, sessions_pb2_grpc
 from holdfast.api.rpc.v1.usage_pb2 import Follow
 
@@ -180,6 +180,8 @@ class UplinkSession:
             except grpc.aio.AioRpcError as error:
                 rejection = self._client.refusal(error, address)
                 log.info("session ended", node=self._identity.node_name, why=rejection.message)
+                if has_status(error) and rejection.reason is not Reason.NOT_LEADER:
+                    self._is_needed.set()  # The leader is alive, and may count this node as lost.
             except TimeoutError:
                 log.info(
                     "the control node did not answer the session in time",

@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import time
 from dataclasses import replace
+from itertools import pairwise
 from pathlib import Path
 from random import Random
 from typing import Any, cast
@@ -27,6 +28,7 @@ from holdfast.api.tls import bootstrap, certificates, keys, tokens
 from holdfast.api.tls.assertion import Asserter
 from holdfast.api.tls.tokens import JoinTarget
 from holdfast.control.access import RequestCredentials
+from holdfast.control.access.authentication import VERIFICATIONS_AT_ONCE
 from holdfast.control.access.ca import CertificateLifetimes
 from holdfast.control.access.join_limiter import FAILURES_MAX
 from holdfast.control.rpc.access import AccessDependencies, AccessService
@@ -109,6 +111,26 @@ async def test_many_identities_share_one_connection(auth: AccessServer) -> None:
         auth.clock.now += 3601
         error = await expect_error(whoami_on(shared, headers["n1"]))
         assert "has expired" in error.message
+
+
+async def test_new_assertions_take_turns_and_do_not_delay_known_ones(auth: AccessServer) -> None:
+    endpoint, order = await _join_node(auth), []
+    pems = endpoint.ca_pem, endpoint.certificate_pem, endpoint.key_pem
+    count = 3 * VERIFICATIONS_AT_ONCE
+    known, *new = (Asserter(*pems).header(auth.clock() - age_s) for age_s in range(1 + count))
+
+    async def authenticate(header: str) -> None:
+        await auth.authenticator.authenticate(RequestCredentials(authorization=header))
+        order.append(header)
+
+    await authenticate(known)
+    calls = asyncio.gather(*map(authenticate, (*new, known)))
+    counts = []
+    while not calls.done():
+        counts.append(len(order))
+        await asyncio.sleep(0)
+    assert order == [known, known, *new]
+    assert max(after - before for before, after in pairwise(counts)) <= VERIFICATIONS_AT_ONCE
 
 
 async def test_token_listener_requires_valid_credentials(auth: AccessServer) -> None:

@@ -33,6 +33,7 @@ class FakeSessionsService(sessions_pb2_grpc.SessionsServicer):
         self.welcome = wire.Welcome(beat_interval_ms=INTERVAL_MS)
         self.streams = 0
         self.leader = None  # If set, clients are redirected to this leader.
+        self.error = None  # If set, the next message ends the stream with this error.
         self.may_welcome = asyncio.Event()
         self.may_welcome.set()
         self.answer = None  # Builds the reply to a batch number. If None, writes end the stream.
@@ -47,6 +48,8 @@ class FakeSessionsService(sessions_pb2_grpc.SessionsServicer):
         await context.write(wire.ControlMessage(welcome=self.welcome))
         while (message := await context.read()) is not grpc.aio.EOF:
             self.received.append(message)
+            if self.error is not None:
+                await abort(context, self.error)
             if message.beat.leaving:
                 self.leaving.put_nowait((message.beat, context))
             if message.HasField("writes"):
@@ -168,6 +171,14 @@ async def test_a_node_reconnects_at_once_if_a_write_was_in_flight(tmp_path):
         harness.opened.clear()
         with pytest.raises(ApiError, match="session ended"):
             await harness.session.batch([write()])
+        await asyncio.wait_for(harness.opened.wait(), 30)
+
+
+async def test_a_node_reconnects_at_once_if_the_leader_has_ended_its_session(tmp_path):
+    async with session(tmp_path, interval_ms=2**31 - 1) as harness:
+        harness.opened.clear()
+        harness.service.error = ApiError(Reason.UNAVAILABLE, 'node "n1" did not report in time')
+        await harness.session.report(wire.NodeMessage(usage={}))
         await asyncio.wait_for(harness.opened.wait(), 30)
 
 
