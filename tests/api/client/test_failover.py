@@ -201,34 +201,38 @@ async def test_watch_resumes_on_another_control_node(tmp_path: Path) -> None:
             await batches.aclose()  # type: ignore[attr-defined]
 
 
-async def test_frozen_control_node_is_skipped(tmp_path: Path) -> None:
-    """The kernel accepts connections for the frozen node, but no process responds."""
+@contextlib.asynccontextmanager
+async def behind_a_frozen_node(path: Path) -> AsyncIterator[tuple[Client, str]]:
+    """Yield a client and the address of its second control node, which works.
+
+    The kernel accepts connections for the first, but no process responds.
+    """
     with socket.create_server(("127.0.0.1", 0)) as frozen:
         frozen_address = f"127.0.0.1:{frozen.getsockname()[1]}"
         async with (
-            site(tmp_path) as server,
+            site(path) as server,
             Client.connect(Endpoint((frozen_address, server.address))) as client,
         ):
-            async with timeout_without_stalls(2.5):
-                await client.create("configmaps", config_map())
-            assert client.address == server.address
+            yield client, server.address
+
+
+async def test_frozen_control_node_is_skipped(tmp_path: Path) -> None:
+    async with behind_a_frozen_node(tmp_path) as (client, working_address):
+        async with timeout_without_stalls(2.5):
+            await client.create("configmaps", config_map())
+        assert client.address == working_address
 
 
 async def test_calls_share_the_search_for_a_control_node(tmp_path: Path) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as frozen:
-        frozen_address = f"127.0.0.1:{frozen.getsockname()[1]}"
-        async with (
-            site(tmp_path) as server,
-            Client.connect(Endpoint((frozen_address, server.address))) as client,
-        ):
-            tasks_before = len(asyncio.all_tasks())
-            first, *others = (asyncio.create_task(client.reach()) for _ in range(50))
-            for _ in range(5):
-                await asyncio.sleep(0)
-            assert len(asyncio.all_tasks()) < tasks_before + 60
-            first.cancel()
-            await asyncio.gather(*others)
-            assert client.address == server.address
+    async with behind_a_frozen_node(tmp_path) as (client, working_address):
+        tasks_before = len(asyncio.all_tasks())
+        first, *others = (asyncio.create_task(client.reach()) for _ in range(50))
+        for _ in range(5):
+            await asyncio.sleep(0)
+        assert len(asyncio.all_tasks()) < tasks_before + 60
+        first.cancel()
+        await asyncio.gather(*others)
+        assert client.address == working_address
 
 
 async def test_closing_a_client_ends_its_search_for_a_control_node() -> None:
