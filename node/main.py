@@ -404,6 +404,7 @@ class _HollowIdentity:
     def __init__(self, endpoint: Endpoint, shared_client: Client) -> None:
         self._shared_client = shared_client
         self._clock = SteadyClock()
+        self._saving = asyncio.Lock()  # Concurrent saves would delete each other's files.
         self.set_credentials(endpoint)
 
     def set_credentials(self, endpoint: Endpoint) -> None:
@@ -422,14 +423,18 @@ class _HollowIdentity:
         """Renew the certificate whenever it is due."""
         while True:
             self.set_credentials(await renewal.renew_when_due(lambda: self.endpoint))
-            await asyncio.to_thread(credentials.save, directory, self.endpoint)
+            await self._save(directory)
 
     async def save_endpoints(
         self, directory: Path, addresses: tuple[str, ...], cluster_id: str
     ) -> None:
         """Save the control nodes' addresses for the next start."""
         self.endpoint = replace(self.endpoint, addresses=addresses, cluster_id=cluster_id)
-        await asyncio.to_thread(credentials.save, directory, self.endpoint)
+        await self._save(directory)
+
+    async def _save(self, directory: Path) -> None:
+        async with self._saving:
+            await asyncio.to_thread(credentials.save, directory, self.endpoint)
 
 
 async def _run_hollow(config: NodeConfig) -> None:
