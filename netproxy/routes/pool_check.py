@@ -7,6 +7,7 @@ answered, the network drops addresses that it did not assign, as those of clouds
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import Sequence
 from contextlib import ExitStack
 
@@ -24,14 +25,14 @@ async def find_problem(
 
     A peer answers at the end of its round of probes, so `wait_s` must be longer than that.
     """
+    # A peer may start, stop or answer at any moment. So the pool's pings are sent before and after
+    # the node's own, and are read last.
+    tested = list(addresses[:ADDRESSES_MAX])
+    pings: dict[str, list[socket.socket | None]] = {source: [] for source in (node_ip, *tested)}
     with ExitStack() as stack:
-        pings = {
-            source: [
-                stack.enter_context(probes.send_probe(source, peer))
-                for peer in list(peers[:PEERS_MAX]) * _COPIES
-            ]
-            for source in (*addresses[:ADDRESSES_MAX], node_ip)
-        }
+        for source in tested + [node_ip, *tested] * (_COPIES - 1):
+            for peer in peers[:PEERS_MAX]:
+                pings[source].append(stack.enter_context(probes.send_probe(source, peer)))
         await asyncio.sleep(wait_s)
         lost = [source for source, sent in pings.items() if not any(map(probes.was_answered, sent))]
     if node_ip in lost:

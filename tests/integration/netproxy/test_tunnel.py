@@ -341,6 +341,10 @@ async def test_a_pool_address_that_the_network_drops_is_reported(lab: RoutedLab)
         return result
 
     assert await check() == ""
+    # To the node, this looks like a peer that starts to listen after the third ping.
+    pings = f"ip daddr {ADDRESSES[2]} udp dport {PROBE_PORT}"
+    drop_in_network(lab, f"{pings} numgen inc mod 1000 < 3")
+    assert await check() == ""
     drop_in_network(lab, f"ip saddr {address}")
     assert f"reach {ADDRESSES[1]} but not {address}" in await check()
 
