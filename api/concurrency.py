@@ -1,6 +1,7 @@
 """Start, stop and wait for tasks.
 
 Where the error of a background task should end its owner, use `asyncio.TaskGroup` instead.
+On Python 3.11.2 and older, importing this module also corrects `asyncio.timeout` (see `_Timeout`).
 """
 
 from __future__ import annotations
@@ -8,10 +9,41 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import signal
+import sys
 from collections.abc import AsyncIterator, Coroutine, Iterator
-from typing import Any, TypeVar
+from types import TracebackType
+from typing import Any, Self, TypeVar
 
 Result = TypeVar("Result")
+
+if sys.version_info < (3, 11, 3):
+
+    class _Timeout(asyncio.Timeout):  # type: ignore[misc]  # final only in the stubs
+        """A timeout that also raises TimeoutError in a task that was cancelled before it began.
+
+        Debian 12's Python raises CancelledError there (CPython issue 102780), which skips the rest
+        of the task's cleanup. Every program shuts down in such a task.
+        """
+
+        async def __aenter__(self) -> Self:
+            task = asyncio.current_task()
+            self._earlier_cancellations = task.cancelling() if task else 0
+            await super().__aenter__()
+            return self
+
+        async def __aexit__(
+            self,
+            kind: type[BaseException] | None,
+            error: BaseException | None,
+            traceback: TracebackType | None,
+        ) -> None:
+            await super().__aexit__(kind, error, traceback)
+            if kind is asyncio.CancelledError and self.expired():
+                task = asyncio.current_task()
+                if task and task.cancelling() <= self._earlier_cancellations:
+                    raise TimeoutError from error
+
+    asyncio.timeouts.Timeout = _Timeout  # type: ignore[misc]
 
 
 async def cancel_and_wait(*tasks: asyncio.Future[Any]) -> None:

@@ -25,7 +25,7 @@ from holdfast.control.rpc.server import ListenError
 from holdfast.control.store import directory
 from holdfast.control.store.engine import StoreError
 from holdfast.control.store.raft_engine import RaftEngine, RaftEngineOptions
-from holdfast.control.store.replicated.members import MemberRole, RaftMember
+from holdfast.control.store.replicated.members import RaftMember, successor
 
 TRANSFER_S = 1.0
 """How long a graceful shutdown waits for the transfer of leadership."""
@@ -136,17 +136,12 @@ class RaftBackend:
 
     async def transfer_leadership(self) -> None:
         """Transfer leadership before a graceful shutdown, so that no election timeout is needed."""
-        others = [
-            peer
-            for peer in self.engine.members()
-            if peer.role is MemberRole.VOTER and peer.member.id != self.engine.member
-        ]
-        if not others or not self.engine.view.leads:
+        chosen = successor(self.engine.members())
+        if chosen is None or not self.engine.view.leads:
             return
-        successor = max(others, key=lambda peer: peer.matched)
         try:
             async with asyncio.timeout(TRANSFER_S):
-                await self.engine.transfer(successor.member.id)
+                await self.engine.transfer(chosen.member.id)
         except TimeoutError:
             log.info("leadership transfer failed", why=f"not within {TRANSFER_S:g} s")
         except StoreError as error:

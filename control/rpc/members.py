@@ -14,7 +14,12 @@ from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import cluster_pb2 as wire
 from holdfast.control.access import authorize
 from holdfast.control.store.engine import NotLeaderError, StoreError, UnknownOutcomeError
-from holdfast.control.store.replicated.members import MemberRole, MemberStatus, RaftMember
+from holdfast.control.store.replicated.members import (
+    MemberRole,
+    MemberStatus,
+    RaftMember,
+    successor,
+)
 
 MEMBERS = "members.holdfast.dev"
 """The pseudo-resource by which these calls are authorized. Members are not API objects."""
@@ -69,18 +74,17 @@ class MembersMethods:
 
     async def _transfer_if_leader(self, departing: MemberStatus) -> None:
         """If the leaving member is the leader, transfer leadership and raise ApiError NotLeader."""
-        voters = [status for status in self._group.members() if status.role is MemberRole.VOTER]
-        others = [status for status in voters if status.member.id != self._group.member]
-        if departing.member.id != self._group.member or not others:
+        chosen = successor(self._group.members())
+        if departing.member.id != self._group.member or chosen is None:
             return
-        successor = max(others, key=lambda status: status.matched).member
+        leader = chosen.member
         try:
-            await self._group.transfer(successor.id)
+            await self._group.transfer(leader.id)
         except NotLeaderError:
             raise
         except StoreError:
             return  # remove it anyway; the others will hold an election
-        raise not_leader(f'control node "{successor.name}" leads now', successor.endpoints)
+        raise not_leader(f'control node "{leader.name}" leads now', leader.endpoints)
 
     async def _change(
         self,

@@ -177,11 +177,13 @@ class RaftEngine:
         components = self._components
         if components is None:
             return
-        if not self._failure:
-            components.proposals.reject_new(StoreError("the store is stopping"))
-            await self._drain_and_hand_over(components)
-            await components.halt()
-        await self._close(components.store)
+        try:
+            if not self._failure:
+                components.proposals.reject_new(StoreError("the store is stopping"))
+                await self._drain_and_hand_over(components)
+                await components.halt()
+        finally:
+            await self._close(components.store)  # Its threads would keep the process from exiting.
 
     async def _drain_and_hand_over(self, components: EngineComponents) -> None:
         """Wait for proposals in flight, then transfer leadership."""

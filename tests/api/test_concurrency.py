@@ -40,3 +40,29 @@ async def test_a_wait_ends_with_its_timeout_or_its_event() -> None:
     asyncio.get_running_loop().call_soon(event.set)
     await wait_for_event(event)
     assert event.is_set()
+
+
+async def test_a_timeout_expires_while_a_cancelled_task_cleans_up() -> None:
+    steps = []
+
+    async def work() -> None:
+        try:
+            await asyncio.Event().wait()
+        finally:
+            await wait_for_event(asyncio.Event(), 0)
+            steps.append("closed")
+
+    async with in_background(work()) as task:
+        await asyncio.sleep(0)
+    assert task.cancelled() and steps == ["closed"]
+
+
+async def test_a_timeout_does_not_swallow_a_cancellation_that_arrives_with_it() -> None:
+    async def work() -> None:
+        task = asyncio.current_task()
+        async with asyncio.timeout(0):
+            asyncio.get_running_loop().call_soon(task.cancel)
+            await asyncio.Event().wait()
+
+    with pytest.raises(asyncio.CancelledError):
+        await asyncio.create_task(work())

@@ -20,7 +20,7 @@ from holdfast.control.dispatcher import TaskDispatcher
 from holdfast.control.features.machines.reboots import RebootFacts, RebootPlanner, RebootStep
 from holdfast.control.features.machines.tracker import IDENTITY, MachineTracker
 from holdfast.control.store.engine import StoreError
-from holdfast.control.store.replicated.members import MemberRole
+from holdfast.control.store.replicated.members import successor
 
 if TYPE_CHECKING:
     from holdfast.control.cluster.manager import ControlManager, LeaderTerm
@@ -121,15 +121,15 @@ class MachineRebooter:
     async def _hand_over(self) -> None:
         """Prefer a successor that has no reboot ahead of it."""
         group, cache = self._manager.group, self._manager.cache
-        candidates = [
-            (not machines.has_open_reboot(entry.message), status.matched, status.member.id)
+        will_reboot = {
+            status: machines.has_open_reboot(entry.message)
             for status in group.members()
-            if status.role is MemberRole.VOTER and status.member.id != group.member
             if (entry := cache.get(machines.RESOURCE, "", status.member.name))
-        ]
+        }
+        staying = (status for status in will_reboot if not will_reboot[status])
         try:
-            if candidates:
-                await group.transfer(max(candidates)[-1])
+            if chosen := successor(staying) or successor(will_reboot):
+                await group.transfer(chosen.member.id)
         except StoreError as error:
             log.info("leadership transfer failed", why=str(error))
 

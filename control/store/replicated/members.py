@@ -9,7 +9,7 @@ and its calls are rejected.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from enum import StrEnum
@@ -21,6 +21,7 @@ from holdfast.api import build_info, release
 from holdfast.api.release import Release
 from holdfast.control.raft.errors import ProposalDroppedError
 from holdfast.control.raft.messages import ConfChange, ConfChangeType, ConfState
+from holdfast.control.raft.progress import ProgressState
 from holdfast.control.raft.shell.driver import RaftDriver
 from holdfast.control.store import formats, records
 from holdfast.control.store.commands import ABSENT, ANY, Commit, Key, StoreWrite
@@ -88,6 +89,14 @@ class MemberStatus:
     """The fraction of the committed log that it has, or -1 if this node is not the leader."""
     release: Release | None = None
     """The Holdfast release that the member runs, or None if it has not connected yet."""
+    replicating: bool = True
+    """False if this node leads, and has lost contact with the member or is repairing its log."""
+
+
+def successor(statuses: Iterable[MemberStatus]) -> MemberStatus | None:
+    """Return the voter to which the leader should transfer leadership, if there is another one."""
+    others = (status for status in statuses if status.role is MemberRole.VOTER and not status.leads)
+    return max(others, key=lambda status: (status.replicating, status.matched), default=None)
 
 
 @lru_cache(64)
@@ -150,7 +159,7 @@ class RaftMembership:
     def statuses(self) -> list[MemberStatus]:
         """Return the status of each member, sorted by ID. Omit this member if it was removed."""
         conf, view = self._store.log.conf, self._driver.view
-        voters = (*conf.voters, *conf.voters_outgoing)
+        voters, progress = (*conf.voters, *conf.voters_outgoing), self._driver.status().progress
         return [
             MemberStatus(
                 self.known(member),
@@ -158,6 +167,7 @@ class RaftMembership:
                 member == view.leader,
                 self._match_fraction(member),
                 self._releases.get(member),
+                member not in progress or progress[member].state is ProgressState.REPLICATE,
             )
             for member in self.ids()
             if not (self._removed_by_peers and member == self._store.member)
@@ -237,15 +247,12 @@ class RaftMembership:
             ) from None
 
     async def hand_over(self) -> None:
-        """If this member is the leader, transfer leadership to the most up-to-date voter.
+        """If this member is the leader, transfer leadership to its `successor`.
 
         Call this before stopping. It is best effort: if it fails, the others elect a leader later.
         """
-        if not self._driver.view.leads:
-            return
-        voters = [voter for voter in self._store.log.conf.voters if voter != self._store.member]
-        if voters:
-            self._driver.transfer(max(voters, key=self._match_fraction))
+        if self._driver.view.leads and (chosen := successor(self.statuses())):
+            self._driver.transfer(chosen.member.id)
             with suppress(TimeoutError):
                 async with asyncio.timeout(HAND_OVER_S):
                     await self._driver.wait_for_state(lambda view: not view.leads)

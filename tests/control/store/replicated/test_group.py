@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.api.concurrency import in_background
 from holdfast.control.store import database
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite, WriteRejection
 from holdfast.control.store.engine import (
@@ -23,7 +24,7 @@ from holdfast.control.store.engine import (
     StoreError,
     UnknownOutcomeError,
 )
-from holdfast.control.store.replicated import maintenance, snapshot_sender
+from holdfast.control.store.replicated import maintenance, members, snapshot_sender
 from holdfast.control.store.replicated.members import MemberRole, RaftMember
 from holdfast.control.store.replicated.writer import LogRetention
 from tests.control.store.replicated.group import Group, put, within
@@ -205,6 +206,42 @@ async def test_stopping_leader_transfers_leadership(group: Group) -> None:
     assert second.view.term == term + 1
     await stopping
     await put(second, "b")
+
+
+@pytest.mark.parametrize("lost", [0, 1])
+async def test_stopping_leader_does_not_choose_a_lost_member(group: Group, lost: int) -> None:
+    await group.found(1, 2, 3)
+    leader = await group.leader()
+    await put(leader, "a")
+    await within(lambda: all(status.matched == 1 for status in leader.members()))
+    others = [member for member in group.engines if member != leader.member]
+    group.wires.cut.append(others[lost])
+    group.wires.ports[leader.member].unreachable(others.pop(lost))
+    assert members.successor(leader.members()).member.id == others[0]
+
+
+async def test_cancelled_task_closes_the_store_if_no_member_takes_over(
+    group: Group, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(members, "HAND_OVER_S", 0)
+    await group.found(1, 2, 3)
+    leader = await group.leader()
+    member = leader.member
+
+    async def serve() -> None:
+        try:
+            await asyncio.Event().wait()
+        finally:
+            group.wires.cut.append(member)
+            await leader.stop()
+
+    async with in_background(serve()):
+        await asyncio.sleep(0)
+    try:
+        await group.start(member)  # This fails while the directory is in use.
+    finally:
+        await leader.stop()
+    assert group.engines[member].member == member
 
 
 async def test_existing_large_wal_does_not_block_a_snapshot(
