@@ -25,8 +25,8 @@ from holdfast.api.objects.labels import pairs
 from holdfast.control.cache.indexes import OWNER_AT
 from holdfast.control.store.commands import Key
 
-RECENT_BYTES_MAX = 1 << 20
-"""The limit of the small pool in stored bytes: about 900 small pods, which take 9 MB decoded."""
+RECENT_BYTES_MAX = 512 << 10
+"""The limit of the small pool in stored bytes: about 450 small pods, which take 5 MB decoded."""
 FREQUENT_BYTES_MAX = 32 << 20
 """The limit of the large pool: about 28,000 small pods."""
 FREQUENT_AFTER_DROPS = 3

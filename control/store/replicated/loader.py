@@ -25,8 +25,8 @@ from holdfast.control.store.retries import RetryTable
 from holdfast.control.store.state import StoreState
 from holdfast.control.store.write_behind import SavedStateMeta, WriteBehind, conf_text
 
-WRITER_CACHE_BYTES = 4 << 20
-READER_CACHE_BYTES = 4 << 20
+WRITER_CACHE_BYTES = 2 << 20
+READER_CACHE_BYTES = 2 << 20
 LOAD_ROWS = 1_000  # the most objects that one query loads
 FIRST_INDEX = 1
 """A new Raft group's log starts after this index, so that members that join later get a snapshot.
