@@ -152,6 +152,22 @@ async def test_the_last_gateway_keeps_its_traffic_while_only_its_node_agent_is_d
     assert await _listed(world) == ["n1"]
 
 
+async def test_the_last_gateways_keep_their_traffic_while_all_programs_restart() -> None:
+    world = await _cluster()
+    port = (await _expose(world, _ingress(80))).node_ports[80]
+    _lead(world, n1=_listening(port), n2=_listening(port))
+    assert await _listed(world) == ["n1", "n2"]
+    _lead(world, n2=_listening(port, connected=False))
+    await world.ready("n1", "Unknown")
+    await world.ready("n2", "Unknown")
+    assert await _listed(world) == ["n1", "n2"]
+    for name, left in (("n1", ["n2"]), ("n2", [])):
+        entry = world.cache.get("nodes", "", name)
+        lost = node_updates.desired_taints(entry.message, NodeLiveness.LOST, world.now)
+        await world.do(Intent.update_of(entry, lost))
+        assert await _listed(world) == left
+
+
 async def test_a_gateways_problem_is_recorded_at_a_limited_rate() -> None:
     world = await _cluster()
     controller = GatewayEndpointsController({"n1": GatewayState(True, None, "broken")})

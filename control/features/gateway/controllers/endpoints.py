@@ -4,7 +4,8 @@ Each port has its own slice in each IP family, so a new port does not disturb th
 listed while it is Ready and its gateway listens on the port. HAProxy keeps serving without its
 agent and without a leader, so a gateway that is not connected stays listed, but one is added only
 with a current table. If no Ready node listens on a port, the connected gateways of the other nodes
-are listed. A connected gateway also stays while only its node agent restarts.
+are listed. Without those, as when all programs restart, the listed nodes stay until they are lost.
+A connected gateway also stays while only its node agent restarts.
 
 The controller needs the gateways' reports, so `control.features.gateway` runs it.
 
@@ -197,11 +198,16 @@ class GatewayEndpointsController:
             if self._states.get(name, _UNKNOWN).listens_on(port, is_listed=(port, name) in listed)
         ]
         connected = {name for name, _ in listening if self._states.get(name, _UNKNOWN).connected}
-        return [
+        healthy = [
             (name, node)
             for name, node in listening
             if node.ready or (node.lacks_only_agent and name in connected)
-        ] or [(name, node) for name, node in listening if name in connected]
+        ]
+        return (
+            healthy
+            or [(name, node) for name, node in listening if name in connected]
+            or [(name, node) for name, node in listening if not node.is_lost]
+        )
 
     def _problem(self) -> tuple[str, str]:
         """Return the reason and the message for a Service that no gateway serves."""

@@ -37,6 +37,8 @@ class GatewayNode(NamedTuple):
     """Whether it reports 127.0.0.1, as it does on a machine without a default route."""
     lacks_only_agent: bool = False
     """Whether its agent is silent but the machine is not considered lost, as in an upgrade."""
+    is_lost: bool = False
+    """Whether it is tainted as unreachable."""
 
 
 class GatewayInventory:
@@ -59,6 +61,7 @@ class GatewayInventory:
                 external_ips=_ips(node, "ExternalIP"),
                 has_loopback_ip=any(item.address == "127.0.0.1" for item in node.status.addresses),
                 lacks_only_agent=_lacks_only_agent(node),
+                is_lost=taints.is_dead(node),
             )
         return self.nodes.get(name) != old
 
