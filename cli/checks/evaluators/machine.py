@@ -219,8 +219,13 @@ def check_runtimes(fact: facts.RuntimesFact) -> list[CheckResult]:
 
 def _runtime_problems(fact: facts.RuntimeFact) -> Iterator[CheckResult]:
     if fact.error:
-        unit = traits.guess(fact.socket).unit
-        fix = f"`systemctl status {unit}`; its configuration may have disabled CRI"
+        runtime = traits.guess(fact.socket)
+        fix = f"`systemctl status {runtime.unit}`"
+        if runtime is traits.DEFAULT:
+            fix += (
+                f'; if /etc/{runtime.name}/config.toml has the line `disabled_plugins = ["cri"]`,'
+                " as Docker's does, `holdfast init` turns CRI on, and so does `holdfast join`"
+            )
         yield failure(fact.error, fix)
         return
     for problem in fact.problems:

@@ -34,7 +34,7 @@ from holdfast.cli.checks.results import (
     warning,
 )
 from holdfast.cli.checks.table import check_registry
-from holdfast.cli.features.machines import firewall, layout, systemd
+from holdfast.cli.features.machines import firewall, layout, system_services, systemd
 from holdfast.cli.features.machines.settings import MachineSettings
 from holdfast.cli.program_table import MachineRole
 
@@ -108,6 +108,8 @@ def _shared_checks(
     del collectors[facts.KernelRulesFact], collectors[facts.EtcdFact]
     if not new_roles:
         del collectors[facts.PreflightFact]
+    if system_services.will_enable_cri():  # Until then, containerd does not answer.
+        del collectors[facts.RuntimesFact]
     found = asyncio.run(run_collectors(collectors, planned))
     if isinstance(runtimes := found.get(facts.RuntimesFact), facts.RuntimesFact):
         # The installation links the plugins.

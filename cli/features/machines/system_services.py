@@ -1,49 +1,136 @@
-"""Prepare the distribution's containerd and HAProxy for a node, as the Ansible roles do."""
+"""Prepare the machine's containerd and HAProxy for a node. Docker may use the same containerd."""
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
+import json
 import re
+import tomllib
 from pathlib import Path
 
 from holdfast.api import atomic_files
 from holdfast.api.atomic_files import Durability
-from holdfast.api.errors import Reason, tolerating
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.cli.features.machines import cni_plugins, systemd
 
 CONTAINERD_UNIT = "containerd.service"
 _CONTAINERD_CONFIG = Path("/etc/containerd/config.toml")
+_RESTART_PENDING = Path("/run/holdfast-containerd-restart")
+"""It exists from before a change of the configuration until containerd has read the change."""
 _HAPROXY_CONFIG = Path("/etc/haproxy/haproxy.cfg")
 _CAP_SYS_RESOURCE = 24
-_RESTRICTION = "restrict_oom_score_adj = true"
+_RESTRICTION = "restrict_oom_score_adj"
+_CRI, _CRI_RUNTIME = "io.containerd.grpc.v1.cri", "io.containerd.cri.v1.runtime"
+_CRI_PLUGINS = ("cri", _CRI, _CRI_RUNTIME, "io.containerd.cri.v1.images")
+_RUNTIME_TABLES = {1: ("cri", _CRI_RUNTIME), 2: (_CRI,)}
+"""The plugins that take CRI's runtime settings, in the old versions of the configuration.
+
+In a file of version 1, containerd 1 reads only the first table, and containerd 2 only the second.
+"""
+_DISABLED_PLUGINS = re.compile(
+    r"""^[ \t]*["']?disabled_plugins["']?[ \t]*=[ \t]*\[(?:[^]#]|#.*\n)*\]""", re.MULTILINE
+)
 
 
 def prepare_containerd() -> None:
-    """Start containerd, able to run pods. A restart does not affect its containers."""
-    for link in cni_plugins.missing(
-        cni_plugins.directories(systemd.run("containerd", "config", "dump"))
-    ):
+    """Start containerd, able to run pods. It restarts only if its configuration has to change."""
+    for link in _missing_links():
         cni_plugins.create(link)
-    if not _may_lower_oom_scores():
-        config = _CONTAINERD_CONFIG.read_text() if _CONTAINERD_CONFIG.exists() else ""
-        if (restricted := with_oom_restriction(config)) != config:
-            # Stopping it first means that an interruption never leaves it with the old settings.
-            systemd.systemctl("stop", CONTAINERD_UNIT)
-            _CONTAINERD_CONFIG.parent.mkdir(exist_ok=True)
-            atomic_files.write(_CONTAINERD_CONFIG, restricted.encode(), Durability.NEW, 0o644)
+    config = _read_config()
+    if (wanted := _wanted_config(config)) != config:
+        file = _CONTAINERD_CONFIG.resolve()
+        mode = file.stat().st_mode & 0o777 if file.exists() else 0o644
+        file.parent.mkdir(exist_ok=True)
+        _RESTART_PENDING.touch()
+        atomic_files.write(file, wanted.encode(), Durability.NEW, mode)
+    if _RESTART_PENDING.exists():
+        restart_containerd()
+        _RESTART_PENDING.unlink()
     systemd.start(CONTAINERD_UNIT)
 
 
+def is_containerd_prepared() -> bool:
+    """Return whether `prepare_containerd` has nothing to do. It changes nothing."""
+    state = systemd.systemctl("show", "--property=ActiveState", "--value", CONTAINERD_UNIT)
+    if state.strip() != "active" or _RESTART_PENDING.exists() or _missing_links():
+        return False
+    config = _read_config()
+    return _wanted_config(config) == config
+
+
+def restart_containerd() -> None:
+    """Restart containerd alone, which affects no container.
+
+    Some units of Docker require containerd's, so a plain restart would stop Docker's containers.
+    """
+    systemd.systemctl("restart", "--job-mode=ignore-requirements", CONTAINERD_UNIT)
+
+
+def will_enable_cri() -> bool:
+    """Return whether CRI may be off for a reason that `prepare_containerd` removes."""
+    with contextlib.suppress(OSError, ValueError):
+        config = _read_config()
+        return with_cri(config) != config or _RESTART_PENDING.exists()
+    return False
+
+
+def with_cri(config: str) -> str:
+    """Return containerd's configuration without CRI among the disabled plugins.
+
+    Docker's package containerd.io disables it. Raises ValueError.
+    """
+    disabled = tomllib.loads(config).get("disabled_plugins", [])
+    others = [plugin for plugin in disabled if plugin not in _CRI_PLUGINS]
+    if others == disabled:
+        return config
+    lines = ["# Holdfast needs CRI, so disabled_plugins must not list it."]
+    lines += [f"disabled_plugins = {json.dumps(others)}"] if others else []
+    return _DISABLED_PLUGINS.sub(lambda _: "\n".join(lines), config, count=1)
+
+
 def with_oom_restriction(config: str) -> str:
-    """Return containerd's configuration for a machine that is itself a container."""
-    for pattern, replacement in (
-        (r"^([ \t]*)restrict_oom_score_adj\b.*", rf"\1{_RESTRICTION}"),
-        (r"""^[^#\n]*\.(grpc\.v1\.cri|cri\.v1\.runtime)["']\]$""", rf"\g<0>\n{_RESTRICTION}"),
-    ):
-        changed, count = re.subn(pattern, replacement, config, count=1, flags=re.MULTILINE)
-        if count:
+    """Return containerd's configuration for a machine that is a container. Raises ValueError."""
+    if not tomllib.loads(config):
+        config = f"version = 2\n{config}"
+    for plugin in _RUNTIME_TABLES.get(tomllib.loads(config).get("version", 1), (_CRI_RUNTIME,)):
+        config = _with_restriction_in(plugin, config)
+    return config
+
+
+def _with_restriction_in(plugin: str, config: str) -> str:
+    def value_in(text: str) -> object:
+        return tomllib.loads(text).get("plugins", {}).get(plugin, {}).get(_RESTRICTION)
+
+    if value := value_in(config):
+        return config
+    table = rf"""^[ \t]*\[plugins\.["']?{re.escape(plugin)}["']?\].*"""
+    if header := re.search(table, config, re.MULTILINE):
+        start, rest = config[: header.end()], config[header.end() :]
+    else:
+        start, rest = f'{config}\n[plugins."{plugin}"]', "\n"
+    if value is not None:
+        rest = re.sub(rf"\n[ \t]*{_RESTRICTION}\b.*", "", rest, count=1)
+    with contextlib.suppress(tomllib.TOMLDecodeError):
+        if value_in(changed := f"{start}\n{_RESTRICTION} = true{rest}"):
             return changed
-    return f'{config or "version = 2"}\n[plugins."io.containerd.grpc.v1.cri"]\n{_RESTRICTION}\n'
+    raise ValueError(f'set {_RESTRICTION} of the plugin "{plugin}" to true')
+
+
+def _read_config() -> str:
+    return _CONTAINERD_CONFIG.read_text() if _CONTAINERD_CONFIG.exists() else ""
+
+
+def _wanted_config(config: str) -> str:
+    try:
+        enabled = with_cri(config)
+        return enabled if _may_lower_oom_scores() else with_oom_restriction(enabled)
+    except ValueError as error:
+        raise ApiError(Reason.CONFLICT, f"{_CONTAINERD_CONFIG}: {error}") from None
+
+
+def _missing_links() -> list[Path]:
+    return cni_plugins.missing(cni_plugins.directories(systemd.run("containerd", "config", "dump")))
 
 
 def _may_lower_oom_scores() -> bool:
