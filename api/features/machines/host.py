@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import math
 import os
+import re
 import time
 from collections.abc import Sequence
 from pathlib import Path
@@ -22,8 +23,13 @@ CALM_S = 1800.0
 """How long a disk stays reported after its last bad forecast, unless space has been freed."""
 FIRST_SURVEY_S, SURVEY_INTERVAL_S = 10.0, 600.0
 """When the outside programs are asked for their versions, which must not delay a start."""
+_LIBRARIES_INTERVAL_S = 60.0
 _RELEASES_MAX = 20
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
+_REPLACED_LIBRARY = re.compile(r"/(lib(?:c|ssl|crypto)\.so\.\d+)[^/\n]* \(deleted\)$", re.MULTILINE)
+"""Finds libc and OpenSSL in /proc/PID/maps, if the mapped file is no longer the installed one."""
+_SYSTEM_SLICES = ("sys/fs/cgroup/system.slice", "sys/fs/cgroup/systemd/system.slice")
+"""Where systemd keeps its services, with cgroup v2 and v1."""
 
 
 class DiskTrend:
@@ -57,6 +63,7 @@ class HostObserver:
         self._is_node = is_node
         self._outdated: list[str] = []
         self._survey_at = time.monotonic() + FIRST_SURVEY_S
+        self._libraries, self._libraries_at = "", -math.inf
 
     def observe(self) -> MachineReport:
         """Return a report without the clock's offset. Raises OSError."""
@@ -65,7 +72,7 @@ class HostObserver:
         report = MachineReport(
             host=_describe_system(root),
             release=build_info.version(),
-            reboot_required=reboot_reason(root, booted_at, time.time()),
+            reboot_required=reboot_reason(root, booted_at, time.time()) or self._library_reason(),
             filling_directories=self._filling_directories(),
             # The control node's unit may not ask the kernel.
             clock_synchronized=(root / "run/systemd/timesync/synchronized").exists(),
@@ -78,6 +85,12 @@ class HostObserver:
                 report.host.result.CopyFrom(journal.result)
             _add_releases(root / "opt/holdfast", report.host)
         return report
+
+    def _library_reason(self) -> str:
+        if time.monotonic() >= self._libraries_at:
+            self._libraries_at = time.monotonic() + _LIBRARIES_INTERVAL_S
+            self._libraries = _describe_replaced_libraries(self._root)
+        return self._libraries
 
     def _outdated_programs(self) -> list[str]:
         if time.monotonic() >= self._survey_at:
@@ -119,6 +132,22 @@ def reboot_reason(root: Path, booted_at: float, now: float) -> str:
             if booted_at < kernel.stat().st_ctime <= now:  # dpkg keeps the package's mtime.
                 return f"the kernel {kernel.name.removeprefix('vmlinuz-')} was installed"
     return ""
+
+
+def _describe_replaced_libraries(root: Path) -> str:
+    """Return which replaced libraries Holdfast's programs still map, as a reason to reboot, or "".
+
+    needrestart leaves Holdfast's units alone, so nothing else restarts them. This covers the
+    calling process, and those of the units that it has the right to inspect.
+    """
+    processes = {"self"}
+    for services in _SYSTEM_SLICES:
+        with contextlib.suppress(OSError):
+            for unit in (root / services).glob("holdfast-*.service"):
+                processes.update(_text(unit / "cgroup.procs").split())
+    maps = (_text(root / "proc" / process / "maps") for process in processes)
+    names = sorted({name for text in maps for name in _REPLACED_LIBRARY.findall(text)})
+    return f"Holdfast's programs still use the replaced {join_first(names, 3)}" if names else ""
 
 
 def _describe_system(root: Path) -> MachineStatus:
