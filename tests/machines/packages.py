@@ -105,7 +105,13 @@ def dependencies(image: Path, extra: Sequence[str] = ()) -> Path:
     present = set(re.findall(r"^Package: (.*)", status, re.MULTILINE))
     relations = [relation.split() for relation in (*deb.depends(), "haproxy", *extra)]
     wanted = [words[0] for words in relations if present.isdisjoint(words)]
-    repository = layers.CACHE / f"repository-{layers.digest(status, *wanted)}"
+    return repository_for(image, image.name.partition("-")[0], wanted)
+
+
+def repository_for(image: Path, suite: str, wanted: Sequence[str]) -> Path:
+    """Return an apt repository with what `image` needs to install `wanted` from a release."""
+    status = (image / "var/lib/dpkg/status").read_text()
+    repository = layers.CACHE / f"repository-{layers.digest(status, suite, *wanted)}"
     layers.CACHE.mkdir(parents=True, exist_ok=True)
     with (layers.CACHE / "repository.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -116,7 +122,7 @@ def dependencies(image: Path, extra: Sequence[str] = ()) -> Path:
             shutil.rmtree(repository, ignore_errors=True)
             with tempfile.TemporaryDirectory() as scratch:
                 Path(scratch, "status").write_text(status)
-                sources = debs.host_sources(image.name.partition("-")[0])
+                sources = debs.host_sources(suite)
                 apt = debs.Apt(Path(scratch), package_files.own_architecture(), sources)
                 apt.fetch(apt.choose(wanted), repository)
     return repository
