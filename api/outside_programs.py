@@ -79,7 +79,11 @@ SSH = OutsideProgram(
     version_arguments=("-V",),
 )
 WG = OutsideProgram(
-    "wg", "wireguard-tools", "encrypted paths and nodes behind NAT", is_optional=True
+    "wg",
+    "wireguard-tools",
+    "encrypted paths and nodes behind NAT",
+    is_optional=True,
+    is_shipped=True,  # Its package recommends a kernel.
 )
 WIREGUARD_GO = OutsideProgram(
     "wireguard-go",
@@ -132,7 +136,12 @@ PROGRAMS = (
     ),
     OutsideProgram("conntrack", "conntrack", "Services"),
     OutsideProgram(
-        "busybox", "busybox-static", "pods", paths=("/bin/busybox",), version_arguments=None
+        "busybox",
+        "busybox-static",
+        "pods",
+        is_shipped=True,  # Installing its package would remove the package busybox.
+        paths=("/bin/busybox",),
+        version_arguments=None,
     ),
     OutsideProgram("ip", "iproute2", "pods", version_arguments=None),
     OutsideProgram("nsenter", "util-linux", "pods"),

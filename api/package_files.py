@@ -22,6 +22,8 @@ CONTROL_FIELD = "Holdfast-Manifest"
 RELEASE_DIRECTORY = "usr/lib/holdfast"
 """Where the release is among the package's files."""
 RELEASE_NAME = re.compile(r"[0-9]+\.[0-9]+\.[0-9A-Za-z.+-]{1,100}")
+INSTALLER = 1
+"""The version of the interface between the playbooks and this release's commands."""
 CONTROL_BYTES_MAX = 16 << 20
 _AR_MAGIC, _AR_HEADER_BYTES = b"!<arch>\n", 60
 
@@ -45,6 +47,8 @@ class ReleaseManifest:
     """The system packages that it needs, as the entries of a Depends field."""
     size_bytes: int
     """The disk space that the unpacked release takes."""
+    installer: int = 0
+    """The release's `INSTALLER`, or 0 if the playbooks cannot install it with its commands."""
 
     def text(self) -> str:
         """Return the manifest as one line of JSON."""
@@ -67,9 +71,12 @@ def parse_manifest(data: bytes) -> ReleaseManifest:
             "architecture": str(architecture),
             "packages": list(packages),
             "size_bytes": int(size_bytes),
-        } if RELEASE_NAME.fullmatch(release):
-            needed = tuple(map(str, packages))
-            return ReleaseManifest(release, version, data_format, architecture, needed, size_bytes)
+            **others,
+        } if RELEASE_NAME.fullmatch(release) and isinstance(others.get("installer", 0), int):
+            needed, installer = tuple(map(str, packages)), others.get("installer", 0)
+            return ReleaseManifest(
+                release, version, data_format, architecture, needed, size_bytes, installer
+            )
     raise ValueError("a field of the manifest is missing or invalid")
 
 

@@ -7,31 +7,16 @@ from __future__ import annotations
 
 import platform
 import tempfile
-from collections.abc import Sequence
 from pathlib import Path
 
 import click
 
 from bundle import BundleError, archive, debs, lock, wheels
 from bundle.archive import Manifest
-from bundle.target import PROCESSORS, from_packages
+from bundle.package import assembly, deb, layers
+from bundle.target import PROCESSORS
 
 ROOT = Path(__file__).parents[1]
-
-# Needed in addition to bin/packages: venv support, Ansible's apt bindings, the CA certificates for
-# public registries, HAProxy, which Ansible installs only on the gateway nodes, and the programs
-# that back up and move volumes and that encrypt traffic.
-PACKAGES = (
-    *("python3-venv", "python3-apt", "ca-certificates", "haproxy"),
-    *("openssh-client", "restic", "rsync", "wireguard-tools", "wireguard-go"),
-)
-
-
-def packages() -> list[str]:
-    """Return the system packages that a machine needs."""
-    # Each entry is "COMMAND_OR_PATH:PACKAGE", such as "ip:iproute2".
-    pairs = (ROOT / "bin" / "packages").read_text().split()
-    return sorted({*(pair.rpartition(":")[2] for pair in pairs), *PACKAGES})
 
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100})
@@ -80,9 +65,8 @@ def main(
                 manifest = _build_product_bundle(folder)
             else:
                 codename = distribution or debs.host_codename()
-                source_texts = [sources.read_text()] if sources else debs.host_sources(codename)
-                manifest = _build_full_bundle(
-                    folder, codename, architecture or _own_architecture(), source_texts
+                manifest = _build_offline_bundle(
+                    folder, codename, architecture or _own_architecture(), sources
                 )
             (folder / "manifest.json").write_text(manifest.text())
             archive.write(folder, out / manifest.file)
@@ -94,26 +78,21 @@ def main(
 def _build_product_bundle(folder: Path) -> Manifest:
     product = _build_wheel(folder)
     (folder / "requirements.txt").write_text(archive.requirements([product], complete=False))
-    return Manifest(archive.release(product, lock.read()), packages())
+    return Manifest(archive.release(product, lock.read()))
 
 
-def _build_full_bundle(
-    folder: Path, distribution: str, architecture: str, sources: Sequence[str]
+def _build_offline_bundle(
+    folder: Path, distribution: str, architecture: str, sources: Path | None
 ) -> Manifest:
-    # Check the target first, so that an unsupported one fails before the slow steps.
-    apt = debs.Apt(ROOT / "build" / f"{distribution}-{architecture}", architecture, sources)
-    _say(f"choosing packages of {distribution} for {architecture}")
-    chosen = apt.choose_with_python(packages())
-    versions = {package.name: package.version for package in chosen}
-    target = from_packages(distribution, architecture, versions)
-    product = _build_wheel(folder)
-    _say("fetching wheels for Python " + ".".join(map(str, target.python)))
-    all_wheels = wheels.complete(product, folder / "wheels", target)
-    others = [wheel for wheel in all_wheels if wheel is not product]
-    _say(f"fetching {len(chosen)} Debian packages")
-    apt.fetch(chosen, folder / "debs")
-    (folder / "requirements.txt").write_text(archive.requirements(all_wheels, complete=True))
-    return Manifest(archive.release(product, others), packages(), target)
+    texts = [sources.read_text("utf-8-sig")] if sources else debs.host_sources(distribution)
+    debian_sources = sources if distribution == layers.DISTRIBUTION else None
+    with assembly.assembled(architecture, debian_sources, update=True) as (tree, manifest):
+        package = deb.write(tree, manifest, folder, fast=True).rename(folder / "holdfast.deb")
+        _say(f"fetching the dependencies from {distribution} for {architecture}")
+        apt = debs.Apt(layers.CACHE / f"apt-{distribution}-{architecture}", architecture, texts)
+        chosen = apt.choose([str(package), "haproxy"])
+        apt.fetch([each for each in chosen if each.name != "holdfast"], folder / "debs")
+    return Manifest(manifest.release, distribution, architecture)
 
 
 def _build_wheel(folder: Path) -> wheels.Wheel:

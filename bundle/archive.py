@@ -6,12 +6,12 @@ import hashlib
 import json
 import tarfile
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from bundle import lock
-from bundle.target import Target
 from bundle.wheels import Wheel
+from holdfast.api import package_files
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,25 +19,21 @@ class Manifest:
     """The contents of `manifest.json`."""
 
     release: str
-    packages: Sequence[str]
-    """The system packages that a machine needs."""
-    target: Target | None = None
-    """The platform of an offline bundle, or None if the bundle works on any machine."""
+    distribution: str = ""
+    """The codename that an offline bundle is for, or "" if the bundle works on any machine."""
+    architecture: str = ""
+    """The architecture of an offline bundle, as Debian names it."""
+    installer: int = package_files.INSTALLER
 
     @property
     def file(self) -> str:
         """Return the bundle's file name."""
-        target = self.target
-        suffix = f"-{target.distribution}-{target.architecture}" if target else ""
+        suffix = f"-{self.distribution}-{self.architecture}" if self.distribution else ""
         return f"holdfast-{self.release}{suffix}.tar"
 
     def text(self) -> str:
-        """Return the text of `manifest.json`."""
-        fields: dict[str, object] = {"release": self.release, "packages": list(self.packages)}
-        if self.target:
-            fields["distribution"] = self.target.distribution
-            fields["architecture"] = self.target.architecture
-            fields["python"] = ".".join(map(str, self.target.python))
+        """Return the text of `manifest.json`, which omits empty fields."""
+        fields = {name: value for name, value in asdict(self).items() if value}
         return json.dumps(fields, indent=2) + "\n"
 
 

@@ -7,10 +7,10 @@ It installs /usr/bin/holdfast, and a release in /usr/lib/holdfast that runs from
     bin/python3         a link to `python3`, whose directory Python takes as its prefix
     python3._pth        the module search path; it also makes Python ignore its environment
     lib/python3.11/     the standard library, and site-packages with Holdfast and its dependencies
-    libexec/            HAProxy and restic, for machines whose own are missing or too old
+    libexec/            HAProxy, restic, busybox and wg, for machines that lack a usable one
     licenses/           the copyright files and versions of what comes from Debian
 
-Python, HAProxy and restic are Debian 12's builds. They use the machine's OpenSSL, SQLite and CA
+Python and those programs are Debian 12's builds. They use the machine's OpenSSL, SQLite and CA
 certificates, which therefore get the distribution's security updates. The package has no units and
 no maintainer scripts, so installing or removing it does not touch a running cluster.
 """

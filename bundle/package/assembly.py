@@ -48,7 +48,13 @@ def assembled(
         run(debian[own] / "python3", "-B", bytecode.__file__, tree, layers.CACHE / "bytecode")
         blocks = sum(1 + path.stat().st_size // _BLOCK_BYTES for path in deb.files(tree))
         manifest = ReleaseManifest(
-            name, version, release.KNOWN, architecture, deb.depends(), blocks * _BLOCK_BYTES
+            name,
+            version,
+            release.KNOWN,
+            architecture,
+            deb.depends(),
+            blocks * _BLOCK_BYTES,
+            package_files.INSTALLER,
         )
         yield tree, manifest
 

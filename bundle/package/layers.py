@@ -67,7 +67,7 @@ def debian(architecture: str, sources: Path | None, *, update: bool) -> Path:
     """
     downloads = CACHE / f"debs-{architecture}-{digest(*_DEBIAN_PACKAGES)}"
     if update or not (downloads / "Packages").exists():
-        say(f"fetching Python, HAProxy and restic from Debian 12 for {architecture}")
+        say(f"fetching Python and the shipped programs from Debian 12 for {architecture}")
         apt = debs.Apt(CACHE / f"apt-{architecture}", architecture, _source_texts(sources))
         chosen = [each for each in apt.choose(_DEBIAN_PACKAGES) if each.name in _DEBIAN_PACKAGES]
         shutil.rmtree(downloads, ignore_errors=True)
@@ -128,7 +128,7 @@ def _unpack_debian(downloads: Path, tree: Path) -> None:
         shutil.copytree(root / "usr" / STANDARD_LIBRARY, tree / STANDARD_LIBRARY, ignore=unused)
         shutil.copy(root / "usr/bin/python3.11", tree / "python3")
         for program in _SHIPPED:
-            shutil.copy(next(root.glob(f"usr/*bin/{program.name}")), programs)
+            shutil.copy(next(root.glob(f"**/*bin/{program.name}")), programs)
         for library in _HAPROXY_LIBRARIES.values():
             shutil.copy(next(root.glob(f"usr/lib/**/{library}")), tree / "lib")
     # Unlike a RUNPATH, an RPATH also applies to the libraries' own dependencies.

@@ -1,8 +1,11 @@
 """Create and configure the WireGuard device, with the kernel's module or else with wireguard-go.
 
-`wg` configures both. wireguard-go runs detached, so that it outlives a restart of netproxy, and
-exits when its device is deleted. Its tun device is persistent: if it dies, the routes stay and lead
-nowhere. All functions raise OSError.
+wireguard-go runs detached, so that it outlives a restart of netproxy, and exits when its device is
+deleted. Its tun device is persistent: if it dies, the routes stay and lead nowhere.
+
+Ubuntu's AppArmor profile lets `wg` open no file or socket outside /etc/wireguard. So `wg`
+configures only the kernel's device, and gets only pipes, which AppArmor does not mediate. All
+functions raise OSError.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ import asyncio
 import contextlib
 import errno
 import fcntl
+import functools
 import os
 import socket
 import struct
@@ -20,15 +24,14 @@ from hashlib import sha256
 from pathlib import Path
 from typing import NamedTuple
 
-from holdfast.api import outside_programs
+from holdfast.api import installed_programs, outside_programs
 from holdfast.api.objects.node_network import WIREGUARD_DEVICE_PREFIX, WIREGUARD_PORT
 from holdfast.api.outside_programs import InstalledProgram
-from holdfast.netproxy import subprocesses
 from holdfast.netproxy.routes import kernel, rtnetlink, sysctls, tunnel
 from holdfast.netproxy.routes.desired import is_ipv6, router_address
 from holdfast.netproxy.routes.paths import IPV6_MTU_MIN
 from holdfast.netproxy.routes.rtnetlink import LinkAddress, RouteEntry, RouteSocket
-from holdfast.netproxy.wireguard import receive_buffers
+from holdfast.netproxy.wireguard import receive_buffers, userspace
 from holdfast.netproxy.wireguard.links import DevicePeer
 from holdfast.netproxy.wireguard.peers import LINK_RANGE, link_address, link_id
 from holdfast.netproxy.wireguard.rules import MARK_BIT
@@ -39,7 +42,6 @@ ROUTING_TABLE = kernel.PROTOCOL
 _PEERS_PER_COMMAND = 200
 _SOCKETS = Path("/run/wireguard")
 _TUNSETIFF, _TUNSETPERSIST, _IFF_TUN = 0x400454CA, 0x400454CB, 0x1
-_LOOSE = "2"
 
 
 class DeviceState(NamedTuple):
@@ -65,21 +67,46 @@ def implementation(name: str) -> str:
 
 async def wg(*arguments: str, stdin: str = "") -> str:
     """Run `wg` and return its output. Pass private keys only as `stdin`."""
+    return await asyncio.to_thread(_wg, arguments, stdin)
+
+
+def _wg(arguments: tuple[str, ...], stdin: str) -> str:
+    program = installed_programs.find(outside_programs.WG)
+    if program.problem:
+        raise OSError(program.error)
     try:
-        async with asyncio.timeout(COMMAND_S):
-            result = await subprocesses.run(("wg", *arguments), stdin)
-    except FileNotFoundError:
-        raise OSError(InstalledProgram(outside_programs.WG).error) from None
-    except TimeoutError:
+        # A subprocess of uvloop would get Unix sockets instead of pipes.
+        result = subprocess.run(
+            (program.path, *arguments),
+            input=stdin,
+            capture_output=True,
+            errors="replace",
+            timeout=COMMAND_S,
+            check=False,
+        )
+    except subprocess.TimeoutExpired:
         raise TimeoutError(f"wg {arguments[0]} did not finish in {COMMAND_S:.0f} s") from None
     if result.returncode:
         raise OSError(f"wg {arguments[0]} failed: {result.stderr.strip()}")
     return result.stdout.strip()
 
 
+@functools.lru_cache(maxsize=1)
+def _public_key(private_key: str) -> str:
+    return _wg(("pubkey",), private_key) if private_key else ""
+
+
 async def read(name: str) -> DeviceState:
     """Return the device's state. This fails if it is missing, or its wireguard-go has died."""
-    dump = (await wg("show", name, "dump")).replace("(none)", "")
+    if _socket_of(name).exists():
+        private_key, port, peers = await userspace.read(_socket_of(name))
+        return DeviceState(await asyncio.to_thread(_public_key, private_key), port, peers)
+    return parse_dump(await wg("show", name, "dump"))
+
+
+def parse_dump(dump: str) -> DeviceState:
+    """Parse the output of `wg show DEVICE dump`."""
+    dump = dump.replace("(none)", "")
     (_, public_key, port, *_), *rows = (line.split("\t") for line in dump.splitlines())
     peers = {
         key: DevicePeer(
@@ -95,13 +122,19 @@ async def read(name: str) -> DeviceState:
 
 async def set_key(name: str, private_key: str) -> None:
     """Replace the private key, which ends all sessions."""
-    await wg("set", name, "private-key", "/dev/stdin", stdin=private_key)
+    if _socket_of(name).exists():
+        await userspace.set_key(_socket_of(name), private_key)
+    else:
+        await wg("set", name, "private-key", "/dev/stdin", stdin=private_key)
 
 
 async def listen(name: str) -> None:
     """Bind the device to WireGuard's port."""
     try:
-        await wg("set", name, "listen-port", str(WIREGUARD_PORT))
+        if _socket_of(name).exists():
+            await userspace.listen(_socket_of(name), WIREGUARD_PORT)
+        else:
+            await wg("set", name, "listen-port", str(WIREGUARD_PORT))
     except OSError as error:
         raise OSError(f"cannot listen on UDP port {WIREGUARD_PORT}: {error}") from None
 
@@ -114,6 +147,9 @@ async def enlarge_buffers(name: str) -> None:
 
 async def change_peers(name: str, changes: Mapping[str, DevicePeer | None]) -> None:
     """Add, change or remove peers, in the order given."""
+    if _socket_of(name).exists():
+        await userspace.change_peers(_socket_of(name), changes.items())
+        return
     clauses = [_peer_clause(key, peer) for key, peer in changes.items()]
     for start in range(0, len(clauses), _PEERS_PER_COMMAND):
         batch = clauses[start : start + _PEERS_PER_COMMAND]
@@ -143,6 +179,7 @@ def _create(name: str) -> None:
                 if error.errno != errno.EOPNOTSUPP:
                     raise
             else:
+                _socket_of(name).unlink(missing_ok=True)  # A killed wireguard-go leaves it behind.
                 return
     failure = "the kernel has no WireGuard, and a tun device cannot be created"
     with kernel.failing_with(failure), Path("/dev/net/tun").open("r+b", buffering=0) as tun:
@@ -181,7 +218,7 @@ async def configure(name: str, pod_ranges: tuple[str, ...], mtu: int, hosts_mtu:
 
 def _configure(name: str, pod_ranges: tuple[str, ...], mtu: int, hosts_mtu: int) -> None:
     # WireGuard checks sources itself, and a peer's InternalIP has its ordinary route elsewhere.
-    (sysctls.ROOT / f"net/ipv4/conf/{name}/rp_filter").write_text(_LOOSE)
+    (sysctls.ROOT / sysctls.rp_filter_of(name)).write_text(sysctls.RP_FILTER_LOOSE)
     with rtnetlink.connect() as netlink:
         index = netlink.link_index(name)
         netlink.bring_up(index, mtu)

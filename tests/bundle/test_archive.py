@@ -11,7 +11,6 @@ from pathlib import Path
 
 from bundle import archive
 from bundle.archive import Manifest
-from bundle.target import Target
 from bundle.wheels import Wheel
 
 
@@ -31,14 +30,13 @@ def test_different_builds_get_different_release_names(tmp_path: Path) -> None:
 
 
 def test_a_complete_bundle_names_its_target() -> None:
-    manifest = Manifest("1.0-abc", ["runc"], Target("trixie", "arm64", (3, 13), 41))
+    manifest = Manifest("1.0-abc", "trixie", "arm64")
     assert manifest.file == "holdfast-1.0-abc-trixie-arm64.tar"
     assert json.loads(manifest.text()) == {
         "release": "1.0-abc",
-        "packages": ["runc"],
         "distribution": "trixie",
         "architecture": "arm64",
-        "python": "3.13",
+        "installer": 1,
     }
 
 
