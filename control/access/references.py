@@ -31,6 +31,11 @@ def references_object(pod: core.Pod, resource: str, name: str) -> bool:
     return any(name == referenced for referenced in find(pod.spec))
 
 
+def secret_names(pod: core.Pod) -> list[str]:
+    """Return the names of the Secrets that the pod references, those of its environment first."""
+    return [] if mirrors.is_mirror(pod) else [*dict.fromkeys(filter(None, _secrets(pod.spec)))]
+
+
 def token_audiences(pod: core.Pod) -> Iterator[str]:
     """Yield the custom audiences of the pod's projected service account tokens."""
     for volume in pod.spec.volumes:

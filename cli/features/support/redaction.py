@@ -11,10 +11,8 @@ from __future__ import annotations
 import re
 from typing import Any
 
-REDACTED = "[redacted]"
-_VALUE_BYTES_MAX = 4096
-_NAME_KEYS = ("namespace", "database", "dbname", "host", "user", "username")
-"""Keys of Secrets whose values usually also name objects, which must stay readable."""
+from holdfast.api.redaction import REDACTED, Redactor
+
 _WHOLE_KINDS = re.compile(
     "ClusterUpgrade|CronJob|CSI.*|DaemonSet|Deployment|EndpointSlice|Event|Gateway(Class)?"
     "|(GRPC|HTTP|TLS)Route|HorizontalPodAutoscaler|Ingress(Class)?|Job|Lease|LimitRange|Machine"
@@ -28,36 +26,10 @@ _FREE_TEXT = re.compile(
     r"\.(annotations|args|command|mountOptions|options|parameters|volumeAttributes"
     r"|terminated\.message|(env|httpHeaders|headers|queryParams|add|set)\.value)\Z"
 )
-_WORD = re.compile(r"\\[nrt]|[\w+~.!#$%^*-]{5,}[\w+~!#$%^*-]")
-"""A word of six or more characters. An escape of JSON is not part of the word that follows it."""
-_SENSITIVE = re.compile("pass|secret|token|key|credential|auth", re.IGNORECASE)
-_CREDENTIALS = re.compile(
-    r"-----BEGIN [A-Z ]{0,30}PRIVATE KEY-----[\w\s\\+/=]*"
-    r"|\b(?:hf\d\.|eyJ)[\w.-]{20,}"
-    r"|\bAQ[A-Za-z0-9+/]{36}=="  # a key of Ceph
-    r"|(?<=://)[^\s/\"]{1,512}(?=@)"
-    r"|(?<=\w\?)[\w-]{1,64}=[^\s\"\\]*"
-    r"|(?P<name>\b(?:Bearer|Basic) (?=[\w+/=.-]{16})"
-    r"|(?i:password|passwd|secret|token|api[_-]?key)(?:=|\\?\": ?\\?\"))[^\s\"\\]+"
-)
 
 
-class BundleRedactor:
+class BundleRedactor(Redactor):
     """Learns secret words from objects, so give it all of them before any text."""
-
-    def __init__(self) -> None:
-        self._words: set[str] = set()
-
-    def learn(self, key: str, value: bytes) -> None:
-        """Remember a secret value. Of a file with many lines, only the credentials count."""
-        if key in _NAME_KEYS:
-            return
-        lines = value[:_VALUE_BYTES_MAX].decode(errors="replace").strip().splitlines()
-        for line in lines:
-            if len(lines) == 1:
-                self._words.update(_WORD.findall(line))
-            elif _SENSITIVE.search(line):
-                self._words.update(_WORD.findall(line)[-1:])
 
     def redact_object(self, tree: dict[str, Any]) -> Any:
         """Return the part of an object that may be shared."""
@@ -69,11 +41,6 @@ class BundleRedactor:
             kept["status"] = {key: status[key] for key in fields if key in status}
         return self._redact(kept, "")
 
-    def redact_text(self, text: str) -> str:
-        """Return the text without credentials and without the words that were learned."""
-        text = _CREDENTIALS.sub(rf"\g<name>{REDACTED}", text)
-        return _WORD.sub(lambda word: REDACTED if word[0] in self._words else word[0], text)
-
     def _redact(self, value: Any, path: str) -> Any:
         if _FREE_TEXT.search(path):
             return dict.fromkeys(value, REDACTED) if isinstance(value, dict) else REDACTED
@@ -81,7 +48,7 @@ class BundleRedactor:
             return [self._redact(item, path) for item in value]
         if not isinstance(value, dict):
             return value
-        if path.endswith(".env") and _SENSITIVE.search(value.get("name", "")):
-            self.learn(value["name"], value.get("value", "").encode())
+        if path.endswith(".env"):
+            self.learn_variable(value.get("name", ""), value.get("value", ""))
         fields = (key for key in value if key != "managedFields")
         return {key: self._redact(value[key], f"{path}.{key}") for key in fields}

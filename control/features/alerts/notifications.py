@@ -11,6 +11,7 @@ from holdfast.api.alerts.v1.alerts_pb2 import AlertConfigurationSpec
 from holdfast.api.escapes import printable
 from holdfast.api.features.alerts import alerts
 from holdfast.api.kinds.cells import duration
+from holdfast.api.redaction import redact_credentials
 from holdfast.api.times import time_text
 from holdfast.control.features.alerts.machine import OwedNotification
 from holdfast.control.features.alerts.sender.protocol import AlertNotification
@@ -23,19 +24,21 @@ def for_alert(owed: OwedNotification, settings: AlertConfigurationSpec) -> Alert
     meta, spec, status = owed.alert.metadata, owed.alert.spec, owed.alert.status
     link = _link(settings, alert=meta.name, ns=meta.namespace)
     fields = {field: getattr(spec, field) for field in _FIELDS}
+    # An earlier release may have stored the alert without redacting it.
+    fields["cause"] = cause = redact_credentials(spec.cause)
     fields.update(
         cluster=settings.clusterName, link=link, startTime=time_text(status.startTime.seconds)
     )
     title = f"{alerts.subject(spec)}: {spec.reason}"
     if owed.phase is alerts.AlertPhase.FIRING:
-        lines = [f"Cause: {spec.cause}", f"Since: {fields['startTime']}", f"Next step: {spec.step}"]
+        lines = [f"Cause: {cause}", f"Since: {fields['startTime']}", f"Next step: {spec.step}"]
         lines += [f"  {line}" for line in spec.command.splitlines()]
     else:
         title, fields["endTime"] = f"Resolved: {title}", time_text(status.endTime.seconds)
         lasted = duration(status.endTime.seconds - status.startTime.seconds)
         lines = [
             f"It ended at {fields['endTime']}, after {lasted}.",
-            f"The cause was: {spec.cause}",
+            f"The cause was: {cause}",
         ]
     title = printable(f"[{settings.clusterName}] {title}")
     text = "\n".join(printable(line) for line in (*lines, link) if line)

@@ -19,6 +19,7 @@ import structlog
 
 from holdfast.api.concurrency import wait_for_event
 from holdfast.api.objects import conditions, rollouts
+from holdfast.api.redaction import redact_credentials
 from holdfast.api.rpc.v1 import changes_pb2 as wire
 from holdfast.api.side_work import log_failure
 from holdfast.control.features.changes import backlog, differences, rows
@@ -264,6 +265,7 @@ def _with_rollback(change: wire.ObjectChange, write: QueuedWrite) -> wire.Object
     name = rollouts.ROLLED_BACK
     if conditions.is_true(old, name) or not conditions.is_true(new, name):
         return None
-    reason = conditions.condition(new, name).message[: differences.VALUE_CHARACTERS_MAX]
+    reason = redact_credentials(conditions.condition(new, name).message)
+    reason = reason[: differences.VALUE_CHARACTERS_MAX]
     change.fields.add(path=f"status.conditions[{name}].message", after=reason)
     return change

@@ -9,14 +9,10 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-import re
+from holdfast.api.redaction import is_secret_name, may_hold_credential
 
-_WORDS = (
-    r"passw(or)?d|passphrase|(?<![a-z])(pass|pwd|pw|dsn|auth)(?![a-z])|token|credential|bearer "
-    r"|authorization(?!\.k8s\.io)|(api|private|access|signing|encryption|license).?key|[_.-]key\b"
-)
-_NAME = re.compile(rf"{_WORDS}|secret(?!s?(name|ref|keyref))|^key$")
-_TEXT = re.compile(rf'{_WORDS}|secret(?!s"|s?(name|ref|keyref))|://[^/@\s]+@')
+__all__ = ["is_secret", "is_secret_name"]
+
 _REFERENCES = ("image", "name", "secretName")
 """The fields that name another thing, such as the image "token-service:1"."""
 _PUBLIC_IN_SECRETS = (
@@ -26,11 +22,6 @@ _PUBLIC_IN_SECRETS = (
     "metadata.finalizers",
     "metadata.ownerReferences",
 )
-
-
-def is_secret_name(name: str) -> bool:
-    """Return whether a field, map key or variable of this name probably holds a credential."""
-    return _NAME.search(name.lower()) is not None
 
 
 def is_secret(resource: str, path: str, values: tuple[str, ...], *, has_secret_name: bool) -> bool:
@@ -44,4 +35,4 @@ def is_secret(resource: str, path: str, values: tuple[str, ...], *, has_secret_n
         return True
     if path.rpartition(".")[2] in _REFERENCES and not path.startswith("data."):
         return False
-    return has_secret_name or any(_TEXT.search(value.lower()) for value in values)
+    return has_secret_name or any(map(may_hold_credential, values))

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import re
 import signal
 import stat
 from collections.abc import Iterable
@@ -19,10 +18,11 @@ from typing import TYPE_CHECKING, Literal, Protocol
 import orjson
 from google.protobuf.json_format import MessageToDict
 
-from holdfast.api import names
+from holdfast.api import names, proxy_variables
 from holdfast.api.concurrency import TaskSet, in_background
 from holdfast.api.phrases import truncate
-from holdfast.control import library_process
+from holdfast.api.redaction import Redactor
+from holdfast.control import library_process, proxy_passwords
 
 if TYPE_CHECKING:
     from holdfast.api.nodepools.v1.nodepools_pb2 import NodePool, NodeProvider
@@ -31,10 +31,11 @@ if TYPE_CHECKING:
 PROGRAMS = Path("/etc/holdfast/providers")
 OUTPUT_BYTES_MAX = 1 << 20
 MESSAGE_BYTES_MAX = 300
+LINE_CHARACTERS_MAX = 64 << 10
+"""How much of an error's last line is searched for secrets. The rest is dropped."""
 STOP_S = 30.0
 """The longest time between SIGTERM and SIGKILL."""
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-_TOKEN = re.compile(r"hf1\.\S+")
 
 ProviderAction = Literal["create", "delete", "list"]
 
@@ -93,7 +94,8 @@ class ProcessProvider:
             raise MachineProviderTimeoutError(message)
         output, errors = result
         if process.returncode:
-            line = _last_line(errors.strip() or output, secret.values())
+            hidden = (*secret.values(), *proxy_passwords.spellings(os.environ))
+            line = _last_line(errors.strip() or output, hidden)
             raise MachineProviderError(f"{action} failed: {line or f'status {process.returncode}'}")
         listed = frozenset(output.split() if action == "list" else ())
         if any(map(names.subdomain, listed)):
@@ -117,12 +119,13 @@ class ProcessProvider:
                 stat.S_IWGRP | stat.S_IWOTH
             ):
                 raise MachineProviderError(f"{path} must be writable only by root")
+        proxies = proxy_variables.for_child(os.environ)
         home.mkdir(mode=0o700, parents=True, exist_ok=True)
         return await asyncio.create_subprocess_exec(
             program,
             action,
             cwd=home,
-            env={"PATH": _PATH, "HOME": str(home), "LANG": "C.UTF-8"},
+            env={"PATH": _PATH, "HOME": str(home), "LANG": "C.UTF-8", **proxies},
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.PIPE,
@@ -171,9 +174,8 @@ async def _read(stream: asyncio.StreamReader | None) -> str:
 
 
 def _last_line(output: str, secrets: Iterable[str]) -> str:
-    line = _TOKEN.sub("[redacted]", output.strip().rpartition("\n")[2])
-    parts = {part.strip() for secret in secrets for part in secret.splitlines()} - {""}
-    parts |= {orjson.dumps(part).decode()[1:-1] for part in parts}
-    for part in sorted(parts, key=len, reverse=True):
-        line = line.replace(part, "[redacted]")
+    redactor = Redactor()
+    for part in "\n".join(secrets).splitlines():
+        redactor.hide(part.strip())
+    line = redactor.redact_text(output.strip().rpartition("\n")[2][:LINE_CHARACTERS_MAX])
     return "".join(filter(str.isprintable, truncate(line, MESSAGE_BYTES_MAX)))

@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from holdfast.api.features.tracing.otlp_spans import ExportedSpan
 from holdfast.api.objects import dependencies
+from holdfast.api.redaction import redact_credentials
 from holdfast.api.rpc.v1.sessions_pb2 import PodStep
 from holdfast.api.rpc.v1.traces_pb2 import ChangeTrace
 from holdfast.control.features.tracing.records import (
@@ -120,8 +121,8 @@ def exported_spans(change: TraceRecord, trace: ChangeTrace) -> Iterator[Exported
             span.name,
             round(trace.start_time * 1e6 + span.start_ms * 1000),
             round(span.duration_ms * 1000),
-            attributes | dict(span.attributes),
-            span.error,
+            attributes | {key: redact_credentials(text) for key, text in span.attributes.items()},
+            redact_credentials(span.error),
             is_server=span.name == API_WRITE,
         )
 

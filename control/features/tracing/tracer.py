@@ -16,11 +16,12 @@ import structlog
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.tracing.otlp_spans import ExportedSpan
+from holdfast.api.messages import copy_of
 from holdfast.control.features.tracing import spans
 from holdfast.control.features.tracing.exporter import SpanExporter, SpanSource
 from holdfast.control.features.tracing.records import KINDS, PODS, TEXT_CHARACTERS_MAX, TraceRecord
 from holdfast.control.features.tracing.tracker import ChangeTracker
-from holdfast.control.registry import Intent, IntentVerb
+from holdfast.control.registry import Intent, IntentVerb, pod_secrets
 from holdfast.control.timeslice import Slices
 from holdfast.control.trace_context import caller_trace
 
@@ -111,7 +112,15 @@ class ChangeTracer:
     def steps_reported(self, node: str, steps: Iterable[PodStep]) -> None:
         """Handle a node's report on the starts of its pods."""
         with self._discarding_on_error():
-            self.tracker.steps_reported(node, steps, self.clock())
+            redacted = (self._redact(node, step) if step.error else step for step in steps)
+            self.tracker.steps_reported(node, redacted, self.clock())
+
+    def _redact(self, node: str, step: PodStep) -> PodStep:
+        # Every failure of every probe is reported, and most of them belong to no trace.
+        if self.tracker.follows(step):
+            step, pod = copy_of(step), (step.namespace, step.pod)
+            step.error = pod_secrets.redact_report(step.error, node, *pod, self._cache)
+        return step
 
     def proxy_applied(self, proxy: str, revision: int, ago_s: float) -> None:
         """Note that a proxy applied an EndpointSlice revision `ago_s` seconds ago."""

@@ -107,6 +107,10 @@ class ChangeTracker:
         if change := self._unsettled.get(owner_uid):
             change.error = message[:TEXT_CHARACTERS_MAX]
 
+    def follows(self, step: PodStep) -> bool:
+        """Return whether a step is about a pod that is being traced."""
+        return (PODS, step.namespace, step.pod) in self._followed
+
     def steps_reported(self, node: str, steps: Iterable[PodStep], now: float) -> None:
         """Handle a node's report on its pods."""
         for step in steps:

@@ -276,9 +276,11 @@ async def _count_pods(scope: OverviewScope, unready: int, reply: wire.ProblemsRe
         reply.counts.add(group="pods", total=total, healthy=healthy)
 
 
-def cause_of(scope: OverviewScope, problem: HealthProblem) -> str:
+def cause_of(
+    scope: OverviewScope, problem: HealthProblem, redact: Callable[[str], str] = str
+) -> str:
     """Return the cause of a problem, followed by that of the failed pod that shows it."""
     pod, text = problem.pod, problem.headline or problem.cause
     if pod is not None and pod.key != problem.subject and readiness.pod_finished(pod.message):
         text = "; ".join([problem, *scope.examine(pod).problems[:1]])
-    return " ".join(text.split())[:TEXT_MAX]
+    return " ".join(redact(text).split())[:TEXT_MAX]

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING
 
+from holdfast.api.redaction import Redactor
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import nodes
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, permit_all
@@ -22,6 +23,7 @@ from holdfast.control.planning.overview.problems import ListedProblem
 from holdfast.control.planning.overview.root_causes import ProblemKey
 from holdfast.control.planning.overview.scope import OverviewScope
 from holdfast.control.planning.rule_loader import preload_rules
+from holdfast.control.registry import pod_secrets
 
 if TYPE_CHECKING:
     from holdfast.control.cache import Cache
@@ -120,7 +122,7 @@ class ProblemSurveyor:
         for root in due[:PROBLEMS_MAX]:
             await scope.slices.pause()
             since = began_at.get(str(root.key)) or root.problem.since or now
-            listed.append(_describe(scope, root, since))
+            listed.append(_describe(scope, root, since, _redactor(self._cache, root.problem)))
         self._began_at[namespace] = {problem.key: problem.since for problem in listed}
         is_complete = len(due) <= PROBLEMS_MAX and abs(now - self._started_at) >= WARM_UP_S
         return ProblemSurvey(listed, is_complete, {str(key) for key in unsettled})
@@ -156,7 +158,21 @@ def _is_starting(key: Key, pods: applications.SuspectPods) -> bool:
     )
 
 
-def _describe(scope: OverviewScope, root: ListedProblem, since: float) -> LastingProblem:
+def _redactor(cache: Cache, problem: HealthProblem) -> Redactor:
+    """Return the redactor for a problem's cause, which alerts take out of the cluster."""
+    if problem.pod is None:
+        return Redactor()
+    pod = problem.pod.message
+    redactor = pod_secrets.redactor_for(pod, cache)
+    for container in (*pod.spec.initContainers, *pod.spec.containers):
+        for variable in container.env:
+            redactor.learn_variable(variable.name, variable.value)
+    return redactor
+
+
+def _describe(
+    scope: OverviewScope, root: ListedProblem, since: float, redactor: Redactor
+) -> LastingProblem:
     subject = root.key.subject
     affected, count = problems.affected_by(scope, root)
     return LastingProblem(
@@ -167,7 +183,7 @@ def _describe(scope: OverviewScope, root: ListedProblem, since: float) -> Lastin
         reason=root.problem.reason,
         # A list shows the schedule of a CronJob, which says nothing in a message.
         summary=root.problem.label if subject.resource == workloads.CRON_JOBS else root.summary,
-        cause=problems.cause_of(scope, root.problem),
+        cause=problems.cause_of(scope, root.problem, redactor.redact_text),
         step=root.problem.step or _default_step(scope, root),
         since=since,
         affected=affected,

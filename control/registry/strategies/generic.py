@@ -84,6 +84,9 @@ class Strategy:
     def keep_external_status(self, _new: Any, _old: Any) -> None:
         """Restore the status fields of other writers that a node agent's update would overwrite."""
 
+    def redact_status(self, _new: Any, _old: Any, _context: RequestContext) -> None:
+        """Remove the values of Secrets from a status that a node agent has written."""
+
     def record_external_status(self, _new: Any, _old: Any) -> None:
         """Record what a client that is not a cluster component has added to a status.
 

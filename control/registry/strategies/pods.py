@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+import holdfast.control.registry.pod_secrets as pod_secrets
 from holdfast.api import names
 from holdfast.api.errors import Cause, CauseReason, invalid
 from holdfast.api.kinds.columns.pods import GATED
@@ -124,6 +125,9 @@ class PodStrategy(Strategy):
         scheduled = conditions.condition(sent_external, "PodScheduled")
         if scheduled is not None and status.observedGeneration:
             scheduled.observedGeneration = status.observedGeneration
+
+    def redact_status(self, new: Any, old: Any, context: RequestContext) -> None:
+        pod_secrets.redact_status(new, old, context.view)
 
     def validate_status(self, new: Any, old: Any, context: RequestContext) -> list[Cause]:
         """Validate the condition types, and that no pod IP is in another node's pod CIDR.

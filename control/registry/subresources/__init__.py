@@ -61,6 +61,7 @@ def _update_status(intent: Intent, kind: Kind, context: RequestContext) -> Draft
     strategy.default_status(new)
     if context.caller.node:
         strategy.keep_external_status(new, target.old)
+        strategy.redact_status(new, target.old, context)
     metadata_changed = not is_system and status_metadata.copy_metadata(new, intent.message, kind)
     metadata_changed |= status_metadata.copy_dependency_status(new, intent.message, context)
     for plugin in plugins.for_resource(kind.resource):

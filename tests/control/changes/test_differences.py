@@ -59,6 +59,10 @@ def reference(name: str, key: str) -> dict:
         (pod(), variable("URL", "postgres://app:x@db/app"), "env[URL].value", HIDDEN),
         (pod(), variable("URL", "https://ghp_x@git.example/app"), "env[URL].value", HIDDEN),
         (pod(args=["--password", "x"]), pod(args=["-v"]), "args", HIDDEN),
+        (pod(), pod(args=["--requirepass", "x"]), "args", HIDDEN),
+        (pod(), pod(args=["mysql", "-px"]), "args", HIDDEN),
+        (pod(), variable("URL", "https://hooks.slack.com/services/x"), "env[URL].value", HIDDEN),
+        (pod(), variable("WEBHOOK_URL", "https://a.example/x"), "env[WEBHOOK_URL].value", HIDDEN),
     ],
 )
 def test_container_fields(old, new, path, expected):

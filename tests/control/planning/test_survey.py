@@ -68,6 +68,21 @@ async def test_a_problem_keeps_its_key_until_its_pods_are_ready() -> None:
     assert await lab.reasons() == {} and lab.last.is_resolved(WEB)
 
 
+async def test_a_cause_quotes_no_secret() -> None:
+    world = await with_web(HEALTHY)
+    metadata = {"name": "db", "namespace": "default"}
+    await world.create("secrets", {"metadata": metadata, "stringData": {"A": "hush  one"}})
+    manifest = pod("leaky", {"app": "leaky"}, nodeName="n1")
+    manifest["spec"]["containers"][0].update(
+        envFrom=[{"secretRef": {"name": "db"}}], env=[{"name": "TOKEN", "value": "hush-two"}]
+    )
+    await world.create("pods", manifest)
+    waiting = {"reason": "CreateContainerError", "message": "hush  one hush-two --requirepass hush"}
+    await set_status(world, "pods", "leaky", container(state={"waiting": waiting}))
+    await (lab := SurveyLab(world, 400)).reasons()
+    assert lab.last.problems[0].cause.endswith("[redacted] [redacted] --requirepass [redacted]")
+
+
 async def test_a_pod_may_start_slowly_while_others_serve() -> None:
     lab = SurveyLab(world := await with_web(HEALTHY), 100)
     starting = container(started=True, state={"running": {}})

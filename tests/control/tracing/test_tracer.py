@@ -14,7 +14,7 @@ from holdfast.api.rpc.v1.traces_pb2 import ChangeTrace, TraceSpan
 from holdfast.control.controllers import create_controllers
 from holdfast.control.features.tracing import tracker
 from holdfast.control.features.tracing.records import DAEMON_SETS, DEPLOYMENTS, JOBS, KINDS, PODS
-from holdfast.control.features.tracing.spans import TraceScope, build_trace
+from holdfast.control.features.tracing.spans import TraceScope, build_trace, exported_spans
 from holdfast.control.features.tracing.tracer import ChangeTracer
 from holdfast.control.store.commands import Key
 from tests.control.controllers.world import World
@@ -163,6 +163,18 @@ async def test_the_output_of_a_probe_is_only_for_those_who_may_read_events(
     assert "readiness probe failed" in exported and "hunter2" not in exported
     scope = TraceScope(change.pods, has_events=True)
     assert "hunter2" in str(build_trace(change, scope, lambda _: (), world.now))
+
+
+async def test_a_failed_step_quotes_no_secret(world: TracedWorld) -> None:
+    metadata = {"name": "db", "namespace": "default"}
+    await world.create("secrets", {"metadata": metadata, "stringData": {"A": "hush-hush"}})
+    container = {"name": "web", "image": "broken", "envFrom": [{"secretRef": {"name": "db"}}]}
+    await world.add(PODS, "web", {"containers": [container]})
+    world.report(kind=PodStep.CONTAINER, error="exec: hush-hush --token literal")
+    (change,) = world.tracer.tracker.changes_of(Key(PODS, "default", "web"))
+    (trace,) = world.traces(PODS)
+    assert "exec: [redacted] --token literal" in str(trace)
+    assert "exec: [redacted] --token [redacted]" in str([*exported_spans(change, trace)])
 
 
 async def test_a_change_that_never_finishes_is_closed(world: TracedWorld) -> None:
