@@ -18,7 +18,7 @@ from holdfast.api.bulk import lookups
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.messages import copy_of
-from holdfast.api.objects import applysets
+from holdfast.api.objects import applysets, ownership_labels
 from holdfast.cli.input import discovery, last_applied
 
 if TYPE_CHECKING:
@@ -219,8 +219,8 @@ async def departed(
     """Return the members that are not among the manifests, for `safeguards.select_pruned`.
 
     A Namespace or CRD that the set still uses is not pruned, because that would delete members.
-    Nor is an object to which a controller has copied the label. Without manifests, the result is
-    empty.
+    Nor is an object to which a controller or `expose` has copied the label. Without manifests, the
+    result is empty.
     """
     if not objects:
         return []
@@ -234,6 +234,7 @@ async def departed(
         for kind, message in await members(client, applyset)
         if key_of(kind, message) not in kept
         and not any(owner.controller for owner in message.metadata.ownerReferences)
+        and not ownership_labels.are_copied(kind.resource, message.metadata)
     ]
 
 

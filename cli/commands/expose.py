@@ -8,7 +8,7 @@ import click
 
 from holdfast.api import selectors
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import skeletons
+from holdfast.api.objects import ownership_labels, skeletons
 from holdfast.cli import creation, session, shared_flags
 from holdfast.cli.extensions import ExtensibleCommand
 from holdfast.cli.input import generators, targets
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 TYPES = ["ClusterIP", "NodePort", "LoadBalancer"]
 EXPOSABLE = ("deployments.apps", "replicasets.apps", "replicationcontrollers", "pods", "services")
-MANAGER = "kubectl-expose"
+MANAGER = ownership_labels.EXPOSE_MANAGER
 PORT_MAX = 65535
 PROTOCOLS = ["TCP", "UDP", "SCTP"]
 AFFINITIES = ["None", "ClientIP"]
@@ -121,7 +121,8 @@ def _service(exposed: Any, resource: str, opts: dict[str, Any]) -> dict[str, Any
     selector = _parse_pairs_flag(opts, "selector") or _selector(resource, exposed)
     ports = _service_ports(exposed, resource, opts)
     tree = skeletons.service(opts["name"] or exposed.metadata.name, selector, ports, opts["type_"])
-    labels = _parse_pairs_flag(opts, "labels") or dict(exposed.metadata.labels)
+    inherited = ownership_labels.without_ownership(exposed.metadata.labels)
+    labels = _parse_pairs_flag(opts, "labels") or inherited
     if labels:
         tree["metadata"]["labels"] = labels
     for field, value in (

@@ -12,6 +12,8 @@ from typing import Any
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.objects import applysets
+from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.cli import pods
 from holdfast.cli.debug import profiles
 from holdfast.cli.debug.profiles import DebugStyle
@@ -84,6 +86,9 @@ def _copy_pod(pod: Any, opts: dict[str, Any]) -> core.Pod:
         result.metadata.labels.update(pod.metadata.labels)
     if opts["keep_annotations"]:
         result.metadata.annotations.update(pod.metadata.annotations)
+    # With these, the next `apply --prune` would delete the copy.
+    result.metadata.labels.pop(applysets.PART_OF, None)
+    result.metadata.annotations.pop(LAST_APPLIED, None)
     result.spec.ClearField("ephemeralContainers")
     if not opts["same_node"]:
         result.spec.ClearField("nodeName")

@@ -1,7 +1,7 @@
 """Find, stop and remove the objects of a project.
 
-An object belongs to a project if it has the project's label and no owner. Every request stays in
-the project's namespace, so the role `edit` is enough.
+An object belongs to a project if it has the project's label and no owner, unless the label was
+copied to it. Every request stays in the project's namespace, so the role `edit` is enough.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.api.errors import Reason, tolerating
+from holdfast.api.objects import ownership_labels
 from holdfast.cli.apply.applyset import ID, ApplySet
 from holdfast.cli.features.compose import inventory, names, status
 from holdfast.cli.features.compose.inventory import RESOURCES, ProjectObject
@@ -61,6 +62,7 @@ class ProjectClient:
             for kind, messages in zip(RESOURCES, listings, strict=True)
             for message in messages
             if not message.metadata.ownerReferences
+            and not ownership_labels.are_copied(RESOURCES[kind], message.metadata)
         ]
 
     async def lent_claims(self) -> set[tuple[str, str]]:
