@@ -17,6 +17,7 @@ from holdfast.control.rpc import access, cluster, members, resources
 from holdfast.control.rpc.control_join import ControlJoinHandler
 from holdfast.control.rpc.dashboard import DashboardAccess, DashboardService
 from holdfast.control.rpc.kubelet_relay import KubeletAccess, KubeletRelayService
+from holdfast.control.rpc.needed_images import NeededImagesService
 from holdfast.control.rpc.node_metrics import NodeMetricsService
 from holdfast.control.rpc.overview import OverviewService
 from holdfast.control.rpc.planning import PlanningService
@@ -68,6 +69,7 @@ def create_handlers(
         ).handler(),
         PodsService(streams, authenticate).handler(),
         ImagesService(streams, authenticate).handler(),
+        NeededImagesService(cache, clock).handler(authenticate, require),
         NodeMetricsService(streams, authenticate).handler(),
         KubeletRelayService(streams, kubelet_access, authenticate, require).handler(),
         UsageService(UsageHandler(cache, sessions, require), authenticate, flow_control).handler(),

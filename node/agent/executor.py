@@ -28,7 +28,7 @@ from holdfast.node.agent.encryption_gate import EncryptionGate
 from holdfast.node.agent.policy_gate import PolicyGate
 from holdfast.node.agent.step_reporter import StepReporter
 from holdfast.node.dependencies import NodeDependencies
-from holdfast.node.images import ImagePuller, image_volumes
+from holdfast.node.images import ImagePuller, image_volumes, pull_records
 from holdfast.node.machine import events, instructions, restarts
 from holdfast.node.machine.events import Event
 from holdfast.node.machine.instructions import Instruction
@@ -89,7 +89,7 @@ class InstructionExecutor:
         self._policies = policies
         self._check_fencing = check_fencing
         self.images = ImagePuller(
-            deps.runtime, deps.objects, deps.node_context.data / "image-pulls.json"
+            deps.runtime, deps.objects, deps.node_context.data / pull_records.FILE
         )
         self.steps = StepReporter()
         self._dependencies = DependencyGate(policies.send) if policies else None

@@ -3,20 +3,39 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.node.images import image_gc
+from holdfast.api.client import needed_images
+from holdfast.api.errors import ApiError, Reason
+from holdfast.node.images import image_gc, pull_records
 from holdfast.node.images.image_gc import ImageGarbageCollector
+from holdfast.node.images.retention import ImportedImageRetention
 from holdfast.runtime.interface import ContainerRuntimeError, Runtime
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.node.dependencies import NodeDependencies
+    from holdfast.node.images.gc_policy import ImageGcPolicy
     from holdfast.node.machine.pod import PodMachine
 
 log = structlog.get_logger()
+
+
+def create_collector(
+    deps: NodeDependencies, policy: ImageGcPolicy, now: Callable[[], float]
+) -> ImageGarbageCollector:
+    """Return a node's collector, which keeps the imported images that the cluster needs."""
+
+    async def select_needed(names: Sequence[str]) -> set[str]:
+        if deps.objects.client is None:
+            raise ApiError(Reason.UNAVAILABLE, "the node is not connected to the control plane")
+        return await needed_images.select(deps.objects.client, names)
+
+    retention = ImportedImageRetention(deps.node_context.data / pull_records.FILE, select_needed)
+    return ImageGarbageCollector(deps.runtime, policy, now, retention=retention)
 
 
 class ImageMaintenance:

@@ -1,7 +1,8 @@
 """Manage the container images on a node.
 
 `puller` pulls them with credentials from `keyring`, and `pull_records` tracks which pods may use
-them. `image_gc` removes those that `gc_policy` selects. `image_volumes` mounts them as volumes.
+them. `image_gc` removes those that `gc_policy` selects, unless `retention` keeps them.
+`image_volumes` mounts them as volumes.
 """
 
 from __future__ import annotations

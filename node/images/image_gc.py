@@ -12,6 +12,7 @@ import structlog
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.node.images import gc_policy, image_volumes
 from holdfast.node.images.gc_policy import ImageDisk, ImageGcPolicy, ImageRecord
+from holdfast.node.images.retention import ImportedImageRetention
 from holdfast.runtime.images import usage
 from holdfast.runtime.interface import ContainerRuntimeError, Runtime, RuntimeImage
 
@@ -37,8 +38,13 @@ class ImageGarbageCollector:
         policy: ImageGcPolicy,
         clock: Callable[[], float],
         measure: Callable[[Path], ImageDisk] | None = None,
+        retention: ImportedImageRetention | None = None,
     ) -> None:
-        """`measure` returns the size and free space of a directory's disk."""
+        """`measure` returns the size and free space of a directory's disk.
+
+        Without `retention`, imported images are removed like pulled ones.
+        """
+        self._retention = retention
         self._runtime = runtime
         self._policy = policy
         self._clock = clock
@@ -69,10 +75,12 @@ class ImageGarbageCollector:
         )
         disk = await asyncio.to_thread(self._measure, await self._runtime.image_directory())
         bytes_to_free = disk.size_bytes if every else gc_policy.excess_bytes(disk, self._policy)
+        if not bytes_to_free:
+            return ""
+        unused = gc_policy.removable_images(images, self._records, sandbox, now)
+        removable = await self._retention.dispensable(unused, now) if self._retention else unused
         freed = 0
-        for image in (
-            gc_policy.removable_images(images, self._records, sandbox, now) if bytes_to_free else ()
-        ):
+        for image in removable:
             if freed >= bytes_to_free:
                 break
             arrived = [pod for pod in current() if pod.metadata.uid not in known_uids]
@@ -92,7 +100,7 @@ class ImageGarbageCollector:
             f" {disk.size_bytes >> 20} MiB used). Failed to free sufficient space by deleting"
             f" unused images (freed {freed} bytes). Investigate disk usage, as it could be used by"
             " active images, logs, volumes, or other data."
-        )
+        ) + _retention_advice(set(unused) - set(removable))
 
     async def _images_in_use(self, pods: Iterable[core.Pod]) -> set[str]:
         """Return the images that pods refer to, and those of all containers, even exited ones."""
@@ -113,6 +121,16 @@ class ImageGarbageCollector:
             if image is not None:
                 used.add(image.id)
         return used
+
+
+def _retention_advice(kept: set[RuntimeImage]) -> str:
+    if not kept:
+        return ""
+    return (
+        f" Imported images of {sum(image.size_bytes for image in kept) >> 20} MiB are kept, because"
+        " workloads or their previous revisions may need them: lower revisionHistoryLimit, or"
+        " delete workloads that you no longer use."
+    )
 
 
 def _measure(directory: Path) -> ImageDisk:

@@ -21,6 +21,8 @@ from holdfast.api.tls.credentials import write_private
 from holdfast.node.images import keyring
 from holdfast.runtime.interface import RegistryCredentials, Runtime, RuntimeImage
 
+FILE = "image-pulls.json"
+"""The name of the records in the agent's data directory."""
 PUBLIC = "public"
 """The credential ID that every pod has. It marks an image that was pulled anonymously."""
 CREDENTIAL_IDS_MAX = 100
@@ -90,6 +92,11 @@ class PullRecords:
         return is_public or any(
             credential_id in accepted for credential_id in (PUBLIC, *pod_credential_ids)
         )
+
+    def was_pulled(self, image: RuntimeImage) -> bool:
+        """Return whether the agent has pulled an image, from the repository of each of its tags."""
+        granted = self._granted.get(image.id, {})
+        return bool(granted) and all(names.image_repository(tag) in granted for tag in image.tags)
 
     async def begin(self, image: str) -> None:
         """Record an authenticated pull before it starts.

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import click
 
+from holdfast.api.errors import ApiError
 from holdfast.runtime import containerd, endpoints, traits
 from holdfast.runtime.cri import CriRuntime
 from holdfast.runtime.images import registries, usage
@@ -177,17 +178,36 @@ def configure_registries(file: Path, directory: Path | None, config: Path) -> No
 
 
 @command.command("prune")
+@click.option(
+    "--all", "everything", is_flag=True, help="Also remove imported images that workloads need."
+)
 @click.pass_context
-def prune(context: click.Context) -> None:
-    """Remove the images that no container uses, except for those that ship with Holdfast."""
+def prune(context: click.Context, *, everything: bool = False) -> None:
+    """Remove the images that no container uses, except for those that ship with Holdfast.
+
+    Imported images that a workload or one of its revisions needs are kept too, unless you select
+    the runtime with --runtime-endpoint, which involves no cluster.
+    """
+    options = context.find_root().params
 
     async def work(runtime: CriRuntime) -> None:
         images = await runtime.list_images()
         used = usage.image_references(await runtime.list_containers())
         sandbox_image = (await runtime.setup()).sandbox_image
+        unused = [
+            image
+            for image in images
+            if not usage.is_used(used, image) and not usage.is_needed(image, sandbox_image)
+        ]
+        needed: set[str] = set()
+        if not (everything or options["socket"]):
+            node = _node_directory(options["data_dir"], context.obj())
+            needed = await _needed_imports(runtime, node, unused)
         freed = 0
-        for image in images:
-            if usage.is_used(used, image) or usage.is_needed(image, sandbox_image):
+        for image in unused:
+            if usage.is_used(needed, image):
+                reason = "a workload may need it, and it was imported (--all removes it)"
+                click.echo(f"{_name(image)} is kept: {reason}", err=True)
                 continue
             await runtime.remove_image(image.id)
             click.echo(f"{_name(image)} removed")
@@ -195,6 +215,28 @@ def prune(context: click.Context) -> None:
         click.echo(f"{freed / 1e6:.1f} MB freed")
 
     _run(context, work)
+
+
+def _node_directory(data_dir: Path, socket: Path) -> Path:
+    """Return the directory of the node for which `find_socket` has returned this socket."""
+    return socket.parents[1] if socket.is_relative_to(data_dir / "nodes") else data_dir / "node"
+
+
+async def _needed_imports(runtime: CriRuntime, node: Path, images: list[RuntimeImage]) -> set[str]:
+    """Return the names of the imported images that are needed, or of all if that is unknown."""
+    from holdfast.api.client import Client, needed_images
+    from holdfast.api.tls import credentials
+
+    if (await runtime.version()).name == traits.DEFAULT.name:
+        images = [image for image in images if not usage.has_registry_digests(image)]
+    if not (names := usage.names_of(images)):
+        return set()
+    try:
+        async with Client.connect(credentials.read(node / "credentials")) as client:
+            return await needed_images.select(client, names)
+    except ApiError as error:
+        click.echo(f"Warning: cannot ask which images are needed: {error.message}", err=True)
+        return set(names)
 
 
 async def _read_pieces(path: Path) -> AsyncIterator[bytes]:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
+from holdfast.api import names
 from holdfast.runtime.images.builtin import DEMO, PAUSE
 from holdfast.runtime.interface import RuntimeContainer, RuntimeImage
 
@@ -14,6 +15,17 @@ from holdfast.runtime.interface import RuntimeContainer, RuntimeImage
 def image_references(containers: Iterable[RuntimeContainer]) -> set[str]:
     """Return the image names, digests and IDs of containers, including exited ones."""
     return {name for container in containers for name in (container.image, container.image_ref)}
+
+
+def names_of(images: Iterable[RuntimeImage]) -> list[str]:
+    """Return every ID, name and digest by which a pod can refer to one of the images."""
+    return [name for image in images for name in (image.id, *image.tags, *image.digests)]
+
+
+def has_registry_digests(image: RuntimeImage) -> bool:
+    """Return whether each tag's repository has a digest, which in containerd shows a pull."""
+    repositories = set(map(names.image_repository, image.digests))
+    return bool(image.tags) and repositories.issuperset(map(names.image_repository, image.tags))
 
 
 def is_used(used: Collection[str], image: RuntimeImage) -> bool:

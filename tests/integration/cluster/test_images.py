@@ -17,6 +17,7 @@ import pytest
 
 from holdfast.cli.cluster import network, settings
 from holdfast.runtime.images import archive
+from tests.busybox import static_busybox
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
 from tests.machines.light.programs import Program
 from tests.machines.light.waiting import until
@@ -28,18 +29,36 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 # reach the test's own network namespace.
 PLAIN, PRIVATE, MIRRORED = (f"{network.GATEWAY}:{port}" for port in (5000, 5001, 5002))
 LOOPBACK = "127.0.0.1:5003"  # A plain HTTP registry inside node-1's network namespace.
+PROXY = f"{network.GATEWAY}:3128"  # Nothing listens there, so whatever uses the proxy fails.
+CUSTOM_RESOURCE = """
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: shops.example.com}
+spec:
+  group: example.com
+  scope: Namespaced
+  names: {kind: Shop, plural: shops}
+  versions:
+    - name: v1
+      served: true
+      storage: true
+      schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
+---
+{apiVersion: example.com/v1, kind: Shop, metadata: {name: a}, spec: {imageName: "IMAGE"}}
+"""
 
 
 @pytest.fixture(scope="module")
 def local_cluster() -> Iterator[Cluster]:
     with cluster() as lab:
-        lab.holdfast("up", "--detach", "--nodes", "2")
+        proxies = (f"http_proxy=http://{PROXY}", f"https_proxy=http://{PROXY}", "no_proxy=a.test")
+        lab.run("env", *proxies, HOLDFAST, "up", "--detach", "--nodes", "2")
         yield lab
 
 
 def _archive(path: Path, name: str) -> str:
     entries = [
-        archive.LayerEntry("bin/sleep", Path("/bin/busybox").read_bytes(), 0o755),
+        archive.LayerEntry("bin/sleep", static_busybox().read_bytes(), 0o755),
         archive.LayerEntry("noise", os.urandom(4 << 20)),  # Larger than any flow-control window.
     ]
     path.write_bytes(archive.build(name, entries, archive.ImageConfig(["/bin/sleep", "999"], {})))
@@ -75,6 +94,32 @@ def test_an_import_reaches_every_node(local_cluster: Cluster, tmp_path: Path) ->
     for node in ("node-1", "node-2"):
         _create(local_cluster, f"on-{node}", "localhost/app:1", node)
     assert _image_id(local_cluster, "on-node-1") == _image_id(local_cluster, "on-node-2")
+
+
+def test_only_pulls_from_outside_use_the_http_proxy(local_cluster: Cluster) -> None:
+    error = local_cluster.refused("image", "--node", "node-1", "pull", "registry.test/app:1")
+    assert f"proxyconnect tcp: dial tcp {PROXY}" in error
+    local_cluster.holdfast("apply", "-f", str(Path(__file__).parents[3] / "examples/web.yaml"))
+    local_cluster.holdfast("rollout", "status", "deployment/web")  # It has an HTTP probe.
+    assert PROXY not in local_cluster.holdfast("exec", "deployment/web", "--", "env")
+
+
+def test_pruning_keeps_the_imports_that_are_needed(local_cluster: Cluster, tmp_path: Path) -> None:
+    previous, current, custom, obsolete = names = [f"localhost/shop:{tag}" for tag in "abcd"]
+    files = [_archive(tmp_path / f"{index}.tar", name) for index, name in enumerate(names)]
+    image = ("image", "--node", "node-1")
+    local_cluster.holdfast(*image, "import", *files)
+    local_cluster.holdfast("create", "deployment", "shop", f"--image={previous}", "--replicas=0")
+    local_cluster.holdfast("rollout", "status", "deployment/shop")
+    local_cluster.holdfast("set", "image", "deployment/shop", f"*={current}")
+    local_cluster.holdfast("apply", "-f", "-", stdin=CUSTOM_RESOURCE.replace("IMAGE", custom))
+
+    def removed(*flags: str) -> set[str]:
+        output = local_cluster.holdfast(*image, "prune", *flags)
+        return {name for name in names if f"{name} removed" in output}
+
+    assert removed() == {obsolete}
+    assert removed("--all") == {previous, current, custom}
 
 
 def test_without_a_cluster_no_other_containerd_is_used(

@@ -1,0 +1,99 @@
+"""Images.SelectNeeded, which a node calls before it removes images that it cannot pull again.
+
+A node sees only its own pods, whereas a rollback, a schedule or a failover can bring it a pod of
+any workload. It learns only whether the names that it sends are needed, and not by what (I9).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import re
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+import grpc
+
+from holdfast.api import kinds, names
+from holdfast.api.client.needed_images import NAMES_MAX, SERVICE
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.kinds.table import declarations
+from holdfast.api.rpc.v1.sessions_pb2 import ImageNames
+from holdfast.control.rpc.interceptors import Authenticate, leader_only, unary
+from holdfast.control.timeslice import Slices
+
+if TYPE_CHECKING:
+    from holdfast.api.core.v1.core_pb2 import PodSpec
+    from holdfast.api.identity import Identity
+    from holdfast.control.cache import Cache, CacheEntry
+    from holdfast.control.verbs.verbs import RequireLeader
+
+FRESH_S = 10.0
+"""How long the result of one pass over the cache answers the requests of all nodes."""
+_REVISIONS = "controllerrevisions.apps"
+_TEMPLATES = {
+    "podtemplates": lambda message: message.template,
+    **{kind.resource: kind.pod_template for kind in declarations() if kind.pod_template},
+}
+_IMAGE_FIELD = re.compile(rb'(?:[iI]mage|[iI]mageName|"reference)"\s*:\s*"([\w./:@-]{1,512})"')
+"""Finds the images in JSON whose schema is not known."""
+
+
+class NeededImagesService:
+    """Implements SelectNeeded of holdfast.api.rpc.v1.Images."""
+
+    def __init__(self, cache: Cache, clock: Callable[[], float]) -> None:
+        self._cache = cache
+        self._clock = clock
+        self._scanning = asyncio.Lock()
+        self._needed: set[str] = set()
+        self._scanned_at = -math.inf
+
+    def handler(self, authenticate: Authenticate, require: RequireLeader) -> grpc.GenericRpcHandler:
+        """Return the handler to register with the gRPC server."""
+        method = leader_only(require, self.select)
+        call = unary("Images/SelectNeeded", authenticate, ImageNames, method)
+        return grpc.method_handlers_generic_handler(SERVICE, {"SelectNeeded": call})
+
+    async def select(self, request: ImageNames, caller: Identity) -> ImageNames:
+        """Return the names of the request that an object refers to. Raises ApiError."""
+        if not caller.node:
+            raise ApiError(Reason.FORBIDDEN, "only nodes may ask which images are needed")
+        if len(request.names) > NAMES_MAX:
+            raise ApiError(Reason.BAD_REQUEST, f"names must have at most {NAMES_MAX} items")
+        async with self._scanning:
+            if not 0 <= self._clock() - self._scanned_at < FRESH_S:
+                self._needed = await self._scan()
+                self._scanned_at = self._clock()
+        return ImageNames(names=[name for name in request.names if name in self._needed])
+
+    async def _scan(self) -> set[str]:
+        """Return all images that objects name, both as written and as a runtime lists them."""
+        custom = filter(kinds.is_custom, self._cache.resources())
+        slices = Slices()
+        needed: set[str] = set()
+        for resource in (*_TEMPLATES, _REVISIONS, "pods", *custom):
+            for entry in self._cache.list(resource):
+                for image in _images_of(entry):
+                    if image and image not in needed:
+                        needed.update((image, names.image_name(image)))
+                await slices.pause()
+        return needed
+
+
+def _images_of(entry: CacheEntry) -> list[str]:
+    resource, message = entry.key.resource, entry.message
+    if resource == "pods":
+        has_finished = message.status.phase in ("Succeeded", "Failed")
+        return [] if has_finished else _images_in(message.spec)
+    if resource in _TEMPLATES:
+        return _images_in(_TEMPLATES[resource](message).spec)
+    text = message.data.raw if resource == _REVISIONS else message.json
+    return [image.decode() for image in _IMAGE_FIELD.findall(text)]
+
+
+def _images_in(spec: PodSpec) -> list[str]:
+    return [
+        *(container.image for container in (*spec.initContainers, *spec.containers)),
+        *(volume.volumeSource.image.reference for volume in spec.volumes),
+    ]
