@@ -1,22 +1,32 @@
 """Install Debian packages without asking questions, removing packages or restarting services.
 
-Upgrades and the storage daemon use it. The functions block.
+Upgrades and the storage daemon use it. The functions block. apt uses the HTTP proxy of the caller's
+environment, unless its own configuration names one.
 """
 
 from __future__ import annotations
 
+import os
+import re
 import subprocess
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from holdfast.api import proxy_variables
+
+INSTALL_COMMAND = "apt-get install --no-remove --no-install-recommends"
+"""The command to advise. Without these options, apt may remove Docker or install a kernel."""
 LOCK_S = 300
 """How long to wait for dpkg's lock, which unattended upgrades may hold."""
 _APT_GET = (
     *("env", "DEBIAN_FRONTEND=noninteractive", "NEEDRESTART_SUSPEND=1"),
     *("apt-get", "--quiet", "--yes", f"--option=DPkg::Lock::Timeout={LOCK_S}"),
 )
-_OPTIONS = ("--no-install-recommends", "--no-remove", "-oDpkg::Options::=--force-confold")
+_OPTIONS = (
+    *("--no-remove", "--no-install-recommends", "--no-install-suggests"),
+    "-oDpkg::Options::=--force-confold",
+)
 
 
 class AptError(Exception):
@@ -35,15 +45,26 @@ def satisfy(relations: Sequence[str], *, in_own_unit: bool = False) -> None:
 
 def _apt_get(arguments: Sequence[str], in_own_unit: bool) -> str:
     """Run apt-get, and return why it failed, or "" if it succeeded."""
+    proxies = proxy_variables.for_child(os.environ)
     # With a pipe instead of a file, dpkg would break off if the caller is restarted.
-    with tempfile.NamedTemporaryFile("ab") as errors:
+    with tempfile.NamedTemporaryFile("ab") as errors, tempfile.NamedTemporaryFile("w") as variables:
+        # A unit inherits nothing, and every user could read a proxy's password in its properties.
+        variables.write(_environment_file(proxies))
+        variables.flush()
         unit = (
             *("systemd-run", "--quiet", "--collect", "--service-type=oneshot"),
             f"--property=StandardError=append:{errors.name}",
+            f"--property=EnvironmentFile={variables.name}",
         )
         command = [*(unit if in_own_unit else ()), *_APT_GET, *arguments]
-        quiet = subprocess.DEVNULL
-        code = subprocess.call(command, stdin=quiet, stdout=quiet, stderr=errors)
+        quiet, environment = subprocess.DEVNULL, {**os.environ, **proxies}
+        code = subprocess.call(command, stdin=quiet, stdout=quiet, stderr=errors, env=environment)
         lines = Path(errors.name).read_text(errors="replace").strip().splitlines()
     reasons = [line.removeprefix("E: ") for line in lines if line.startswith("E: ")]
     return [*reasons, *lines[-1:], f"exit code {code}"][0] if code else ""
+
+
+def _environment_file(variables: Mapping[str, str]) -> str:
+    """Return the variables in the format of `EnvironmentFile=` in systemd.exec(5)."""
+    escaped = {name: re.sub(r'["\\`$]', r"\\\g<0>", value) for name, value in variables.items()}
+    return "".join(f'{name}="{value}"\n' for name, value in escaped.items())

@@ -84,6 +84,16 @@ def control_address(settings: LocalClusterSettings) -> str:
     return gateway if settings.has_namespaces else "127.0.0.1"
 
 
+def proxy_exemptions(settings: LocalClusterSettings) -> list[str]:
+    """Return the cluster's own names and ranges, which its processes reach without a proxy."""
+    lans = network.node_networks(settings) if settings.has_lan else []
+    return [
+        *("localhost", "127.0.0.1", "::1", ".svc", ".cluster.local"),
+        *f"{settings.pods},{settings.service_cidr}".split(","),
+        *(lan.cidr for lan in lans),
+    ]
+
+
 def restart_delay_s(failures: int, ran_s: float) -> float:
     """Return the delay before restarting a process that exited after `ran_s` seconds.
 

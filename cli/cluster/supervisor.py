@@ -21,7 +21,7 @@ from pathlib import Path
 
 import structlog
 
-from holdfast.api import ready
+from holdfast.api import proxy_variables, ready
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli.cluster import log_rotation, plan, startup_timeout
 from holdfast.cli.cluster.plan import ProcessSpec
@@ -170,6 +170,7 @@ class ProcessSupervisor:
             process.joined_marker and process.joined_marker.exists()
         ):
             await self._write_token(process.token_file, control=process.program == CONTROL.name)
+        proxies = proxy_variables.for_child(os.environ, plan.proxy_exemptions(self._settings))
         read_fd, write_fd = os.pipe()
         output = _open_log(self._settings.logs / f"{process.name}.log")
         try:
@@ -179,7 +180,7 @@ class ProcessSupervisor:
                 stdout=output,
                 stderr=output,
                 pass_fds=(write_fd,),
-                env={**os.environ, ready.VARIABLE: str(write_fd)},
+                env={**os.environ, **proxies, ready.VARIABLE: str(write_fd)},
                 start_new_session=True,
             )
         finally:

@@ -17,7 +17,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Iterator, Sequence
 from pathlib import Path
 
-from holdfast.api import installed_programs, outside_programs
+from holdfast.api import installed_programs, outside_programs, proxy_variables
 from holdfast.api.features.backups.restic import failures, layout
 from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess
@@ -29,7 +29,7 @@ STOP_S = 10.0
 CACHE_UNUSED_S_MAX = 30 * 86400
 _CACHES = "cache"
 _RUN_PREFIX = "run-"
-_INHERITED = ("PATH", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR")
+_INHERITED = ("PATH", "SSL_CERT_FILE", "SSL_CERT_DIR")
 _SSH_OPTIONS = (
     f"-F /dev/null -i {layout.SSH_KEY} -o UserKnownHostsFile={layout.KNOWN_HOSTS}"
     " -o GlobalKnownHostsFile=/dev/null -o StrictHostKeyChecking=yes -o BatchMode=yes"
@@ -171,7 +171,9 @@ def ssh_command(server: layout.SftpServer) -> str:
 
 def inherited_environment(*further: str) -> dict[str, str]:
     """Return the variables that a child process needs to reach a repository, and `further` ones."""
-    return {name: os.environ[name] for name in (*_INHERITED, *further) if name in os.environ}
+    inherited = {name: os.environ[name] for name in (*_INHERITED, *further) if name in os.environ}
+    # A node's restic reaches the relay on loopback, for which Go never uses a proxy.
+    return inherited | proxy_variables.for_child(os.environ)
 
 
 def write_credentials(access: RepositoryAccess, run_dir: Path) -> list[str]:
