@@ -3,6 +3,8 @@
 
 ROOT=$(cd "$(dirname "$0")/.." && pwd)
 PYTHON=$ROOT/.venv/bin/python
+# Debian leaves these out of the PATH of ordinary users, and of root after a plain `su`.
+ADMIN_PATH=/usr/local/sbin:/usr/sbin:/sbin
 
 say() { printf 'holdfast: %s\n' "$*" >&2; }
 
@@ -19,35 +21,58 @@ find_python() {
     done
 }
 
-# Install Debian packages. Without root or apt, print instructions and exit.
+# Print the packages with Python 3.11 or newer for the system that the os-release file $1 describes.
+# The python3 of Ubuntu 22.04 is 3.10.
+python_packages() {
+    if grep -qsx UBUNTU_CODENAME=jammy "$1"; then
+        echo python3.11 python3.11-venv
+    else
+        echo python3 python3-venv
+    fi
+}
+
+# Print the privileges that pods need and this process lacks, if any.
+missing_privileges() { sh "$ROOT/cli/cluster/privileges.sh"; }
+
+# Run apt-get without questions and without restarting services. Show its output only if it fails.
+apt_get() {
+    log=$(mktemp) status=0
+    DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 PATH=$PATH:$ADMIN_PATH \
+        http_proxy=${http_proxy:-${HTTP_PROXY:-}} https_proxy=${https_proxy:-${HTTPS_PROXY:-}} \
+        no_proxy=${no_proxy:-${NO_PROXY:-}} \
+        apt-get --yes -o DPkg::Lock::Timeout=300 "$@" >"$log" 2>&1 </dev/null || status=$?
+    [ "$status" = 0 ] || tail -n 15 "$log" >&2
+    rm -f "$log"
+    return "$status"
+}
+
+# Install Debian packages, but not if apt would remove another one. Recommended packages are left
+# out, because wireguard-tools recommends a kernel. Without root or apt, print instructions and exit.
 install_packages() {
     if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null 2>&1; then
         say "missing system packages: $*"
-        say "on Debian or Ubuntu, run as root: apt-get install $*"
+        say "on Debian or Ubuntu, run as root: apt-get install --no-remove --no-install-recommends $*"
         say "elsewhere, install your system's packages of the same names"
         exit 1
     fi
     say "installing system packages: $*"
-    log=$(mktemp)
     # Holdfast runs its own HAProxy, so the service that the package starts is not wanted.
     case " $* " in
     *" haproxy "*) systemctl is-active --quiet haproxy.service 2>/dev/null || stop_haproxy=yes ;;
     esac
-    if ! { apt-get update && DEBIAN_FRONTEND=noninteractive \
-        apt-get install -y --no-install-recommends "$@"; } >"$log" 2>&1; then
-        tail -n 15 "$log" >&2
-        rm -f "$log"
+    apt_get update || true # The existing lists may still do.
+    if ! apt_get install --no-remove --no-install-recommends --no-install-suggests \
+        -o Dpkg::Options::=--force-confold "$@"; then
         say "apt-get could not install them; see its output above"
         exit 1
     fi
-    rm -f "$log"
     [ -z "${stop_haproxy:-}" ] || systemctl disable --quiet --now haproxy.service 2>/dev/null || true
 }
 
 # Try once to install HAProxy. Everything except Ingresses and Gateways works without it.
 offer_haproxy() {
     [ ! -e "$ROOT/.venv/haproxy-offered" ] || return 0
-    [ -n "$(missing_packages haproxy:haproxy)" ] && [ ! -e /usr/sbin/haproxy ] || return 0
+    [ -n "$(missing_packages haproxy:haproxy)" ] || return 0
     (install_packages haproxy) || say "continuing: only Ingresses and Gateways need haproxy"
     [ "$(id -u)" != 0 ] || : >"$ROOT/.venv/haproxy-offered"
 }
@@ -65,10 +90,13 @@ offer_packages() {
 }
 
 # For each command:package argument, print the package if the command is missing. The part before
-# the colon can also be the path of a file.
+# the colon can also be the absolute path of a file.
 missing_packages() {
     for pair in "$@"; do
-        command -v "${pair%%:*}" >/dev/null 2>&1 || [ -e "${pair%%:*}" ] || printf '%s ' "${pair##*:}"
+        case $pair in
+        /*) [ -e "${pair%%:*}" ] ;;
+        *) (PATH=$PATH:$ADMIN_PATH && command -v "${pair%%:*}" >/dev/null 2>&1) ;;
+        esac || printf '%s ' "${pair##*:}"
     done
 }
 
@@ -79,10 +107,40 @@ require_packages() {
     [ -z "$packages" ] || install_packages $packages
 }
 
+# Unpack a static busybox, which the built-in images are made of, unless the machine's own at $1 is
+# one. Installing the package busybox-static would remove the package busybox.
+require_static_busybox() {
+    copy=$ROOT/.venv/libexec/busybox
+    if [ -x "$copy" ] || { [ -x "$1" ] && ! ldd "$1" 2>/dev/null | grep -q '=>'; }; then
+        return 0
+    fi
+    say "unpacking the package busybox-static in .venv, because $1 is not a static program"
+    mkdir -p "${copy%/*}"
+    unpacked=$(mktemp -d "$copy.XXXXXX")
+    (
+        command -v apt-get >/dev/null 2>&1 && cd "$unpacked" || exit
+        apt_get download busybox-static 2>/dev/null ||
+            { apt_get update; apt_get download busybox-static; } || exit
+        # The program is in /bin up to Debian 12, and in /usr/bin since.
+        dpkg-deb --extract ./*.deb . && mv "$(find . -type f -path '*/bin/busybox')" "$copy"
+    ) || say "the package is not available: copy a statically linked busybox to $copy"
+    rm -rf "$unpacked"
+    [ -x "$copy" ] || exit 1
+}
+
+# Install what pods need, and what the further command:package arguments name.
+require_pod_packages() {
+    # shellcheck disable=SC2046
+    require_packages $(cat "$ROOT/bin/packages") "$@"
+    require_static_busybox /bin/busybox
+    PATH=$PATH:$ADMIN_PATH
+}
+
 create_environment() {
     base=$(find_python)
-    if [ -z "$base" ]; then
-        install_packages python3 python3-venv
+    if [ -z "$base" ] && command -v apt-get >/dev/null 2>&1; then
+        # shellcheck disable=SC2046
+        install_packages $(python_packages /etc/os-release)
         base=$(find_python)
     fi
     [ -n "$base" ] || { say "Python 3.11 or newer is needed, and none was found"; exit 1; }

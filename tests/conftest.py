@@ -6,6 +6,7 @@ and read the rest from the cache. One worker runs a whole file, so that module f
 once. All of tests/cli runs first and on one worker, because its tests share a cluster.
 
 Tests that belong to a long suite (see suites.py) get the marker `long` here. `bin/test` skips them.
+Integration tests are skipped where this process lacks the privileges that they need.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from xdist.remote import Producer  # type: ignore[import-untyped]
 from xdist.scheduler import LoadScopeScheduling  # type: ignore[import-untyped]
 
 from holdfast import import_hook
+from holdfast.cli.cluster import privileges
 from tests.suites import suites_of
 
 import_hook.uninstall()  # Test the code as Holdfast's own programs run it.
@@ -39,6 +41,16 @@ FIRST = (
     "tests/integration/versions/",
 )
 """The slowest files. They start first, so that the run does not end on a single busy worker."""
+UNPRIVILEGED = (
+    "tests/bundle/",
+    "tests/control/",
+    "tests/integration/gateway/haproxy/",
+    "tests/integration/store/test_etcd_",
+    "tests/integration/store/test_store_migrate.py",
+    "tests/integration/test_vagrantfile.py",
+    "tests/sim/",
+)
+"""The integration tests that root can run in a container without the privileges for pods."""
 INTEGRATION_TIMEOUT_S = 300
 """The timeout of an integration test that sets none. It includes the setup of module fixtures."""
 
@@ -133,10 +145,18 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> Generator[None, N
             item.add_marker("long")
         elif item.get_closest_marker("integration") and not _has_integration_tests(item.path):
             raise pytest.UsageError(f"{item.path} must set pytest.mark.integration itself")
+    _skip_without_privileges([item for item in items if item.get_closest_marker("integration")])
     # Sort before the seeded shuffle, which must see the same order in every worker.
     items.sort(key=lambda item: item.path)
     yield
     items.sort(key=lambda item: not item.nodeid.startswith(FIRST))
+
+
+def _skip_without_privileges(items: list[pytest.Item]) -> None:
+    if items and (lacking := privileges.missing()):
+        for item in items:
+            if os.geteuid() or not item.nodeid.startswith(UNPRIVILEGED):
+                item.add_marker(pytest.mark.skip(reason=f"needs {lacking}"))
 
 
 def _is_second(config: pytest.Config) -> bool:

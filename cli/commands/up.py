@@ -20,6 +20,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.metrics import kubelet
 from holdfast.api.network_defaults import POD_CIDR, SERVICE_CIDR
 from holdfast.cli import programs
+from holdfast.cli.cluster import privileges
 from holdfast.cli.cluster import settings as settings_module
 from holdfast.cli.cluster.settings import LocalClusterSettings
 
@@ -115,12 +116,8 @@ def command(
         except ValueError as error:
             raise ApiError(Reason.BAD_REQUEST, str(error)) from None
         wanted = replace(wanted, api_workers=workers)
-    if not wanted.hollow and os.geteuid() != 0:
-        raise ApiError(
-            Reason.FORBIDDEN,
-            "`up` starts containers and sets packet rules, which needs root: "
-            "run it with sudo, or try `holdfast up --runtime hollow --data-dir DIR`",
-        )
+    if not wanted.hollow:
+        privileges.require()
     if registries is not None:
         _configure_registries(wanted, registries)
     if detach:

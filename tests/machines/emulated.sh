@@ -24,7 +24,7 @@ cat /etc/hosts >"$root/etc/hosts"
 eval "$(apt-config shell proxy Acquire::http::Proxy)"
 # shellcheck disable=SC2046
 DEBIAN_FRONTEND=noninteractive http_proxy=${proxy:-${http_proxy:-}} chroot "$root" \
-    apt-get install --yes --no-install-recommends -o Dpkg::Options::=--force-confold \
+    apt-get install --yes --no-remove --no-install-recommends -o Dpkg::Options::=--force-confold \
     -o Dpkg::Options::=--force-unsafe-io \
     linux-image-cloud-amd64 initramfs-tools udev apparmor curl haproxy python3-venv \
     nftables wireguard-tools wireguard-go ceph-common e2fsprogs xfsprogs \

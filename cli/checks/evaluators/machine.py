@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from holdfast.api import outside_programs
+from holdfast.api import apt, outside_programs
 from holdfast.api.outside_programs import InstalledProgram
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.evaluators.versions import parse_version
@@ -122,7 +122,7 @@ def check_clock(fact: facts.ClockFact) -> list[CheckResult]:
         return [ok("synchronized with a time server")]
     if fact.single_machine:
         return [ok("not synchronized, but the whole cluster shares this clock")]
-    fix = "`apt-get install chrony`, or `timedatectl set-ntp true`"
+    fix = f"`timedatectl set-ntp true`, or `{apt.INSTALL_COMMAND} chrony`"
     return [warning("this machine's clock is not synchronized", fix)]
 
 
@@ -175,7 +175,7 @@ def check_tools(fact: facts.ToolsFact) -> list[CheckResult]:
     if fact.missing_packages:
         missing, fix = (
             " ".join(fact.missing_packages),
-            f"`apt-get install {' '.join(fact.missing_packages)}`",
+            f"`{apt.INSTALL_COMMAND} {' '.join(fact.missing_packages)}`",
         )
         make_result = warning if fact.preflight else failure
         problems.append(make_result(f"not installed: {missing}", fix))

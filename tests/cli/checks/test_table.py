@@ -180,8 +180,8 @@ PROBLEMS = [
         "disk space", facts.DisksFact((replace(DISK, inodes_free=0.01),)), WARNING, "1%", "inodes"
     ),
     Problem("disk speed", facts.SyncLatencyFact("/d", 0.04), WARNING, "40.0 ms", "faster disk"),
-    Problem("tools", facts.ToolsFact({}, ("runc",)), FAILURE, "runc", "apt-get install runc"),
-    Problem("tools", facts.ToolsFact({}, ("runc",), True), WARNING, "runc", "apt-get install runc"),
+    Problem("tools", facts.ToolsFact({}, ("runc",)), FAILURE, "runc", "-recommends runc"),
+    Problem("tools", facts.ToolsFact({}, ("runc",), True), WARNING, "runc", "-recommends runc"),
     Problem("tools", facts.ToolsFact({"haproxy": "2.4.24"}), WARNING, "Ingresses", "2.6 or newer"),
     Problem("tools", facts.ToolsFact({}, (), True, ("rsync",)), WARNING, "volume moves", "rsync"),
     Problem("tools", facts.ToolsFact({"containerd": "1.5.9"}), FAILURE, "1.5.9 is too old", "1.6"),
