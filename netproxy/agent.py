@@ -3,8 +3,10 @@
 The first change is applied at once. Changes that arrive during a sync, or within `GAP_S` of its
 start, share the next one. A sync handles only the Services that changed, and recomputes routes and
 addresses only if their inputs changed. A failed sync is retried with backoff, after rereading the
-kernel's state. A full resync every `CHECK_S` restores whatever others flushed or changed. On exit,
-rules, routes and addresses stay in place, so connections keep working.
+kernel's state. `watch_kernel` has a sync restore what other programs remove, and a full resync
+every `CHECK_S` repairs what that missed.
+
+On exit, rules, routes and addresses stay in place, so connections keep working.
 """
 
 from __future__ import annotations
@@ -17,10 +19,13 @@ import structlog
 
 from holdfast.api import heap, ip_families
 from holdfast.api.client.backoff import JitteredBackoff
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.metrics import unix_socket
 from holdfast.api.metrics.exposition import MetricsText
+from holdfast.api.netlink.notifications import SETTLE_S
 from holdfast.api.objects.address_holder import held_by
 from holdfast.api.objects.node_network import MEASUREMENT_SOCKET, EncryptionStage
+from holdfast.api.phrases import join_first
 from holdfast.api.tls.credentials import proxies_socket
 from holdfast.netproxy import conntrack, measurement, snapshot
 from holdfast.netproxy.cluster_state import ProxyState
@@ -29,6 +34,7 @@ from holdfast.netproxy.dns.server import DnsServer
 from holdfast.netproxy.dns.sockets import DnsSocketStore
 from holdfast.netproxy.dns.upstream import UpstreamResolver, upstreams
 from holdfast.netproxy.dns.zone import DnsZone
+from holdfast.netproxy.drift import DriftWatcher, KernelPart
 from holdfast.netproxy.filters import FilterError, PacketFilter, PortChanges
 from holdfast.netproxy.forwarding import (
     Forwarding,
@@ -36,6 +42,7 @@ from holdfast.netproxy.forwarding import (
     ServicePort,
     addresses_outside,
     is_within,
+    ports_in,
 )
 from holdfast.netproxy.health import HealthCheckServer
 from holdfast.netproxy.host_site import build_site, node_ips
@@ -45,7 +52,7 @@ from holdfast.netproxy.policy.agent import PolicyAgent
 from holdfast.netproxy.policy.state import site_of
 from holdfast.netproxy.publisher import ReportPublisher
 from holdfast.netproxy.reporter import AgentReporter
-from holdfast.netproxy.routes import kernel, neighbours, sysctls
+from holdfast.netproxy.routes import inventory, kernel, neighbours, sysctls
 from holdfast.netproxy.routes.paths import TUNNEL_PORT
 from holdfast.netproxy.routes.router import PodRouter
 
@@ -62,6 +69,9 @@ DNS_GRACE_S = 0.5
 SNAPSHOT_GAP_S = 5.0
 """The minimum interval between snapshots."""
 
+RESTORED_SHOWN_MAX = 6
+"""The most names in one report of what was restored."""
+
 SLOW_STEP_S = 1.0
 """A rule update that takes longer than this is logged as a warning."""
 
@@ -74,8 +84,8 @@ log = structlog.get_logger()
 class ProxyAgent:
     """The proxy of one host.
 
-    Run `run` as a task. `ready` is set once the rules are applied and the DNS server has made its
-    first attempt to listen.
+    Start `run` and `watch_kernel` as tasks. `ready` is set once the rules are applied and the DNS
+    server has made its first attempt to listen.
     """
 
     def __init__(self, config: NetproxyConfig, packet_filter: PacketFilter) -> None:
@@ -84,7 +94,7 @@ class ProxyAgent:
         self.state = ProxyState(zone, config.name, config.families)
         self._config = config
         self._filter = packet_filter
-        self._policies = PolicyAgent(config)
+        self._policies = PolicyAgent(config, on_restored=self._report_restored)
         self._upstream = UpstreamResolver()
         self._server = DnsServer(zone, self._upstream, self._policies.admit)
         self._health = HealthCheckServer(config.families)
@@ -115,7 +125,13 @@ class ProxyAgent:
         # The load balancer addresses that this node answers ARP for. None forces a reread of the
         # kernel and new ARP announcements.
         self._held: frozenset[str] | None = None
-        self._router = PodRouter(config)
+        self._router = PodRouter(config, self._report_restored)
+        # What the next sync compares with the kernel. It sets the event when it has ended.
+        self._suspects: set[KernelPart] = set()
+        self._checked = asyncio.Event()
+        self._is_resync_due = False
+        # The routes, addresses and links that were found missing, and are not back yet.
+        self._missing: set[str] = set()
         self._problems: dict[str, frozenset[str]] = {}
         self._counters = SyncCounters()
 
@@ -143,6 +159,10 @@ class ProxyAgent:
             await self._health.serve([])
             await self._server.stop(DNS_GRACE_S)
             await self._upstream.close()
+
+    async def watch_kernel(self) -> None:
+        """Restore what other programs remove from the kernel, until cancelled."""
+        await DriftWatcher(self._config.families, self._router.mesh.device, self._check).run()
 
     def _collect_metrics(self, text: MetricsText) -> None:
         self._counters.collect(text, self._problems)
@@ -186,7 +206,7 @@ class ProxyAgent:
             started_at = loop.time()
             self._health.sync_started(started_at)
             try:
-                await self._sync()
+                await self._sync_and_restore()
             except (FilterError, OSError) as error:
                 self._counters.failures += 1
                 log.error("rules are not up to date", why=str(error))
@@ -201,6 +221,33 @@ class ProxyAgent:
             if self._config.dns_address:
                 await self._dns_tried.wait()
             self.ready.set()
+
+    async def _sync_and_restore(self) -> None:
+        """Compare the suspected parts with what was last written, and sync."""
+        suspects, self._suspects = self._suspects, set()
+        is_resync, self._is_resync_due = self._is_resync_due, False
+        try:
+            if KernelPart.SERVICE_RULES in suspects:
+                self._filter.forget()
+            if KernelPart.ROUTES in suspects:
+                self._missing |= await self._find_missing(self._owned())
+            is_repair = KernelPart.ROUTES in suspects and bool(self._missing)
+            if is_resync:
+                self._router.forget()
+            if is_repair or is_resync:
+                self._router.forget_applied()
+                self._held = None
+                self._replans += 1
+            await self._sync()
+            if is_repair:
+                wanted = self._missing & self._owned()
+                self._missing = await self._find_missing(wanted)
+                self._report_restored(*(wanted - self._missing))
+        except (FilterError, OSError):
+            self._suspects |= suspects
+            raise
+        finally:
+            self._checked.set()
 
     async def _sync(self) -> None:
         """Sync the rules, routes, addresses and health checks with the cluster state."""
@@ -222,7 +269,7 @@ class ProxyAgent:
         changes = state.port_changes(services)
         await self._apply_rules(changes, site_changed=site_changed)
         if ip_families.IPV4 in self._config.families:
-            self._report("localhost", sysctls.open_localhost(self._config.localhost_marker))
+            self._open_localhost()
         for cleaner in self._flow_cleaners:
             await cleaner.clean(changes, self._dead_networks)
         state.mark_applied(services)
@@ -263,6 +310,9 @@ class ProxyAgent:
         took_s = time.perf_counter() - started_at
         self._counters.durations.observe(took_s)
         self._counters.synced_at = time.time()
+        if applied.restored:
+            self._report_restored(*applied.restored)
+            await self._delete_untranslated_flows()
         if applied.written or applied.deleted:
             (log.warning if took_s > SLOW_STEP_S else log.info)(
                 "rules applied",
@@ -333,18 +383,76 @@ class ProxyAgent:
     def _node_ips(self) -> list[str]:
         return node_ips(self._config, self.state.node(self._config.name))
 
+    # --- changes by other programs ----------------------------------------------------------------
+
+    async def _check(self, parts: set[KernelPart]) -> None:
+        """Have each part compared with the kernel, and repaired."""
+        if KernelPart.SYSCTLS in parts:
+            await self._prepare_sysctls()
+            # Policies depend on the bridge's sysctls, and the router sets that of WireGuard.
+            parts = parts | {KernelPart.POLICY_RULES, KernelPart.ROUTES}
+        if KernelPart.POLICY_RULES in parts:
+            self._policies.verify()
+        self._suspects |= parts
+        self._checked.clear()
+        self._changed.set()
+        if KernelPart.WIREGUARD_RULES in parts:
+            await self._router.mesh.refresh()
+        # A sync that is slow or keeps failing must not delay the other parts.
+        await wait_for_event(self._checked, SETTLE_S)
+
+    def _owned(self) -> set[str]:
+        return self._router.owned() | inventory.of_addresses("lo", self._held or ())
+
+    async def _find_missing(self, names: set[str]) -> set[str]:
+        return await inventory.find_missing(names, self._router.mesh.device)
+
+    async def _prepare_sysctls(self) -> None:
+        families, is_first = self._config.families, "sysctls" not in self._problems
+        before = sysctls.read_values(families)
+        self._report("sysctls", await sysctls.prepare(families))
+        if not is_first:
+            changed = before.items() - sysctls.read_values(families).items()
+            self._report_restored(
+                *(
+                    sysctls.describe(name)
+                    for name, value in changed
+                    if value and name != sysctls.LOCALHOST
+                )
+            )
+
+    def _open_localhost(self) -> None:
+        was_opened = self._problems.get("localhost") == frozenset()
+        is_lost = was_opened and not sysctls.is_localhost_open()
+        self._report("localhost", sysctls.open_localhost(self._config.localhost_marker))
+        if is_lost and sysctls.is_localhost_open():
+            self._report_restored(sysctls.describe(sysctls.LOCALHOST))
+
+    async def _delete_untranslated_flows(self) -> None:
+        """Delete the UDP flows that began without the rules, and would go on bypassing them."""
+        for cidr in self._config.service_ranges:
+            ports = ports_in(ip_families.family_of(cidr), self.state.ports)
+            await conntrack.delete_flows(conntrack.stale_udp_flows((), ports), cidr)
+
+    def _report_restored(self, *names: str) -> None:
+        if not names:
+            return
+        summary = join_first(sorted(set(names)), RESTORED_SHOWN_MAX)
+        log.warning("network settings restored", what=summary)
+        if self._config.name:
+            self._reporter.report_restored(summary)
+
     # --- resync, DNS and snapshots ----------------------------------------------------------------
 
     async def _resync_forever(self) -> None:
         """Periodically recheck everything that other programs may have changed."""
         while True:
-            self._report("sysctls", await sysctls.prepare(self._config.families))
+            await self._prepare_sysctls()
             await self._find_upstreams()
             await asyncio.sleep(CHECK_S)
-            self._filter.forget()
-            self._router.forget()
-            self._held = None
-            self._replan()
+            self._suspects |= {KernelPart.SERVICE_RULES, KernelPart.ROUTES}
+            self._is_resync_due = True
+            self._changed.set()
             heap.trim_later(SLOW_STEP_S)  # Reading all rules back leaves holes in the heap.
 
     async def _find_upstreams(self) -> None:

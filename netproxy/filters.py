@@ -25,6 +25,8 @@ class ApplyResult:
 
     written: int = 0
     deleted: int = 0
+    restored: tuple[str, ...] = ()
+    """Describes the rules that were written again, because another program had removed them."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -45,6 +45,7 @@ async def run(config: NetproxyConfig) -> None:
     collector.finish_startup()
     async with asyncio.TaskGroup() as group:
         group.create_task(collector.run())
+        group.create_task(agent.watch_kernel())
         group.create_task(agent.run())
         await agent.ready.wait()
         ready.announce()

@@ -79,14 +79,14 @@ class NftablesModeFilter:
         """Sync the rules to the desired state."""
         result = await self._nftables.apply(wanted)
         if self._iptables:
-            await self._iptables.apply(Forwarding(wanted.site))
+            result = _with_restored(result, await self._iptables.apply(Forwarding(wanted.site)))
         return result
 
     async def update(self, site: ProxySite, changes: PortChanges) -> ApplyResult:
         """Apply the changes."""
         result = await self._nftables.update(site, changes)
         if self._iptables:
-            await self._iptables.update(site, PortChanges())
+            result = _with_restored(result, await self._iptables.update(site, PortChanges()))
         return result
 
     def forget(self) -> None:
@@ -153,8 +153,14 @@ def _by_family(desired: Forwarding) -> list[Forwarding]:
 
 def _total(results: list[ApplyResult]) -> ApplyResult:
     return ApplyResult(
-        sum(result.written for result in results), sum(result.deleted for result in results)
+        sum(result.written for result in results),
+        sum(result.deleted for result in results),
+        tuple(name for result in results for name in result.restored),
     )
+
+
+def _with_restored(result: ApplyResult, other: ApplyResult) -> ApplyResult:
+    return ApplyResult(result.written, result.deleted, result.restored + other.restored)
 
 
 def filter_for(mode: ProxyMode, families: Iterable[str] = IPV4_ONLY) -> FamilyFilters:

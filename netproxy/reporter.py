@@ -10,12 +10,16 @@ older agent reads it like any other.
 A line that begins with "!" lists what this proxy could not set up, and the agent shows it on the
 Node. An older agent closes the connection at such a line, so the line is sent after the revision,
 and only to report a problem or to clear one.
+
+A line that begins with "*" lists what this proxy has restored in the kernel, and the agent records
+an Event. It is sent only once, because an older agent closes the connection at it too.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections import deque
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -24,6 +28,8 @@ from holdfast.api.concurrency import cancel_and_wait
 RECONNECT_S = 1.0
 PROBLEMS_SHOWN_MAX = 3
 PROBLEM_CHARACTERS_MAX = 300
+RESTORED_WAITING_MAX = 16
+"""The most reports of repairs that wait for the agent. Older ones are dropped."""
 
 
 class AgentReporter:
@@ -33,6 +39,7 @@ class AgentReporter:
         self._socket = socket
         self._revision = self._drain_revision = 0
         self._problems = ""
+        self._restored: deque[str] = deque(maxlen=RESTORED_WAITING_MAX)
         # Set by a change or a disconnect. The sender waits for it and clears it.
         self._changed = asyncio.Event()
 
@@ -58,6 +65,11 @@ class AgentReporter:
             self._problems = summary
             self._changed.set()
 
+    def report_restored(self, summary: str) -> None:
+        """Have the agent record what was missing from the kernel, and is back."""
+        self._restored.append(summary)
+        self._changed.set()
+
     async def run(self) -> None:
         """Connect to the agent and report changes, reconnecting forever."""
         while True:
@@ -80,6 +92,8 @@ class AgentReporter:
                 if self._problems != reported:
                     reported = self._problems
                     writer.write(f"!{reported}\n".encode())
+                while self._restored:
+                    writer.write(f"*{self._restored.popleft()}\n".encode())
                 await writer.drain()
                 await self._changed.wait()
         finally:

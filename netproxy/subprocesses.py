@@ -5,8 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+from collections import deque
 from collections.abc import Sequence
 from subprocess import PIPE, CompletedProcess
+
+recent_pids: deque[int] = deque(maxlen=8)
+"""The process IDs of the latest commands, which identify their changes in notifications."""
 
 
 async def run(argv: Sequence[str], stdin: str = "") -> CompletedProcess[str]:
@@ -19,6 +23,7 @@ async def run(argv: Sequence[str], stdin: str = "") -> CompletedProcess[str]:
         file.write(stdin.encode())
         file.seek(0)
         child = await asyncio.create_subprocess_exec(*argv, stdin=file, stdout=PIPE, stderr=PIPE)
+    recent_pids.append(child.pid)
     try:
         output, errors = (data.decode(errors="replace") for data in await child.communicate())
     finally:

@@ -28,6 +28,7 @@ from holdfast.netproxy.iptables.rules import (
     TableChange,
     Tables,
     compute_changes,
+    damaged_tables,
     describe_missing,
 )
 
@@ -78,6 +79,7 @@ class IptablesFilter:
         self._build = build
         self._wanted: Forwarding | None = None
         self._present: Tables | None = None
+        self._written: Tables | None = None  # Unlike `_present`, it outlasts `forget` and failures.
 
     async def apply(self, wanted: Forwarding) -> ApplyResult:
         """Sync the rules to the desired state. Nothing is written if they already match."""
@@ -112,15 +114,18 @@ class IptablesFilter:
     async def _move_to(self, desired: Tables) -> ApplyResult:
         """Write the difference between the kernel's rules and `desired` in one iptables-restore."""
         present = self._present or await self._read_kernel()
-        changes = compute_changes(present, desired)
+        changes, damaged = compute_changes(present, desired), set()
+        if changes and self._written and not self._present:
+            damaged = damaged_tables(present, self._written, desired)
         # The kernel's state is unknown until the restore succeeds.
         self._present = None
         if changes:
             await self._tool.restore(text.format_transaction(changes))
-        self._present = desired
+        self._present = self._written = desired
         return ApplyResult(
             sum(len(change.write) for change in changes),
             sum(len(change.delete) for change in changes),
+            tuple(f"iptables rules in the {table} table" for table in sorted(damaged)),
         )
 
     async def _read_kernel(self) -> Tables:

@@ -138,6 +138,23 @@ def describe_missing(present: Tables, wanted: Tables) -> list[str]:
     return sorted(messages)
 
 
+def damaged_tables(present: Tables, written: Tables, wanted: Tables) -> set[str]:
+    """Return the tables in which `present` lacks rules that were written and are still wanted.
+
+    A transaction from `written` to `wanted` that failed halfway does not count as damage.
+    """
+    return {
+        name
+        for name in TABLES
+        if _shortened(present[name], written[name]) & _shortened(present[name], wanted[name])
+    }
+
+
+def _shortened(present: IptablesTable, desired: IptablesTable) -> set[str]:
+    existing, chains = present.chains | present.jumps, desired.chains | desired.jumps
+    return {name for name, lines in chains.items() if len(existing.get(name, ())) < len(lines)}
+
+
 def _change(name: str, present: IptablesTable, desired: IptablesTable) -> TableChange | None:
     """Return the change for one table, or None if the table already matches.
 

@@ -54,6 +54,7 @@ class NftablesFilter:
         self._ports: Counter[ServicePort] = Counter()
         self._table: ServiceTable | None = None  # None forces a full load.
         self._verified = False
+        self._is_damaged = False  # Whether the next full load repairs another program's change.
 
     async def apply(self, wanted: Forwarding) -> ApplyResult:
         """Sync the rules to the desired state. Nothing is written if they already match."""
@@ -72,10 +73,13 @@ class NftablesFilter:
             try:
                 if not verified:
                     await self._verify(table)
+                    verified = True
                 result = await self._write(table, site, changes)
                 await self._delete_stale_affinity(table)
             except FilterError as error:
                 log.warning("reloading the nftables rules", why=str(error))
+                tables = await _tables(table.layout.family)
+                self._is_damaged = not verified or table.name not in tables
             else:
                 self._table = table
                 return result
@@ -146,7 +150,9 @@ class NftablesFilter:
         await self._library.run(table.activation())
         await self._delete(active)
         self._table = table
-        return ApplyResult(result.written + len(table.chains()))
+        restored = ("nftables rules of Services",) if self._is_damaged else ()
+        self._is_damaged = False
+        return ApplyResult(result.written + len(table.chains()), restored=restored)
 
     async def _write(
         self, table: ServiceTable, site: ProxySite, changes: PortChanges

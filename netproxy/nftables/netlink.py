@@ -13,8 +13,7 @@ from collections.abc import Generator
 from contextlib import closing
 from typing import NamedTuple
 
-from holdfast.netproxy.filters import FilterError
-from holdfast.netproxy.netlink_messages import (
+from holdfast.api.netlink.messages import (
     NETLINK_NETFILTER,
     NLM_F_DUMP,
     NLM_F_DUMP_INTR,
@@ -24,6 +23,7 @@ from holdfast.netproxy.netlink_messages import (
     parse_attributes,
     request,
 )
+from holdfast.netproxy.filters import FilterError
 
 ATTEMPTS_MAX = 5
 """The most attempts at a dump that other transactions interrupt. The last result is then used."""

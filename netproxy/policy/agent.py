@@ -12,7 +12,7 @@ import contextlib
 import errno
 import random
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -22,13 +22,13 @@ from holdfast.api.client import Client
 from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.client.leader_stream import read_update, try_stream
 from holdfast.api.errors import Reason
+from holdfast.api.netlink.messages import RECEIVE_BYTES
 from holdfast.api.rpc.v1 import policies_pb2_grpc
 from holdfast.api.rpc.v1.policies_pb2 import PolicyReport, PolicyUpdate
 from holdfast.api.tls.connection import keep_connected
 from holdfast.netproxy.config import NetproxyConfig
 from holdfast.netproxy.filters import FilterError
 from holdfast.netproxy.metrics import PolicyCounters
-from holdfast.netproxy.netlink_messages import RECEIVE_BYTES
 from holdfast.netproxy.policy import checkpoint, denials, netlink, rules
 from holdfast.netproxy.policy.enforcer import PolicyEnforcer, remove_tables
 from holdfast.netproxy.policy.state import PolicySite, PolicyState
@@ -48,7 +48,14 @@ log = structlog.get_logger()
 class PolicyAgent:
     """Enforces the policies of one node. Start `run` as a task, and call `set_site`."""
 
-    def __init__(self, config: NetproxyConfig, resync_s: float = RESYNC_S) -> None:
+    def __init__(
+        self,
+        config: NetproxyConfig,
+        resync_s: float = RESYNC_S,
+        on_restored: Callable[[str], None] = lambda _: None,
+    ) -> None:
+        """`on_restored` gets the name of the rules once another program's change is repaired."""
+        self._on_restored = on_restored
         self.counters = PolicyCounters()
         self._config = config
         self._resync_s = resync_s
@@ -88,6 +95,11 @@ class PolicyAgent:
             self._unsynced.set()
         self._has_site.set()
 
+    def verify(self) -> None:
+        """Request a sync that checks the kernel's rules, and restores them if some are missing."""
+        self._verify = True
+        self._unsynced.set()
+
     async def admit(self, name: str, addresses: Sequence[str], ttl_s: int) -> None:
         """Allow the addresses of a DNS answer for egress rules by name. Await it before answering.
 
@@ -98,8 +110,7 @@ class PolicyAgent:
             await self._enforcer.admit(name, addresses, ttl_s)
         except FilterError as error:
             log.warning("addresses of a DNS name were not admitted", name=name, why=str(error))
-            self._verify = True
-            self._unsynced.set()
+            self.verify()
             await self._sync_ended.wait()
 
     # --- the kernel and the disk ------------------------------------------------------------------
@@ -139,6 +150,9 @@ class PolicyAgent:
             await self._enforcer.sync(verify=verify)
         except (FilterError, OSError) as error:
             return f"policy rules are not up to date: {error}"
+        if self._enforcer.has_lost_rules:
+            self._enforcer.has_lost_rules = False
+            self._on_restored("nftables rules of NetworkPolicies")
         if self._state.veths != veths:
             self._unsaved.set()
         if self._state.active:
@@ -148,8 +162,7 @@ class PolicyAgent:
     async def _resync_forever(self) -> None:
         while True:
             await asyncio.sleep(self._resync_s)
-            self._verify = True
-            self._unsynced.set()
+            self.verify()
 
     async def _save_checkpoints(self) -> None:
         """Write a checkpoint some time after each change, and before the process exits."""

@@ -34,6 +34,8 @@ class PolicyEnforcer:
     """The policy tables of this network namespace. Pass updates to `receive`, then call `sync`."""
 
     def __init__(self, state: PolicyState) -> None:
+        self.has_lost_rules = False
+        """Set when another program has removed rules. The caller of `sync` clears it."""
         self._state = state
         self._nftables = LibNftables()
         self._admitted = AdmittedAddresses()
@@ -120,10 +122,11 @@ class PolicyEnforcer:
             count = await asyncio.to_thread(netlink.count_rules, self._ruleset.table)
             if count != self._ruleset.rule_count:
                 log.warning("policy rules were changed by another program, and are restored")
-                self._ruleset = None
+                self._ruleset, self.has_lost_rules = None, True
             return
         is_first = self._table is None
         table = await asyncio.to_thread(_table_in_force)
+        self.has_lost_rules |= bool(self._table) and not table
         if is_first and table:
             await self._adopt_domains(table)
         self._table, self._is_inherited = table, bool(table) and (is_first or self._is_inherited)

@@ -12,11 +12,12 @@ import socket
 import struct
 from collections.abc import Container, Iterator
 
-from holdfast.netproxy import netlink_messages
-from holdfast.netproxy.netlink_messages import (
+from holdfast.api.netlink import messages as netlink_messages
+from holdfast.api.netlink.messages import (
     NETLINK_NETFILTER,
     NLM_F_ACK,
     NLM_F_DUMP,
+    NLM_F_DUMP_INTR,
     connect,
     decode_string,
     encode_attribute,
@@ -24,6 +25,7 @@ from holdfast.netproxy.netlink_messages import (
     request,
 )
 
+DUMP_ATTEMPTS_MAX = 5
 LOGGED_BYTES = 128
 """How much of a logged packet is copied: enough for its IP and transport headers."""
 
@@ -88,13 +90,20 @@ def count_rules(table: str, chain: str = "") -> int:
     ]
     try:
         with connect(NETLINK_NETFILTER) as connection:
-            return sum(
-                len(_request(connection, _NFT_MSG_GETRULE, NLM_F_DUMP, body)) for body in bodies
-            )
+            return sum(_count_rules(connection, body) for body in bodies)
     except OSError as error:
         if error.errno in (errno.EPROTONOSUPPORT, errno.EINVAL):  # The kernel has no nftables.
             return 0
         raise
+
+
+def _count_rules(connection: socket.socket, body: bytes) -> int:
+    """Count a dump's rules. One that another transaction interrupts can skip or repeat some."""
+    for _ in range(DUMP_ATTEMPTS_MAX):
+        flags = [reply.flags for reply in request(connection, _NFT_MSG_GETRULE, NLM_F_DUMP, body)]
+        if not any(flag & NLM_F_DUMP_INTR for flag in flags):
+            break
+    return len(flags)
 
 
 def open_packet_log(group: int) -> socket.socket:

@@ -28,7 +28,7 @@ from holdfast.api.objects.node_network import (
 from holdfast.api.objects.topology import TUNNEL_LABEL
 from holdfast.netproxy.config import NetproxyConfig, PodRouting, of_family
 from holdfast.netproxy.forwarding import is_within
-from holdfast.netproxy.routes import kernel, pool_check, tunnel
+from holdfast.netproxy.routes import inventory, kernel, pool_check, tunnel
 from holdfast.netproxy.routes.desired import (
     KernelRoute,
     RoutedNode,
@@ -79,7 +79,10 @@ _REASONS = {
 class PodRouter:
     """The routes of one host. Start `probe_forever` as a task; no two other calls may overlap."""
 
-    def __init__(self, config: NetproxyConfig) -> None:
+    def __init__(
+        self, config: NetproxyConfig, on_restored: Callable[[str], None] = lambda _: None
+    ) -> None:
+        """`on_restored` is passed to `WireGuardMesh`."""
         self.tunnel_peers: tuple[str, ...] = ()
         """The sorted addresses of the nodes that the last `plan` reaches through the tunnel."""
         self.federation = FederationNetwork()
@@ -88,7 +91,7 @@ class PodRouter:
         may_tunnel = config.pod_routing is not PodRouting.DIRECT
         self._reachability = PodReachability(config.name, may_tunnel=may_tunnel)
         self.prober = PathProber(self._reachability, self._device_mtu)
-        self.mesh = WireGuardMesh(config, self.prober.remeasure)
+        self.mesh = WireGuardMesh(config, self.prober.remeasure, on_restored)
         self.mesh_plan = MeshPlan()
         self._nodes: dict[str, tuple[core.Node, RoutedNode]] = {}
         self._node_ip = self._secondary_ip = ""
@@ -112,9 +115,20 @@ class PodRouter:
 
     def forget(self) -> None:
         """Make the next sync reread the kernel, to repair whatever other programs have changed."""
-        self._applied = None
         self._uplink_is_current = False
+        self.forget_applied()
+
+    def forget_applied(self) -> None:
+        """Like `forget`, but keep the paths: an uplink that is being set up would mislead them."""
+        self._applied = None
         self.mesh.forget()
+
+    def owned(self) -> set[str]:
+        """Return the names of what the last `apply` wrote, or tried to write."""
+        if self._applied is None:
+            return set()
+        dns = inventory.of_addresses("lo", filter(None, [self._config.dns_address]))
+        return dns.union(inventory.of_plan(*self._applied), self.mesh.owned())
 
     async def plan(
         self,

@@ -14,8 +14,8 @@ import struct
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from holdfast.netproxy import netlink_messages
-from holdfast.netproxy.netlink_messages import (
+from holdfast.api.netlink import messages as netlink_messages
+from holdfast.api.netlink.messages import (
     NLM_F_ACK,
     NLM_F_DUMP,
     NLM_F_DUMP_INTR,
@@ -36,7 +36,7 @@ _NEWLINK, _DELLINK, _GETLINK = 16, 17, 18
 _NEWADDR, _DELADDR, _GETADDR = 20, 21, 22
 _NEWROUTE, _DELROUTE, _GETROUTE = 24, 25, 26
 _NEWNEIGH, _DELNEIGH, _GETNEIGH = 28, 29, 30
-_NEWRULE, _DELRULE = 32, 33
+_NEWRULE, _DELRULE, _GETRULE = 32, 33, 34
 _NLM_F_REPLACE, _NLM_F_EXCL, _NLM_F_CREATE = 0x100, 0x200, 0x400
 _ADD, _REPLACE = _NLM_F_CREATE | _NLM_F_EXCL, _NLM_F_CREATE | _NLM_F_REPLACE
 
@@ -245,6 +245,16 @@ class RouteSocket:
     def delete_mark_rule(self, family: int, bit: int, table: int) -> None:
         """Undo `add_mark_rule`."""
         self._send_mark_rule(_DELRULE, 0, family, bit, table)
+
+    def families_with_rule(self, table: int) -> set[int]:
+        """Return the families in which a rule selects a table."""
+        families: set[int] = set()
+        for family in FAMILIES:
+            with contextlib.suppress(OSError):  # The kernel has no routing rules for this family.
+                rules = self._dump(_GETRULE, _FIB_RULE_HDR, family)
+                if any(_FIB_RULE_HDR.unpack_from(rule)[1] == table for rule in rules):
+                    families.add(family)
+        return families
 
     def _send_mark_rule(
         self, request_type: int, flags: int, family: int, bit: int, table: int

@@ -12,6 +12,7 @@ without them, so a failure is not reported.
 from __future__ import annotations
 
 import contextlib
+import io
 import os
 import stat
 from collections.abc import Collection
@@ -55,6 +56,8 @@ LOCALHOST = "net/ipv4/conf/all/route_localnet"
 
 Without a filter rule it would also expose localhost-only servers to neighbours on the link.
 """
+
+RP_FILTER_LOOSE = "2"
 
 CONNTRACK_ENTRIES_PER_CPU = 32 * 1024
 CONNTRACK_ENTRIES_MIN = 128 * 1024
@@ -139,6 +142,33 @@ def mismatches(families: Collection[str] = IPV4_ONLY) -> list[str]:
     ]
 
 
+def read_values(families: Collection[str], *others: str) -> dict[str, str]:
+    """Return the values of the sysctls that this module sets and of `others`, or "" if absent."""
+    names = [sysctl.name for sysctl in _required(families)]
+    names += [f"net/netfilter/{name}" for name in (*CONNTRACK_TIMEOUTS_S, "nf_conntrack_max")]
+    return {name: _read(name) for name in (*names, LOCALHOST, *others)}
+
+
+def describe(name: str) -> str:
+    """Return what an Event calls a sysctl."""
+    return f"sysctl {_dotted_name(name)}"
+
+
+def rp_filter_of(link: str) -> str:
+    """Return the name of a link's setting for reverse path filtering."""
+    return f"net/ipv4/conf/{link}/rp_filter"
+
+
+def has_loose_rp_filter(link: str) -> bool:
+    """Return whether a link exists and accepts any source to which there is a route."""
+    return _read(rp_filter_of(link)) == RP_FILTER_LOOSE
+
+
+def is_localhost_open() -> bool:
+    """Return whether the setting of `open_localhost` is enabled."""
+    return _read(LOCALHOST) == "1"
+
+
 def open_localhost(marker: Path) -> list[str]:
     """Enable NodePorts on localhost, and return any error messages.
 
@@ -171,7 +201,9 @@ def _dotted_name(name: str) -> str:
 
 def _read(name: str) -> str:
     try:
-        return (ROOT / name).read_text().strip()
+        # This runs every second for each sysctl, and pathlib would take most of the time.
+        with io.FileIO(f"{ROOT}/{name}") as file:
+            return file.read(64).decode().strip()
     except OSError:
         return ""
 

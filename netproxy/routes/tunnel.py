@@ -16,11 +16,13 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import os
 from collections.abc import Callable, Collection
 from functools import partial
 from ipaddress import ip_address
 from typing import TypeVar
 
+from holdfast.api.kernel_modules import how_to_get_vxlan
 from holdfast.netproxy.routes import kernel, rtnetlink
 from holdfast.netproxy.routes.paths import (
     DEVICE,
@@ -38,7 +40,7 @@ from holdfast.netproxy.routes.rtnetlink import NeighbourEntry, RouteSocket, Vxla
 _VNIS = {DEVICE: VNI, FEDERATION_DEVICE: FEDERATION_VNI}
 _ETHERNET_MTU = 1500
 _ADVICE = {
-    errno.EOPNOTSUPP: "load the kernel module vxlan (modprobe vxlan)",
+    errno.EOPNOTSUPP: f"the kernel module vxlan is missing: {how_to_get_vxlan(os.uname().release)}",
     errno.EADDRINUSE: f"another program uses UDP port {TUNNEL_PORT}",
 }
 
@@ -123,8 +125,13 @@ def _read_uplink(node_ip: str, netlink: RouteSocket) -> HostUplink | None:
     return HostUplink(mtu, tuple(sorted(on_link)))
 
 
+def loopback_addresses(plan: PathPlan) -> frozenset[str]:
+    """Return the router addresses and the bridge's addresses."""
+    return plan.router_addresses | {str(ip_address(text) + 1) for text in plan.router_addresses}
+
+
 def _apply(plan: PathPlan, before: PathPlan | None, netlink: RouteSocket) -> None:
-    local = plan.router_addresses | {str(ip_address(text) + 1) for text in plan.router_addresses}
+    local = loopback_addresses(plan)
     sync_addresses(netlink, netlink.link_index("lo"), local, rtnetlink.SCOPE_HOST)
     _sync_tunnel(DEVICE, plan, before, netlink)
 

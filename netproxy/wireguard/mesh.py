@@ -12,7 +12,7 @@ import contextlib
 import json
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 
 import structlog
@@ -29,7 +29,8 @@ from holdfast.api.objects.node_network import (
 from holdfast.netproxy.config import NetproxyConfig
 from holdfast.netproxy.filters import FilterError
 from holdfast.netproxy.nftables.library import LibNftables
-from holdfast.netproxy.routes import probes
+from holdfast.netproxy.policy.netlink import count_rules
+from holdfast.netproxy.routes import inventory, probes
 from holdfast.netproxy.routes.echo import EchoSocket
 from holdfast.netproxy.wireguard import device, masqueraded, rules
 from holdfast.netproxy.wireguard.keys import WireGuardKeys
@@ -53,16 +54,23 @@ log = structlog.get_logger()
 class WireGuardMesh:
     """The WireGuard of one node. Start `run` as a task.
 
-    `path_changed` gets the name of each peer whose path has changed.
+    `path_changed` gets the name of each peer whose path has changed. `on_restored` is called
+    with the name of the packet rules once they are back after another program removed them.
     """
 
-    def __init__(self, config: NetproxyConfig, path_changed: Callable[[str], None]) -> None:
+    def __init__(
+        self,
+        config: NetproxyConfig,
+        path_changed: Callable[[str], None],
+        on_restored: Callable[[str], None] = lambda _: None,
+    ) -> None:
         self.device = device.name_for(config.directory)
         self.problem = ""
         """Why the last sync failed, or ""."""
         self.has_lost_routes = False
         """Set when the device was created again. The router clears it."""
         self._path_changed = path_changed
+        self._on_restored = on_restored
         self._keys = WireGuardKeys(config.directory / "wireguard.keys")
         self._links_file = config.directory / "wireguard.links"
         try:
@@ -78,6 +86,8 @@ class WireGuardMesh:
         self._wake = asyncio.Event()
         # What the last sync wrote.
         self._table = ""
+        self._rule_count = 0
+        self._has_lost_rules = False
         self._carried_over: set[str] = set()
         self._settings: tuple[tuple[str, ...], int, int] | None = None
         self._paths: dict[str, tuple[str, bool, str]] = {}
@@ -87,6 +97,10 @@ class WireGuardMesh:
     def forget(self) -> None:
         """Make the next sync repair whatever other programs have changed."""
         self._table, self._settings = "", None
+
+    def owned(self) -> Iterable[str]:
+        """Return the names of the device and of its addresses, routes and routing rules."""
+        return inventory.of_wireguard(self.device, self._settings[0]) if self._settings else ()
 
     def report(self) -> NetworkReport:
         """Return what other nodes need to know about this one."""
@@ -124,6 +138,7 @@ class WireGuardMesh:
             await remove()
             self._links_file.unlink(missing_ok=True)
             self._plan, self.links, self._saved, self.problem = MeshPlan(), MeshLinks({}), {}, ""
+            self._carried_over, self._rule_count, self._has_lost_rules = set(), 0, False
             self.forget()
         self._wake.set()
 
@@ -204,10 +219,8 @@ class WireGuardMesh:
                 self._saved = saved
 
     async def _verify_rules(self) -> None:
-        try:
-            await LibNftables().run(rules.VERIFY)
-        except FilterError:
-            self._table, self._carried_over = "", set()
+        if await asyncio.to_thread(count_rules, rules.TABLE_NAME) < self._rule_count:
+            self._table, self._carried_over, self._has_lost_rules = "", set(), True
 
     async def _sync_rules(self) -> None:
         table = rules.build_table(self.device, self._plan, self.links)
@@ -224,6 +237,10 @@ class WireGuardMesh:
             await self._carry_over(new)  # For the connections that began during the first pass.
         await LibNftables().run(table)
         self._table, self._carried_over = table, destinations
+        self._rule_count = rules.rule_count(table)
+        if self._has_lost_rules:
+            self._has_lost_rules = False
+            self._on_restored("nftables rules of WireGuard")
 
     async def _carry_over(self, destinations: set[str]) -> None:
         """Move open connections to WireGuard. Replace the table afterwards."""

@@ -28,15 +28,14 @@ from holdfast.netproxy.routes.desired import router_address
 from holdfast.netproxy.wireguard.links import MeshLinks
 from holdfast.netproxy.wireguard.peers import MeshPlan, link_address, link_id
 
-TABLE = "inet holdfast-wireguard"
+TABLE_NAME = "holdfast-wireguard"
+TABLE = f"inet {TABLE_NAME}"
 MARK_BIT = 0x1000_0000
 """The bit of the connection mark and of the packet mark that selects WireGuard.
 
 It is a high bit, because VPNs on the same machine use whole numbers as their marks.
 """
 REMOVE = f"add table {TABLE}\ndelete table {TABLE}\n"
-VERIFY = f"list chain {TABLE} snat-to-router"
-"""A command that fails if the table has been deleted."""
 HOLD_UNKNOWN_SEGMENTS = "\n".join(
     command
     for hook in ("prerouting", "output")
@@ -93,6 +92,11 @@ def build_table(device: str, plan: MeshPlan, links: MeshLinks) -> str:
     for name, hook in _HOOKS.items():
         commands += NftChain(name, tuple(rules[name]), hook).commands(TABLE)
     return "\n".join(commands)
+
+
+def rule_count(commands: str) -> int:
+    """Return the number of rules in a result of `build_table`."""
+    return commands.count("\nadd rule ")
 
 
 def _sets(plan: MeshPlan, links: MeshLinks) -> dict[str, list[str]]:

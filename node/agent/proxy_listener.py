@@ -4,7 +4,7 @@ The socket is in the node's credentials directory. Each line is either the Endpo
 that the proxy has applied, or "!" followed by what it could not set up (empty once that is
 resolved). With several nodes on one host, the host's own proxy also reports to the first node's
 agent. If several proxies report, the agent uses the lowest revision. A revision that begins
-with "+" removes no endpoint.
+with "+" removes no endpoint. A line that begins with "*" lists what the proxy has restored.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ class ProxyListener:
     `applied` is called with the lowest revision that the proxies have reported, or 0 if none has.
     `on_problems` is called with their setup errors, or "", whenever a proxy connects, reports
     errors or disconnects. `on_added`, if set, replaces `applied` for reports that begin with "+".
+    `on_restored` is called with a list of what a proxy has put back into the kernel.
     """
 
     def __init__(
@@ -33,7 +34,9 @@ class ProxyListener:
         applied: Callable[[int], None],
         on_problems: Callable[[str], None] | None = None,
         on_added: Callable[[int], None] | None = None,
+        on_restored: Callable[[str], None] = lambda _: None,
     ) -> None:
+        self._on_restored = on_restored
         self._on_added = on_added or applied
         self._on_problems = on_problems
         self._problems: dict[asyncio.StreamWriter, str] = {}
@@ -70,6 +73,8 @@ class ProxyListener:
                 async for line in reader:
                     if line.startswith(b"!"):
                         self._set_problems(writer, line[1:].decode().strip())
+                    elif line.startswith(b"*"):
+                        self._on_restored(line[1:].decode().strip())
                     else:
                         self._applied[writer] = int(line)
                         report = self._on_added if line.startswith(b"+") else self._on_applied

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.api.concurrency import in_background
 from holdfast.netproxy import reporter
 from holdfast.netproxy.reporter import AgentReporter
 from holdfast.node.agent.proxy_listener import ProxyListener
@@ -81,3 +82,15 @@ async def test_only_removed_endpoints_are_urgent(
     await _wait_for_revision(urgent, 0)
     tasks[1].cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
+
+
+async def test_repairs_wait_for_the_agent_up_to_a_limit(tmp_path: Path) -> None:
+    restored: asyncio.Queue[str] = asyncio.Queue()
+    socket = tmp_path / "proxies.sock"
+    proxy = AgentReporter(socket)
+    reports = [f"link {number}" for number in range(reporter.RESTORED_WAITING_MAX + 1)]
+    for report in reports:
+        proxy.report_restored(report)
+    agent = ProxyListener(socket, lambda _: None, on_restored=restored.put_nowait)
+    async with in_background(agent.listen()), in_background(proxy.run()):
+        assert [await restored.get() for _ in reports[1:]] == reports[1:]

@@ -120,7 +120,7 @@ class MeshLab(contextlib.ExitStack):
     async def _run(self, number: int) -> None:
         machine = self.machines[number]
         agent = machine.agent
-        async with in_background(agent.run()) as running:
+        async with in_background(agent.watch_kernel()), in_background(agent.run()) as running:
             while not machine.stopping.is_set():
                 await asyncio.sleep(0.05)
                 if running.done():
@@ -164,6 +164,10 @@ class MeshLab(contextlib.ExitStack):
         before = {report.public_key for report in self.reports()}
         self.annotate(node_network.KEY_ROTATION, rotation)
         self.wait_for_reports(lambda r: r.rotation == rotation and r.public_key not in before)
+
+    def restored(self) -> list[str]:
+        """Return the proxies' reports of repairs, which no node agent has taken."""
+        return [text for it in self.machines.values() for text in it.agent._reporter._restored]
 
     def measure(self, number: int) -> dict[str, MeasuredPath]:
         path = self.machines[number].config.credentials / node_network.MEASUREMENT_SOCKET

@@ -73,6 +73,7 @@ def test_connections_survive_turning_encryption_on_and_off(topology, mode: Proxy
         for stage in (SENDING, PREPARING, OFF):
             lab.move_to(stage)
             exchange(old + new)
+        assert not lab.restored(), "netproxy's own changes are not reported as repairs"
         until(lambda: not one.host.call(device.existing_names), "the device is removed")
         assert "wireguard" not in one.host.run("nft", "list", "tables")
         assert "fwmark" not in one.host.ip("rule")

@@ -1,0 +1,1 @@
+"""Netlink messages and notifications, which netproxy and the node agent share."""
