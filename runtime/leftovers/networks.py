@@ -2,7 +2,8 @@
 
 containerd releases them when it removes a sandbox. If the start of a sandbox was abandoned,
 however, there may be no sandbox to remove. libcni's cached results show what was set up, and the
-plugins are called with DEL as libcni would call them.
+plugins are called with DEL as libcni would call them. The agent restores host ports from the same
+results.
 """
 
 from __future__ import annotations
@@ -10,11 +11,14 @@ from __future__ import annotations
 import base64
 import contextlib
 import json
+import math
 import os
 import subprocess
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Iterator
 from pathlib import Path
 from typing import Any
+
+from holdfast.runtime.hostports import NETWORK
 
 RESULTS = Path("/var/lib/cni/results")
 """libcni's CacheDir, where it stores the result for each sandbox."""
@@ -41,11 +45,11 @@ def release_orphans(
         cached = _read_result(path, before)
         if cached is None or cached["containerId"] in known_ids:
             continue
-        network = json.loads(base64.b64decode(cached["config"]))
+        network = _network_of(cached)
         if not any(_is_ours(plugin, data) for plugin in network["plugins"]):
             continue
         succeeded = [
-            _run_plugin_del(plugin_conf, network, cached, plugins)
+            _run_plugin("DEL", plugin_conf, network, cached, plugins)
             for plugin_conf in reversed(network["plugins"])
         ]
         if not all(succeeded):  # Keep the result for the next attempt.
@@ -54,6 +58,31 @@ def release_orphans(
             leftover.unlink(missing_ok=True)
         released += 1
     return released
+
+
+def own_results(data: Path, results: Path = RESULTS) -> Iterator[dict[str, Any]]:
+    """Yield the cached results whose IPAM state is in `data`. This blocks, and raises OSError."""
+    for path in sorted(results.glob(f"{NETWORK}-*")):
+        cached = _read_result(path, math.inf)
+        if cached and any(_is_ours(plugin, data) for plugin in _network_of(cached)["plugins"]):
+            yield cached
+
+
+def run_portmap(command: str, cached: dict[str, Any], plugins: Iterable[Path]) -> bool:
+    """Run the portmap plugin's ADD or DEL for a cached result, and return whether it succeeded.
+
+    Both are idempotent. This blocks, and raises OSError.
+    """
+    network = _network_of(cached)
+    return all(
+        _run_plugin(command, plugin, network, cached, plugins)
+        for plugin in network["plugins"]
+        if plugin["type"] == "portmap"
+    )
+
+
+def _network_of(cached: dict[str, Any]) -> dict[str, Any]:
+    return dict(json.loads(base64.b64decode(cached["config"])))
 
 
 def _read_result(path: Path, before: float) -> dict[str, Any] | None:
@@ -72,10 +101,14 @@ def _is_ours(plugin: dict[str, Any], data: Path) -> bool:
     return bool(data_dir) and Path(data_dir).is_relative_to(data)
 
 
-def _run_plugin_del(
-    plugin: dict[str, Any], network: dict[str, Any], cached: dict[str, Any], plugins: Iterable[Path]
+def _run_plugin(
+    command: str,
+    plugin: dict[str, Any],
+    network: dict[str, Any],
+    cached: dict[str, Any],
+    plugins: Iterable[Path],
 ) -> bool:
-    """Run a plugin's DEL command, which is idempotent, and return whether it succeeded."""
+    """Run a plugin's command, and return whether it succeeded."""
     capabilities = [name for name, enabled in plugin.get("capabilities", {}).items() if enabled]
     capability_args = cached.get("capabilityArgs") or {}
     config = {
@@ -90,7 +123,7 @@ def _run_plugin_del(
     netns_paths = [item.get("sandbox", "") for item in cached["result"].get("interfaces", [])]
     netns = next((path for path in netns_paths if path and Path(path).exists()), "")
     variables = {
-        "CNI_COMMAND": "DEL",
+        "CNI_COMMAND": command,
         "CNI_CONTAINERID": cached["containerId"],
         "CNI_NETNS": netns,
         "CNI_IFNAME": cached["ifName"],

@@ -15,14 +15,15 @@ from tests.machines.light.containers import container_host
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
-DISRUPTIVE = ("adoption", "away", "going", "leashed", "leaving", "statics")
-"""The scenarios that stop the agent or containerd.
+DISRUPTIVE = ("adoption", "away", "going", "leashed", "leaving", "network_repair", "statics")
+"""The scenarios that stop the agent or containerd, or that damage the network.
 
 - "adoption": a restarted agent adopts its containers.
 - "away": containerd is down.
 - "going": the host shuts down.
 - "leashed": the agent is killed, and a fenced pod stops when the lease expires.
 - "leaving": the agent runs with `--cleanup`.
+- "network_repair": packet rules and the bridge are removed.
 - "statics": static pods start without a control node.
 """
 
