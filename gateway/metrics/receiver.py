@@ -2,12 +2,17 @@
 
 A worker buffers its lines, and never waits for the agent. So the receiver pauses after each batch,
 which saves most of the event loop's wakeups.
+
+HAProxy 3 keeps a connection that the agent has closed, and loses the next line in it. The receiver
+therefore leaves the last byte of a batch in the socket. Linux then resets the connection when the
+agent stops or is killed, and the worker keeps its lines for the next agent.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import select
 import socket
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -16,6 +21,8 @@ from holdfast.gateway.haproxy.directory import socket_address
 
 BATCH_BYTES_MAX = 256 * 1024
 PAUSE_S = 0.005
+_SMALL_BATCH_BYTES = 16 * 1024
+"""A larger batch is read completely. One byte of it could pin enough memory to block the worker."""
 
 
 class LineReceiver:
@@ -27,6 +34,10 @@ class LineReceiver:
         self._loop = asyncio.get_running_loop()
         self._partial_lines: dict[socket.socket, bytes] = {}
         """By connection. The proxy limits the length of a line."""
+        self._peeked: set[socket.socket] = set()
+        """The connections whose next byte has already been handled."""
+        self._arrivals = select.epoll()
+        """Edge-triggered, so that such a byte does not wake the event loop."""
         self._timer: asyncio.TimerHandle | None = None
         self._watch()
 
@@ -36,8 +47,16 @@ class LineReceiver:
             connection, _ = self._listener.accept()
             connection.setblocking(False)
             self._partial_lines[connection] = b""
+            self._arrivals.register(connection, select.EPOLLIN | select.EPOLLRDHUP | select.EPOLLET)
             self._pause()
-        lines = [line for peer in list(self._partial_lines) for line in self._read(peer)]
+        ended = {fd for fd, events in self._arrivals.poll(0) if events & select.EPOLLRDHUP}
+        for fd in ended:  # Report it again until it has been read to its end.
+            self._arrivals.modify(fd, select.EPOLLRDHUP)
+        lines = [
+            line
+            for peer in list(self._partial_lines)
+            for line in self._read(peer, has_ended=peer.fileno() in ended)
+        ]
         if lines:
             self._on_lines(lines)
         return bool(lines)
@@ -45,30 +64,37 @@ class LineReceiver:
     def stop(self) -> None:
         """Stop reading, and close the connections."""
         self._unwatch()
+        self._arrivals.close()
         for connection in self._partial_lines:
             connection.close()
 
-    def _read(self, connection: socket.socket) -> list[bytes]:
+    def _read(self, connection: socket.socket, *, has_ended: bool) -> list[bytes]:
+        start = int(connection in self._peeked)
+        self._peeked.discard(connection)
         try:
-            data = connection.recv(BATCH_BYTES_MAX)
+            data = connection.recv(BATCH_BYTES_MAX, socket.MSG_PEEK)
+            leaves_byte = not has_ended and 0 < len(data) <= _SMALL_BATCH_BYTES
+            connection.recv(len(data) - leaves_byte)
+            if leaves_byte:
+                self._peeked.add(connection)
         except BlockingIOError:
             return []
         except OSError:
             data = b""
-        lines = (self._partial_lines[connection] + data).split(b"\n")
+        lines = (self._partial_lines[connection] + data[start:]).split(b"\n")
         self._partial_lines[connection] = lines.pop()
         if not data:
-            self._loop.remove_reader(connection)
+            self._arrivals.unregister(connection)
             del self._partial_lines[connection]
             connection.close()
         return lines
 
     def _watch(self) -> None:
-        for source in (self._listener, *self._partial_lines):
+        for source in (self._listener.fileno(), self._arrivals.fileno()):
             self._loop.add_reader(source, self._pause)
 
     def _unwatch(self) -> None:
-        for source in (self._listener, *self._partial_lines):
+        for source in (self._listener.fileno(), self._arrivals.fileno()):
             self._loop.remove_reader(source)
         if self._timer is not None:
             self._timer.cancel()
