@@ -4,7 +4,7 @@
 ROOT=$(cd "$(dirname "$0")/.." && pwd)
 PYTHON=$ROOT/.venv/bin/python
 # Debian leaves these out of the PATH of ordinary users, and of root after a plain `su`.
-ADMIN_PATH=/usr/local/sbin:/usr/sbin:/sbin
+PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
 
 say() { printf 'holdfast: %s\n' "$*" >&2; }
 
@@ -37,7 +37,7 @@ missing_privileges() { sh "$ROOT/cli/cluster/privileges.sh"; }
 # Run apt-get without questions and without restarting services. Show its output only if it fails.
 apt_get() {
     log=$(mktemp) status=0
-    DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 PATH=$PATH:$ADMIN_PATH \
+    DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 \
         http_proxy=${http_proxy:-${HTTP_PROXY:-}} https_proxy=${https_proxy:-${HTTPS_PROXY:-}} \
         no_proxy=${no_proxy:-${NO_PROXY:-}} \
         apt-get --yes -o DPkg::Lock::Timeout=300 "$@" >"$log" 2>&1 </dev/null || status=$?
@@ -95,7 +95,7 @@ missing_packages() {
     for pair in "$@"; do
         case $pair in
         /*) [ -e "${pair%%:*}" ] ;;
-        *) (PATH=$PATH:$ADMIN_PATH && command -v "${pair%%:*}" >/dev/null 2>&1) ;;
+        *) command -v "${pair%%:*}" >/dev/null 2>&1 ;;
         esac || printf '%s ' "${pair##*:}"
     done
 }
@@ -133,7 +133,6 @@ require_pod_packages() {
     # shellcheck disable=SC2046
     require_packages $(cat "$ROOT/bin/packages") "$@"
     require_static_busybox /bin/busybox
-    PATH=$PATH:$ADMIN_PATH
 }
 
 create_environment() {

@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.runtime.images.archive import LayerEntry
+from tests.busybox import static_busybox
 from tests.cli.compose import corpus
 from tests.machines.light import public_images
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
@@ -252,7 +253,7 @@ def test_the_gateway_serves_the_routes_of_traefik(lab: Cluster, tmp_path: Path) 
 def test_jobs_names_volumes_and_an_attached_up(lab: Cluster, tmp_path: Path) -> None:
     stack = Stack(lab, tmp_path / "own")
     stack.directory.mkdir()
-    shutil.copy("/bin/busybox", stack.directory)
+    shutil.copy(static_busybox(), stack.directory)
     (stack.directory / "logo").write_text("from the image")
     (stack.directory / "compose.yaml").write_text(OWN_PROJECT)
     stack.compose("up", "--wait")

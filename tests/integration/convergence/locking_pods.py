@@ -13,6 +13,7 @@ from typing import Any
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.runtime import containerd
 from holdfast.runtime.images import archive
+from tests.busybox import static_busybox
 from tests.integration.node.harness import ScenarioCluster, container, pod
 
 IMAGE = "localhost/holding:1"
@@ -31,7 +32,7 @@ async def install(world: ScenarioCluster) -> None:
 
 def _write_image(path: Path) -> None:
     """Write the image. busybox has no flock, so it includes the host's, with its libraries."""
-    busybox, flock = Path("/bin/busybox"), Path("/usr/bin/flock")
+    busybox, flock = static_busybox(), Path("/usr/bin/flock")
     stdout = subprocess.run(["ldd", flock], capture_output=True, text=True, check=True).stdout
     files = [flock, *map(Path, re.findall(r"(/\S+) \(0x", stdout))]
     entries = [

@@ -15,6 +15,7 @@ import sys
 from pathlib import Path
 
 from holdfast.runtime.images import archive
+from tests.busybox import static_busybox
 from tests.integration.convergence import storm
 from tests.integration.convergence.flaky_registry import registry
 from tests.integration.convergence.nursery import FastRestartCluster
@@ -35,7 +36,7 @@ async def sandbox_and_shim_lost(world: FastRestartCluster) -> None:
 
 async def interrupted_image_pull(world: FastRestartCluster) -> None:
     """An image pull completes after both an agent crash and a dropped connection interrupt it."""
-    busybox = await asyncio.to_thread(Path("/bin/busybox").read_bytes)
+    busybox = await asyncio.to_thread(static_busybox().read_bytes)
     entries = [
         archive.LayerEntry("bin/busybox", busybox, 0o755),
         archive.LayerEntry("bin/sleep", link="busybox"),

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import base64
 import json
-from pathlib import Path
 
 from holdfast.runtime.images import archive
+from tests.busybox import static_busybox
 from tests.integration.node.harness import ScenarioCluster, until
 
 PORT = 5000
@@ -51,7 +51,7 @@ async def _is_listening() -> bool:
 
 async def push(world: ScenarioCluster, name: str, script: str = "while :; do sleep 1; done") -> str:
     """Push an image that runs `script`, and return the image's full name."""
-    busybox = await asyncio.to_thread(Path("/bin/busybox").read_bytes)
+    busybox = await asyncio.to_thread(static_busybox().read_bytes)
     entries = [
         archive.LayerEntry("bin/busybox", busybox, 0o755),
         archive.LayerEntry("bin/sh", link="busybox"),
