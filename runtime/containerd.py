@@ -203,5 +203,5 @@ async def import_image(socket: Path, archive: Path) -> None:
         message = f"{archive.name} was not imported within {IMPORT_TIMEOUT_S:g} s"
         raise RuntimeError(message) from None
     if result.returncode != 0:
-        last_line = result.stderr.decode(errors="replace").strip().rpartition("\n")[2]
-        raise RuntimeError(f"ctr could not import {archive.name}: {last_line}")
+        reason = ctr.failure_message(result.stderr.decode(errors="replace"))
+        raise RuntimeError(f"ctr could not import {archive.name}: {reason}")

@@ -28,7 +28,7 @@ from holdfast.api.cri.v1 import cri_pb2 as cri
 from holdfast.api.cri.v1 import cri_pb2_grpc
 from holdfast.api.transport.channel import GrpcChannel
 from holdfast.runtime import attach, podports, processes, runtime_config, traits, translate
-from holdfast.runtime.images import ctr, snapshots
+from holdfast.runtime.images import ctr, sandbox_image, snapshots
 from holdfast.runtime.images.snapshots import SnapshotViews
 from holdfast.runtime.interface import (
     AttachOptions,
@@ -174,6 +174,9 @@ class CriRuntime:
         config = runtime_config.parse(reply.info)
         if config.state is None:  # Only containerd reports its whole configuration there.
             config = await self._complete_config(config)
+        elif not config.sandbox_image:
+            name = await asyncio.to_thread(sandbox_image.find, self._socket)
+            config = config._replace(sandbox_image=name)
         return config._replace(
             strict_groups=reply.features.supplemental_groups_policy,
             recursive_readonly=any(features.recursive_read_only_mounts for features in defaults),

@@ -1,7 +1,8 @@
 """Read containerd's configuration from the verbose response to CRI's Status call.
 
 containerd 1.6 to 2.x return their CRI configuration as JSON. In 2.x the sandbox image belongs to
-another plugin and is not shown. Missing values get containerd's defaults.
+another plugin and is not shown; `images.sandbox_image` finds it. Missing values get containerd's
+defaults.
 
 Pure module: no I/O, clock or randomness.
 """

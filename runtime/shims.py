@@ -127,10 +127,15 @@ def listener_start_time(address: Path) -> int:
 
     Raises OSError.
     """
+    return started(listener_pid(address))
+
+
+def listener_pid(address: Path) -> int:
+    """Return the process that listens on the socket. Raises OSError."""
     with socket.socket(socket.AF_UNIX) as client:
         client.connect(str(address))
         credentials = client.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
-    return started(struct.unpack("3i", credentials)[0])
+    return int(struct.unpack("3i", credentials)[0])
 
 
 def kill(shim: Shim) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import platform
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -11,6 +12,27 @@ from holdfast.runtime.interface import ContainerRuntimeError, RuntimeErrorCode
 
 IMPORT_TIMEOUT_S = 900.0
 """The same limit as for a pull, since an archive can be many gigabytes."""
+_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
+_OTHER_PLATFORM = ("image might be filtered out", "no match for platform")
+"""What ctr prints for an image of another platform. Its exit code is the same for all failures."""
+
+
+def host_architecture() -> str:
+    """Return this machine's architecture as images name it, such as "amd64"."""
+    machine = platform.machine()
+    return _ARCHITECTURES.get(machine, machine)
+
+
+def failure_message(output: str) -> str:
+    """Return why an import failed, given the output of ctr."""
+    line = output.strip().rpartition("\n")[2] or "ctr failed"
+    if not any(text in line for text in _OTHER_PLATFORM):
+        return line
+    wanted = f"linux/{host_architecture()}"
+    return (
+        f"the archive has no image for {wanted}, the platform of this node: build or pull the"
+        f" image with --platform {wanted}, and save it again"
+    )
 
 
 def import_command(socket: Path) -> list[str]:
@@ -52,9 +74,7 @@ async def import_stream(socket: Path, archive: AsyncIterator[bytes]) -> None:
             child.kill()
             await child.wait()
     if child.returncode:
-        raise ContainerRuntimeError(
-            RuntimeErrorCode.FAILED, ctr_output.rpartition("\n")[2] or "ctr failed"
-        )
+        raise ContainerRuntimeError(RuntimeErrorCode.FAILED, failure_message(ctr_output))
     if not ctr_output:  # ctr prints a line for each imported image, and skips unnamed images.
         raise ContainerRuntimeError(
             RuntimeErrorCode.FAILED, "the archive has no image with a name: save it by its tag"

@@ -1,27 +1,29 @@
 """Build the built-in images and import them into the runtime.
 
-This requires busybox-static (/bin/busybox) on the host, and works without a registry.
+This requires a statically linked busybox, and works without a registry.
 """
 
 from __future__ import annotations
 
 import asyncio
-import platform
 import struct
 import subprocess
-from collections.abc import AsyncIterator
+import sys
+from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
 import structlog
 
+from holdfast.api.installed_programs import SHIPPED_DIRECTORY
 from holdfast.runtime.cri import CriRuntime
-from holdfast.runtime.images import builtin
+from holdfast.runtime.images import builtin, ctr
 from holdfast.runtime.interface import ContainerRuntimeError, RuntimeErrorCode
 
 BUSYBOX = Path("/bin/busybox")
+UNPACKED_BUSYBOX = Path(sys.prefix, SHIPPED_DIRECTORY, "busybox")
+"""The copy for a machine on which busybox-static would replace the package busybox."""
 PULL_TIMEOUT_S = 20.0
 _PT_INTERP = 3
-_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 log = structlog.get_logger()
 
@@ -31,19 +33,27 @@ def build(sandbox: str = builtin.PAUSE) -> dict[str, bytes]:
 
     Raises FileNotFoundError if busybox is missing, and ValueError if it is not statically linked.
     """
-    if not BUSYBOX.exists():
-        raise FileNotFoundError(f"{BUSYBOX} is missing: install the package busybox-static")
-    program = BUSYBOX.read_bytes()
-    if not is_static(program):
-        raise ValueError(f"{BUSYBOX} is not static: install the package busybox-static")
-    result = subprocess.run([str(BUSYBOX), "--list"], capture_output=True, check=True)
+    busybox = find_static_busybox((BUSYBOX, UNPACKED_BUSYBOX))
+    program = busybox.read_bytes()
+    result = subprocess.run([str(busybox), "--list"], capture_output=True, check=True)
     applets = result.stdout.decode("ascii").split()
-    machine = platform.machine()
-    architecture = _ARCHITECTURES.get(machine, machine)
+    architecture = ctr.host_architecture()
     return {
         sandbox: builtin.pause_archive(program, architecture, sandbox),
         builtin.DEMO: builtin.demo_archive(program, applets, architecture),
     }
+
+
+def find_static_busybox(candidates: Sequence[Path]) -> Path:
+    """Return the first candidate that is statically linked. Raises the errors of `build`."""
+    present = [path for path in candidates if path.exists()]
+    for path in present:
+        if is_static(path.read_bytes()):
+            return path
+    advice = f"install the package busybox-static, or copy its program to {candidates[-1]}"
+    if present:
+        raise ValueError(f"{present[0]} is not static: {advice}")
+    raise FileNotFoundError(f"{candidates[0]} is missing: {advice}")
 
 
 def is_static(program: bytes) -> bool:

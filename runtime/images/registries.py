@@ -22,7 +22,7 @@ from holdfast.api import atomic_files
 from holdfast.api.atomic_files import Durability
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
 HEADER = "# Written by Holdfast from its registry settings. Changes here are lost.\n"
 HOSTS_FILE = "hosts.toml"
@@ -35,6 +35,8 @@ _URL_PATH = re.compile(r"[A-Za-z0-9._/-]*")
 _CRI_PLUGINS = {1: "cri", 2: "io.containerd.grpc.v1.cri"}
 """The plugin that pulls images, by the version of containerd's configuration."""
 _CRI_IMAGES = "io.containerd.cri.v1.images"
+_VERSIONED_KEYS = ("version", "plugins", "disabled_plugins", "required_plugins", "imports")
+"""A configuration in which none of these is set means the same in versions 1 and 2."""
 
 
 class RegistrySettings(NamedTuple):
@@ -192,7 +194,7 @@ def enable_hosts_directory(config_file: Path) -> tuple[Path, bool]:
     """
     before = _text(config_file) if config_file.exists() else ""
     try:
-        after, directory = with_hosts_directory(before)
+        after, directory = with_hosts_directory(before, lambda path: any(path.glob("*")))
     except ValueError as error:
         raise ValueError(f"{config_file}: {error}") from None
     if after != before:
@@ -200,33 +202,59 @@ def enable_hosts_directory(config_file: Path) -> tuple[Path, bool]:
     return directory, after != before
 
 
-def with_hosts_directory(config: str) -> tuple[str, Path]:
-    """Return containerd's configuration with `config_path` set, and the directory that it names."""
+def with_hosts_directory(
+    config: str, has_files: Callable[[Path], bool] = lambda _: False
+) -> tuple[str, Path]:
+    """Return containerd's configuration with `config_path` set, and the directory that it names.
+
+    From 2.1 on, containerd pulls with its transfer service, which takes a list of directories for
+    the name of one. A list is therefore cut to its first directory, unless another `has_files`.
+    """
     if not tomllib.loads(config):
         config += f'version = 2\n\n[plugins."{_CRI_PLUGINS[2]}"]\n'
+    elif not any(map(tomllib.loads(config).get, _VERSIONED_KEYS)):
+        config = f"version = 2\n{config}"  # Without it, containerd 2 ignores the plugin's table.
     plugin = _CRI_PLUGINS.get(tomllib.loads(config).get("version", 1), _CRI_IMAGES)
-
-    def registry_section(text: str) -> dict[str, Any]:
-        plugin_config: dict[str, Any] = tomllib.loads(text).get("plugins", {}).get(plugin, {})
-        return dict(plugin_config.get("registry", {}))
-
-    registry = registry_section(config)
-    if registry.get("config_path"):
-        return config, Path(registry["config_path"].split(":")[0])
+    registry = _table(config, plugin, "registry")
+    directories = [Path(name) for name in registry.get("config_path", "").split(":") if name]
+    if any(map(has_files, directories[1:])):
+        if plugin == _CRI_IMAGES:  # Older formats do not have this setting.
+            config = _with_setting(config, plugin, "use_local_image_pull", value=True)
+        return config, directories[0]
+    if directories and ":" not in registry["config_path"]:
+        return config, directories[0]
     if registry.get("mirrors") or any(
         "tls" in host_config for host_config in registry.get("configs", {}).values()
     ):
         raise ValueError("containerd cannot combine its registry.mirrors or TLS settings with ours")
-    setting = f'  config_path = "{DEFAULT_DIRECTORY}"\n'
-    table = rf"""^[ \t]*\[plugins\.["']?{re.escape(plugin)}["']?\.registry\].*\n"""
-    if header := re.search(table, config, re.MULTILINE):
+    directory = directories[0] if directories else DEFAULT_DIRECTORY
+    return _with_setting(config, plugin, "registry.config_path", value=str(directory)), directory
+
+
+def _table(config: str, *path: str) -> dict[str, Any]:
+    """Return a table below `plugins`, or {}."""
+    table = tomllib.loads(config)
+    for name in ("plugins", *path):
+        table = table.get(name, {})
+    return table
+
+
+def _with_setting(config: str, plugin: str, setting: str, *, value: str | bool) -> str:
+    """Return the configuration with a plugin's dotted `setting` changed, and its layout kept."""
+    *tables, key = setting.split(".")
+    before, text = _table(config, plugin, *tables), json.dumps(value, ensure_ascii=False)
+    if before.get(key) == value:
+        return config
+    line, suffix = f"  {key} = {text}\n", "".join(f".{name}" for name in tables)
+    pattern = rf"""^[ \t]*\[plugins\.["']?{re.escape(plugin)}["']?{re.escape(suffix)}\].*\n"""
+    if header := re.search(pattern, config, re.MULTILINE):
         rest = config[header.end() :]
-        if "config_path" in registry:
-            rest = re.sub(r"^[ \t]*config_path[ \t]*=.*\n?", "", rest, count=1, flags=re.MULTILINE)
-        config = config[: header.end()] + setting + rest
+        if key in before:
+            rest = re.sub(rf"^[ \t]*{key}[ \t]*=.*\n?", "", rest, count=1, flags=re.MULTILINE)
+        config = config[: header.end()] + line + rest
     else:
-        config += f'\n[plugins."{plugin}".registry]\n{setting}'
+        config += f'\n[plugins."{plugin}"{suffix}]\n{line}'
     with contextlib.suppress(tomllib.TOMLDecodeError):
-        if registry_section(config).get("config_path") == str(DEFAULT_DIRECTORY):
-            return config, DEFAULT_DIRECTORY
-    raise ValueError(f'set registry.config_path of the plugin "{plugin}" to {DEFAULT_DIRECTORY}')
+        if _table(config, plugin, *tables).get(key) == value:
+            return config
+    raise ValueError(f'set {setting} of the plugin "{plugin}" to {text}')

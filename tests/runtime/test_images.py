@@ -9,7 +9,7 @@ import tarfile
 
 import pytest
 
-from holdfast.runtime.images import archive, builtin, install
+from holdfast.runtime.images import archive, builtin, install, sandbox_image
 from holdfast.runtime.images.archive import ImageConfig, LayerEntry
 
 
@@ -70,3 +70,19 @@ def test_dynamic_program_is_not_static():
     elf[54:56] = (56).to_bytes(2, "little")
     elf[56:58] = (1).to_bytes(2, "little")
     assert not install.is_static(bytes(elf) + interpreter_header)
+
+
+def test_a_dynamic_busybox_is_skipped(tmp_path):
+    system, unpacked = candidates = tmp_path / "system", tmp_path / "unpacked"
+    with pytest.raises(FileNotFoundError, match="system is missing"):
+        install.find_static_busybox(candidates)
+    system.symlink_to("/bin/sh")
+    with pytest.raises(ValueError, match="system is not static"):
+        install.find_static_busybox(candidates)
+    unpacked.write_bytes(b"\x7fELF\x02\x01" + bytes(58))
+    assert install.find_static_busybox(candidates) == unpacked
+
+
+@pytest.mark.parametrize("flags", [[], ["-c", "/a"], ["--config", "a=b"], ["--config=/a"]])
+def test_the_configuration_flag_of_containerd_is_found(flags):
+    assert sandbox_image.config_flags(["containerd", "-l", "info", *flags, "--root=/r"]) == flags

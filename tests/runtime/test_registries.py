@@ -79,7 +79,8 @@ def test_only_our_own_files_are_changed_and_removed(tmp_path: Path) -> None:
             "version = 3\n[plugins.'io.containerd.cri.v1.images'.registry]\nconfig_path = ''\n",
             "io.containerd.cri.v1.images",
         ),
-        ('root = "/var/lib/containerd"\n', "cri"),
+        ('root = "/var/lib/containerd"\ndisabled_plugins = []\n', CRI),
+        ('[plugins.cri]\nsandbox_image = "pause"\n', "cri"),
     ],
 )
 def test_containerd_is_given_a_hosts_directory_once(config: str, plugin: str) -> None:
@@ -90,9 +91,27 @@ def test_containerd_is_given_a_hosts_directory_once(config: str, plugin: str) ->
 
 def test_existing_registry_configuration_is_respected() -> None:
     own_config = f'version = 2\n[plugins."{CRI}".registry]\nconfig_path = "/a:/b"\n'
-    assert registries.with_hosts_directory(own_config) == (own_config, Path("/a"))
+    assert registries.with_hosts_directory(own_config, lambda _: True) == (own_config, Path("/a"))
     inline_mirrors_config = (
         f'version = 2\n[plugins."{CRI}".registry.mirrors.a]\nendpoint = ["http://b"]\n'
     )
     with pytest.raises(ValueError, match="cannot combine"):
         registries.with_hosts_directory(inline_mirrors_config)
+
+
+@pytest.mark.parametrize("is_second_used", [False, True])
+def test_containerd_2_does_not_ignore_two_directories(tmp_path: Path, is_second_used: bool) -> None:
+    plugin, file = "io.containerd.cri.v1.images", tmp_path / "config.toml"
+    first, both = tmp_path / "a", f"{tmp_path}/a:{tmp_path}/b"
+    file.write_text(
+        f"version = 3\n[plugins.'{plugin}']\nuse_local_image_pull = false\n"
+        f"[plugins.'{plugin}'.registry]\nconfig_path = '{both}'\n"
+    )
+    if is_second_used:
+        (tmp_path / "b" / "registry.example").mkdir(parents=True)
+    assert registries.enable_hosts_directory(file) == (first, True)
+    assert tomllib.loads(file.read_text())["plugins"][plugin] == {
+        "use_local_image_pull": is_second_used,
+        "registry": {"config_path": both if is_second_used else str(first)},
+    }
+    assert registries.enable_hosts_directory(file) == (first, False)

@@ -20,8 +20,9 @@ import pytest
 
 from holdfast.runtime import containerd, shims
 from holdfast.runtime.cri import CriRuntime
-from holdfast.runtime.images import archive
+from holdfast.runtime.images import archive, ctr
 from holdfast.runtime.images.builtin import DEMO, PAUSE
+from holdfast.runtime.interface import ContainerRuntimeError
 from holdfast.runtime.leftovers import tasks
 from holdfast.runtime.shims import Shim
 from tests.machines.light.waiting import until
@@ -219,3 +220,26 @@ def test_image_import_list_and_prune(machine, tmp_path):
     assert "localhost/app:1 removed\n" in run_images_cli("prune")
     names = {line.split()[0] for line in run_images_cli("list").splitlines()}
     assert names == {"IMAGE", DEMO, PAUSE}
+
+
+async def test_the_sandbox_image_is_known(machine):
+    runtime = CriRuntime(machine.containerd.socket)
+    try:
+        assert (await runtime.setup()).sandbox_image == PAUSE
+    finally:
+        await runtime.close()
+
+
+async def test_an_image_of_another_platform_is_explained(machine, tmp_path):
+    saved = tmp_path / "saved"  # The files of `docker save`.
+    saved.mkdir()
+    manifest = [{"Config": "config.json", "RepoTags": ["localhost/foreign:1"], "Layers": []}]
+    (saved / "manifest.json").write_text(json.dumps(manifest))
+    (saved / "config.json").write_text(json.dumps({"os": "linux", "architecture": "s390x"}))
+    packed = Path(shutil.make_archive(str(saved), "tar", saved))
+
+    async def pieces():
+        yield await asyncio.to_thread(packed.read_bytes)
+
+    with pytest.raises(ContainerRuntimeError, match=r"no image for linux/\w+, .* --platform"):
+        await ctr.import_stream(machine.containerd.socket, pieces())
