@@ -53,6 +53,8 @@ class KernelFact:
     conntrack_count: int = 0
     """The number of conntrack entries."""
     conntrack_max: int = 0
+    lacks_vxlan: bool = False
+    """Whether the module for tunnels between nodes is neither loaded nor loadable."""
 
 
 @dataclass(frozen=True, slots=True)

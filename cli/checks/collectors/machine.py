@@ -112,6 +112,19 @@ async def collect_kernel(scope: CheckScope) -> facts.KernelFact:
         _sysctl("vm/panic_on_oom"),
         _sysctl("net/netfilter/nf_conntrack_count"),
         _sysctl("net/netfilter/nf_conntrack_max"),
+        MachineRole.NODE in scope.roles and not scope.up and lacks_module("vxlan", release),
+    )
+
+
+def lacks_module(name: str, release: str, root: Path = Path("/")) -> bool:
+    """Return whether a module is known to be neither loaded, built in nor loadable.
+
+    A container has no list of the modules, although its host may load them on demand.
+    """
+    directory = root / "lib/modules" / release
+    listed = "".join(_read_or_empty(directory / f"modules.{kind}") for kind in ("dep", "builtin"))
+    return (
+        bool(listed) and f"/{name}.ko" not in listed and not (root / "sys/module" / name).exists()
     )
 
 

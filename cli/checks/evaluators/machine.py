@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from holdfast.api import apt, outside_programs
+from holdfast.api.kernel_modules import how_to_get_vxlan
 from holdfast.api.outside_programs import InstalledProgram
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.evaluators.versions import parse_version
@@ -92,6 +93,9 @@ def _kernel_problems(fact: facts.KernelFact) -> Iterator[CheckResult]:
     for module in fact.missing_modules:
         fix = f"`modprobe {module}`; in a container, do it on its host"
         yield failure(f"the kernel module {module} is missing", fix)
+    if fact.lacks_vxlan:
+        message = "the kernel module vxlan is missing, so pods cannot reach nodes behind a router"
+        yield warning(message, how_to_get_vxlan(fact.release))
     if fact.panic_on_oom:
         fix = "`sysctl -w vm.panic_on_oom=0`, and remove the setting from /etc/sysctl.d"
         yield warning("the machine panics when a program runs out of memory", fix)
