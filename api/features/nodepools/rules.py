@@ -124,6 +124,11 @@ def _validate_provider(provider: api.NodeProvider, errors: FieldErrors) -> None:
             errors.name(f"{path}.hetzner.{field}", value, names.subdomain(value))
         if not _ENDPOINT.fullmatch(hetzner.endpoint):
             errors.invalid(f"{path}.hetzner.endpoint", hetzner.endpoint, "must be an https URL")
+        if hetzner.placementGroup < 0:
+            rule = "must be the ID of a placement group"
+            errors.invalid(f"{path}.hetzner.placementGroup", hetzner.placementGroup, rule)
+        if hetzner.HasField("publicIPv4") and not (hetzner.publicIPv4 or hetzner.networks):
+            errors.required(f"{path}.hetzner.networks", "publicIPv4 is false")
 
 
 def _validate_bootstrap(bootstrap: api.NodeBootstrap, errors: FieldErrors) -> None:

@@ -13,6 +13,7 @@ from holdfast.api.identity import ADMINS
 from holdfast.api.messages import remove_where
 from holdfast.api.objects import cost
 from holdfast.api.objects.field_errors import FieldErrors
+from holdfast.control.features.nodepools import user_data
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
@@ -86,6 +87,23 @@ def _powers(pool: NodePool) -> tuple[object, ...]:
     return spec.provider, spec.bootstrap, dict(spec.labels), list(spec.taints), adopter
 
 
+def _validate_script(new: NodePool, old: NodePool | None, _context: RequestContext) -> None:
+    """Check only a changed script, so that a stored pool can always be scaled and deleted."""
+    script, errors = new.spec.bootstrap.script, FieldErrors()
+    if (old is None or old.spec.bootstrap.script != script) and (
+        rule := user_data.script_rule(script)
+    ):
+        errors.invalid_unquoted("spec.bootstrap.script", rule)
+        raise invalid("NodePool", new.metadata.name, errors)
+
+
+def _warnings(new: NodePool) -> tuple[str, ...]:
+    if not new.spec.provider.HasField("hetzner") or new.spec.provider.hetzner.sshKeys:
+        return ()
+    effect = "Hetzner gives each server a root password, and sends it by email"
+    return (f"spec.provider.hetzner.sshKeys is empty, so {effect}",)
+
+
 def apply_claim(node: Node, claim: NodeClaim) -> None:
     """Give a new Node its claim's labels, taints and price. It keeps its own architecture."""
     spec, labels = claim.spec, node.metadata.labels
@@ -116,7 +134,10 @@ def _protect_secret(old: Secret, context: RequestContext) -> None:
 
 
 def register(admission: AdmissionRegistry) -> None:
-    """Add the strategies, and the plugins for Nodes and Secrets."""
+    """Add the strategies, and the plugins for pools, Nodes and Secrets."""
     admission.add_strategies({pools.POOLS: NodePoolStrategy(), pools.CLAIMS: NodeClaimStrategy()})
+    admission.add_plugin(
+        [pools.POOLS], AdmissionPlugin(validate=_validate_script, warnings=_warnings)
+    )
     admission.add_plugin(["nodes"], AdmissionPlugin(mutate=_mutate_node))
     admission.add_plugin(["secrets"], AdmissionPlugin(check_delete=_protect_secret))

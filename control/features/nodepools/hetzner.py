@@ -8,24 +8,34 @@ from __future__ import annotations
 import json
 import signal
 import sys
-from typing import Any
+import time
+from collections.abc import Callable
+from typing import Any, TypeVar
 
 import hcloud
 import requests
+from hcloud.actions import BoundAction
 from hcloud.firewalls import Firewall
 from hcloud.images import Image
 from hcloud.locations import Location
 from hcloud.networks import Network
+from hcloud.placement_groups import PlacementGroup
 from hcloud.server_types import ServerType
-from hcloud.servers import BoundServer
+from hcloud.servers import BoundServer, ServerCreatePublicNetwork
 from hcloud.ssh_keys import SSHKey
 
+from holdfast.api.backoff import backoff_s
 from holdfast.api.features.nodepools.pools import POOL_LABEL
 
 OWNER_LABEL = "holdfast.dev/node-pool-uid"
 REQUEST_S = 30.0
 POLL_S = 3.0
 """A project may send 3,600 requests in an hour."""
+RETRY_FIRST_S, RETRY_MAX_S = 0.25, 10.0
+LOOKUP_RETRIES_MAX = 4
+_REQUEST_ERRORS = (hcloud.APIException, requests.RequestException)
+
+_Result = TypeVar("_Result")
 
 
 def perform(request: dict[str, Any]) -> list[str]:
@@ -40,19 +50,21 @@ def perform(request: dict[str, Any]) -> list[str]:
     )
     if request["action"] == "list":
         return [str(server.name).lower() for server in _servers(client, request)]
-    try:
-        if request["action"] == "create":
-            _create(client, request)
-        else:
-            for server in _servers(client, request):
-                if server.name == request["name"]:
-                    server.delete().wait_until_finished()
-    except hcloud.APIException as error:
-        # The library repeats a request whose answer was lost, which then fails in these ways.
-        is_repeated = error.code in ("uniqueness_error", "not_found")
-        if not is_repeated or bool(_servers(client, request)) != (request["action"] == "create"):
-            raise
+    begin = _create if request["action"] == "create" else _delete
+    for action in begin(client, request):
+        # A failed poll says nothing about the server, so poll until the call's time is over.
+        _retry(action.wait_until_finished, request["timeoutSeconds"])
     return []
+
+
+def _retry(read: Callable[[], _Result], retries_max: int) -> _Result:
+    """Repeat a failed read. The library repeats neither a 503 nor a dropped connection."""
+    for attempt in range(retries_max):
+        try:
+            return read()
+        except _REQUEST_ERRORS:
+            time.sleep(backoff_s(attempt, RETRY_FIRST_S, RETRY_MAX_S))
+    return read()
 
 
 def _servers(client: hcloud.Client, request: dict[str, Any]) -> list[BoundServer]:
@@ -60,9 +72,31 @@ def _servers(client: hcloud.Client, request: dict[str, Any]) -> list[BoundServer
     return client.servers.get_all(name=request["name"] or None, label_selector=selector)
 
 
-def _create(client: hcloud.Client, request: dict[str, Any]) -> None:
+def _delete(client: hcloud.Client, request: dict[str, Any]) -> list[BoundAction]:
+    try:
+        return [item.delete() for item in _servers(client, request) if item.name == request["name"]]
+    except hcloud.APIException as error:
+        # The library repeats a request whose answer was lost.
+        if error.code != "not_found" or _servers(client, request):
+            raise
+        return []
+
+
+def _create(client: hcloud.Client, request: dict[str, Any]) -> list[BoundAction]:
+    """Return the actions that create, connect and start the server."""
+    try:
+        return _order(client, request)
+    except _REQUEST_ERRORS:
+        # The server exists if only the answer was lost.
+        if not (servers := _retry(lambda: _servers(client, request), LOOKUP_RETRIES_MAX)):
+            raise
+        return _retry(servers[0].get_actions, request["timeoutSeconds"])
+
+
+def _order(client: hcloud.Client, request: dict[str, Any]) -> list[BoundAction]:
     spec = request["parameters"]
-    client.servers.create(
+    group = int(spec.get("placementGroup", 0))
+    response = client.servers.create(
         request["name"],
         ServerType(name=spec["serverType"]),
         Image(name=spec["image"]),
@@ -72,7 +106,12 @@ def _create(client: hcloud.Client, request: dict[str, Any]) -> None:
         firewalls=[Firewall(int(number)) for number in spec.get("firewalls", ())],
         user_data=request["userData"],
         labels={OWNER_LABEL: request["owner"], POOL_LABEL: request["pool"]},
-    ).action.wait_until_finished()
+        placement_group=PlacementGroup(group) if group else None,
+        public_net=ServerCreatePublicNetwork(
+            enable_ipv4=spec.get("publicIPv4", True), enable_ipv6=spec.get("publicIPv6", True)
+        ),
+    )
+    return [response.action, *response.next_actions]
 
 
 def _main() -> tuple[int, str]:

@@ -214,7 +214,10 @@ class MachineProvisioner:
             return
         timeout_s = spec.provider.timeoutSeconds
         token = await deps.tokens.create_for_node(timeout_s + spec.joinTimeoutSeconds, name)
-        script = user_data.render(spec.bootstrap, name, str(token), deps.join_addresses())
+        networks = len(set(spec.provider.hetzner.networks))
+        script = user_data.render(
+            spec.bootstrap, name, str(token), deps.join_addresses(), private_networks=networks
+        )
         began_at = deps.clock()
         write = lifecycle.transition(claim, NodeClaimPhase.CREATING, began_at)
         write.message.status.settleTime.seconds = int(began_at) + 2 * timeout_s + 1

@@ -11,7 +11,8 @@ TOKEN = "the-token-of-this-test"
 _FIELDS = {
     **dict.fromkeys(("name", "server_type", "image", "location", "user_data"), str),
     **dict.fromkeys(("ssh_keys", "networks", "firewalls"), list),
-    "labels": dict,
+    **dict.fromkeys(("labels", "public_net"), dict),
+    "placement_group": int,
     "start_after_create": bool,
 }
 
@@ -32,6 +33,10 @@ class HetznerApi:
         self.servers_max = 100
         self.loses_answer = False
         """Whether a gateway's error replaces the answer to a successful creation."""
+        self.faults: dict[str, int] = {}
+        """The status that replaces the next answer under a path. 0 drops the connection."""
+        self.fails_to_start = False
+        self._actions: dict[int, list[dict[str, Any]]] = {}
         self._ids = itertools.count(1)
         self._commands: dict[int, str] = {}
         self.application = web.Application(middlewares=[self._authenticate])
@@ -39,6 +44,7 @@ class HetznerApi:
         self.application.router.add_post("/v1/servers", self._create)
         self.application.router.add_delete("/v1/servers/{id}", self._delete)
         self.application.router.add_get("/v1/actions/{id}", self._get_action)
+        self.application.router.add_get("/v1/servers/{id}/actions", self._list_actions)
 
     def add(self, **body: Any) -> int:
         self.servers[number := next(self._ids)] = body
@@ -48,7 +54,11 @@ class HetznerApi:
     async def _authenticate(self, request: web.Request, handler: Any) -> Any:
         if request.headers.get("Authorization") != f"Bearer {TOKEN}":
             return _error(401, "unauthorized", "unable to authenticate")
-        return await handler(request)
+        response = await handler(request)
+        status = self.faults.pop(request.url.parts[2], None)
+        if status == 0 and request.transport:
+            request.transport.abort()
+        return web.Response(status=status) if status else response
 
     def _describe(self, number: int) -> dict[str, Any]:
         body = self.servers[number]
@@ -81,10 +91,12 @@ class HetznerApi:
             return _error(409, "uniqueness_error", "server name is already used")
         if len(self.servers) >= self.servers_max:
             return _error(403, "resource_limit_exceeded", "server limit reached")
-        reply = {"server": self._describe(self.add(**body)), "action": self._begin("create_server")}
+        number, first, then = self.add(**body), *map(self._begin, ("create_server", "start_server"))
+        self._actions[number] = [first, then]
+        reply = {"server": self._describe(number), "action": first, "next_actions": [then]}
         if self.loses_answer:
             return web.Response(status=502)
-        return web.json_response({**reply, "next_actions": [], "root_password": None}, status=201)
+        return web.json_response({**reply, "root_password": None}, status=201)
 
     async def _delete(self, request: web.Request) -> web.Response:
         if self.servers.pop(int(request.match_info["id"]), None) is None:
@@ -93,4 +105,10 @@ class HetznerApi:
 
     async def _get_action(self, request: web.Request) -> web.Response:
         number = int(request.match_info["id"])
-        return web.json_response({"action": _action(number, self._commands[number], "success")})
+        action = _action(number, self._commands[number], "success")
+        if self.fails_to_start and action["command"] == "start_server":
+            action |= {"status": "error", "error": {"code": "action_failed", "message": "no power"}}
+        return web.json_response({"action": action})
+
+    async def _list_actions(self, request: web.Request) -> web.Response:
+        return web.json_response({"actions": self._actions[int(request.match_info["id"])]})

@@ -7,18 +7,25 @@ from typing import Any
 
 import pytest
 
+from holdfast.api import codec
 from holdfast.api.errors import ApiError
 from holdfast.api.features.nodepools.pools import CLAIMS, FINALIZER, POOLS
 from holdfast.api.identity import Identity
+from holdfast.api.nodepools.v1.nodepools_pb2 import NodePool
 from holdfast.control.access import node_certificates, revocations
 from holdfast.control.features.nodepools import certificate_records
 from holdfast.control.features.nodepools.machine_data import MachineDataIndex
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
-from tests.control.controllers.world import World, deployment
+from tests.control.controllers.world import ADMIN, World, deployment
 from tests.control.nodepools.simulation import pool_manifest
 from tests.control.planning.test_plan import creation, plan
 from tests.control.storagepool.samples import NODES, healthy, send, world_with
+
+
+def at_hetzner(**fields: Any) -> dict[str, Any]:
+    hetzner = {"serverType": "a", "location": "b", **fields}
+    return {"provider": {"secretName": "cloud", "hetzner": hetzner}}
 
 
 @pytest.mark.parametrize(
@@ -38,6 +45,12 @@ from tests.control.storagepool.samples import NODES, healthy, send, world_with
         ({"provider": {"hetzner": {"serverType": "a", "location": "b"}}}, "secretName"),
         ({"bootstrap": {"packageURL": "https://example.com/a.deb"}}, "packageSHA256"),
         ({"bootstrap": {"settings": {"name": "a"}}}, "the pool sets it"),
+        ({"bootstrap": {"script": "\n#cloud-config\npackages: []"}}, "spec.bootstrap.script"),
+        ({"bootstrap": {"script": "## template: jinja\n#cloud-config"}}, "format of cloud-init"),
+        ({"bootstrap": {"script": "#!/bin/bash\r\ntrue"}}, "Unix line ending"),
+        ({"bootstrap": {"script": "#!\ntrue"}}, "absolute path"),
+        (at_hetzner(placementGroup=-1), "hetzner.placementGroup"),
+        (at_hetzner(publicIPv4=False), "hetzner.networks: Required"),
     ],
 )
 async def test_an_invalid_pool_is_refused(spec: dict[str, Any], error: str) -> None:
@@ -45,6 +58,14 @@ async def test_an_invalid_pool_is_refused(spec: dict[str, Any], error: str) -> N
     await world.create(POOLS, pool_manifest("other"))
     with pytest.raises(ApiError, match=re.escape(error)):
         await world.create(POOLS, pool_manifest(**spec))
+
+
+@pytest.mark.parametrize("keys", [[], ["admin"]])
+async def test_a_pool_without_ssh_keys_gets_a_warning(keys: list[str]) -> None:
+    world = await World().boot()
+    pool, _ = codec.from_json(NodePool, pool_manifest(**at_hetzner(sshKeys=keys)))
+    (result,) = await world.registry.commit([Intent(IntentVerb.CREATE, POOLS, "", "", pool)], ADMIN)
+    assert any("root password" in warning for warning in result.warnings) == (not keys)
 
 
 async def test_pools_wait_for_the_data_format() -> None:
