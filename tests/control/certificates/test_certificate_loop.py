@@ -160,6 +160,7 @@ async def test_tls_acme_means_the_default_issuer_without_cert_manager(
         ("server: https://acme.test/", 'unknown field "server"'),
         ("directory: 1", "directory that is not a string"),
         ("{directory: 'https://acme.test/', email: ops}", "not one address"),
+        ("{directory: 'https://acme.test/', profile: a b}", "profile that is not one name"),
         ("{directory: 'https://acme.test/', caBundle: x}", "not PEM certificates"),
         ("{directory: 'https://acme.test/', externalAccountSecret: x}", "kube-system/x"),
     ],

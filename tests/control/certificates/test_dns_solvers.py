@@ -235,3 +235,9 @@ def test_an_error_shows_no_credentials() -> None:
     error = ValueError(f"login a&b (a%26b) at https://dns.test/?k=1 in session {'f' * 32} failed")
     text = "ValueError: login … (…) at … in session … failed"
     assert providers.describe_error(error, ["a&b"]) == text
+
+
+def test_a_slow_provider_gets_more_time_by_default() -> None:
+    slow = SOLVER | {"provider": "netcup"}
+    solvers = parse_solvers([SOLVER, slow, slow | {"propagationTimeoutSeconds": 60}])
+    assert [solver.propagation_timeout_s for solver in solvers] == [300, 1200, 60]

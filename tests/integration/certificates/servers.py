@@ -126,10 +126,10 @@ def powerdns(directory: Path) -> Iterator[NameServer]:
 
 
 @contextlib.contextmanager
-def pebble(directory: Path, names: NameServer) -> Iterator[AcmeServer]:
+def pebble(directory: Path, names: NameServer, **more: Any) -> Iterator[AcmeServer]:
     """Run Pebble at the address of the name server that it asks."""
     port, roots_port = free_ports(2)
-    pem = configure_pebble(directory, names.address, (port, roots_port))
+    pem = configure_pebble(directory, names.address, (port, roots_port), **more)
     with _running(directory, "pebble", "-config=pebble.json", f"-dnsserver={names.endpoint}"):
         until(lambda: _listens(names.address, port), "Pebble listens")
         settings = {"directory": f"https://{names.address}:{port}/dir", "caBundle": pem}

@@ -3,6 +3,7 @@
 - `requesters` reads what an object asks for, and `issuers` what the administrator has configured.
 - `hosts` decides which names a namespace may get a certificate for.
 - `secrets` reads and builds the Secrets, and `orders` holds a namespace's ACME back-off.
+- `renewal_poller` asks issuers when to renew, and `renewal_info` turns that into a schedule.
 - `status` combines these to decide whether a certificate is due. `why` uses it too.
 - `loop` starts the orders that are due, `fulfillment` performs one, and `acme_client` talks to the
   issuer.

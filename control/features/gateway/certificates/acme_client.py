@@ -1,12 +1,14 @@
-"""One ACME order with HTTP-01 and DNS-01 challenges (RFC 8555), through the `acme` library.
+"""ACME orders (RFC 8555) and renewal information (RFC 9773), through the `acme` library.
 
-Everything here blocks, including the import of this module. Use it only in a thread.
+Everything here blocks, including the import of this module. Use it only in a thread. Requests use
+the HTTP proxy of the environment.
 """
 
 from __future__ import annotations
 
 import contextlib
 import functools
+import os
 import tempfile
 import threading
 from datetime import datetime, timedelta
@@ -15,18 +17,20 @@ from typing import TYPE_CHECKING, Any
 import requests
 from acme import challenges, client, crypto_util, errors, messages
 from josepy import errors as jose_errors
-from josepy import jwa, jwk
+from josepy import json_util, jwa, jwk
 
 from holdfast.api.rpc.v1.gateways_pb2 import AcmeChallenge
-from holdfast.control.features.gateway.certificates.issuers import CACHED_MAX
+from holdfast.control import proxy_passwords
+from holdfast.control.features.gateway.certificates.issuers import CACHED_MAX, CertificateIssuer
 from holdfast.control.features.gateway.certificates.orders import (
     CertificateOrder,
     OrderFailedError,
     parse_retry_after,
 )
+from holdfast.control.features.gateway.certificates.renewal_info import RenewalAnswer
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator, Sequence
 
     from holdfast.api.tls.keys import PrivateKey
 
@@ -48,20 +52,40 @@ _LIBRARY_ERRORS = (
 """What the library raises, including for responses that are not ACME."""
 
 
+class _ReplacementOrder(messages.NewOrder):
+    """A new order with a field that the library lacks. It exempts a renewal from rate limits."""
+
+    replaces: str = json_util.field("replaces")
+
+
 class _AcmeNetwork(client.ClientNetwork):
     """The library's transport, which also persists with nonces and notes Retry-After."""
 
     def __init__(
-        self, account_key: PrivateKey, abandoned: threading.Event, clock: Callable[[], float]
+        self, account_key: PrivateKey | None, abandoned: threading.Event, clock: Callable[[], float]
     ) -> None:
-        key = jwk.JWKEC(key=account_key)
+        key = jwk.JWKEC(key=account_key) if account_key else None
         super().__init__(key, alg=jwa.ES256, user_agent="holdfast", timeout=REQUEST_TIMEOUT_S)
         self.retry_at = 0.0
+        self.replaces = ""
+        """The certificate that new orders replace, or ""."""
         self._abandoned = abandoned
         self._clock = clock
         self.session.hooks["response"].append(self._on_response)
 
-    def post(self, *args: Any, **kwargs: Any) -> requests.Response:
+    def post(self, url: str, body: Any, **kwargs: Any) -> requests.Response:
+        if self.replaces and isinstance(body, messages.NewOrder):
+            try:
+                return self._post(url, _ReplacementOrder(**body, replaces=self.replaces), **kwargs)
+            except errors.ConflictError:  # An interrupted order has replaced it.
+                self.replaces = ""
+            except messages.Error as error:  # Another account may have ordered it.
+                if error.code == "rateLimited" or self.retry_at:
+                    raise
+                self.replaces = ""
+        return self._post(url, body, **kwargs)
+
+    def _post(self, *args: Any, **kwargs: Any) -> requests.Response:
         for _ in range(NONCE_RETRIES_MAX):
             try:
                 return super().post(*args, **kwargs)
@@ -96,14 +120,9 @@ def order_certificate(
     """
     network = _AcmeNetwork(account_key, abandoned, clock)
     try:
-        with contextlib.closing(network.session), contextlib.ExitStack() as stack:
-            if order.issuer.ca_bundle:
-                bundle = stack.enter_context(tempfile.NamedTemporaryFile("w", suffix=".pem"))
-                bundle.write(order.issuer.ca_bundle)
-                bundle.flush()
-                network.verify_ssl = bundle.name  # type: ignore[assignment]
-            directory = client.ClientV2.get_directory(order.issuer.directory, network)
-            acme = client.ClientV2(directory, network)
+        with _connected(network, order.issuer) as acme:
+            _check_profile(acme, order.issuer.profile)
+            network.replaces = order.replaces if hasattr(acme.directory, "renewalInfo") else ""
             with _registration_lock(order.issuer.name):
                 _register(acme, order.issuer.email, external_account)
             csr = crypto_util.make_csr(key_pem, sorted(order.hosts))
@@ -113,8 +132,65 @@ def order_certificate(
             deadline = datetime.now() + timedelta(seconds=VALIDATION_TIMEOUT_S)  # noqa: DTZ005
             return acme.poll_and_finalize(placed, deadline).fullchain_pem.encode()
     except _LIBRARY_ERRORS as error:
-        message, hosts = _explain(error)
-        raise OrderFailedError(message, hosts, network.retry_at) from None
+        raise _failure(error, network) from None
+
+
+def ask_renewal_info(
+    issuer: CertificateIssuer,
+    certificate_ids: Sequence[str],
+    abandoned: threading.Event,
+    clock: Callable[[], float],
+) -> list[RenewalAnswer]:
+    """Return an answer or an error for each certificate. It needs no account.
+
+    The library's `renewal_time` hides the window, and draws another time from it in each call.
+    """
+    network, rest = _AcmeNetwork(None, abandoned, clock), RenewalAnswer()
+    answers: list[RenewalAnswer] = []
+    try:
+        with _connected(network, issuer) as acme:
+            base = getattr(acme.directory, "renewalInfo", "").rstrip("/")
+            for identifier in certificate_ids if base else ():
+                if abandoned.is_set():
+                    break
+                answers.append(_ask_window(network, f"{base}/{identifier}", clock()))
+    except _LIBRARY_ERRORS as error:
+        rest = RenewalAnswer(None, network.retry_at, str(_failure(error, network)))
+    return answers + [rest] * (len(certificate_ids) - len(answers))
+
+
+def _ask_window(network: _AcmeNetwork, url: str, now: float) -> RenewalAnswer:
+    """Return an error as an answer, so that one namespace's Secret cannot fail the others'."""
+    network.retry_at = 0.0
+    try:
+        response = network.get(url)
+        window = messages.RenewalInfo.from_json(response.json()).suggested_window
+        start, end = window.start.timestamp(), window.end.timestamp()
+    except _LIBRARY_ERRORS as error:
+        return RenewalAnswer(None, network.retry_at, str(_failure(error, network)))
+    if end <= start:
+        return RenewalAnswer(error="The issuer suggests a window that does not end after its start")
+    return RenewalAnswer(
+        (start, end), parse_retry_after(response.headers.get("Retry-After", ""), now)
+    )
+
+
+@contextlib.contextmanager
+def _connected(network: _AcmeNetwork, issuer: CertificateIssuer) -> Iterator[client.ClientV2]:
+    with contextlib.closing(network.session), contextlib.ExitStack() as stack:
+        if issuer.ca_bundle:
+            bundle = stack.enter_context(tempfile.NamedTemporaryFile("w", suffix=".pem"))
+            bundle.write(issuer.ca_bundle)
+            bundle.flush()
+            network.verify_ssl = bundle.name  # type: ignore[assignment]
+        yield client.ClientV2(client.ClientV2.get_directory(issuer.directory, network), network)
+
+
+def _check_profile(acme: client.ClientV2, profile: str) -> None:
+    """Reject a profile that is not offered, because an issuer that has none would ignore it."""
+    if profile and profile not in (offered := sorted(acme.directory.meta.profiles or ())):
+        advice = f"use one of {', '.join(offered)}" if offered else "remove the field profile"
+        raise OrderFailedError(f'The issuer has no profile "{profile}"; {advice}')
 
 
 @functools.lru_cache(CACHED_MAX)
@@ -145,7 +221,7 @@ def _place(acme: client.ClientV2, order: CertificateOrder, csr: bytes) -> messag
     """Place the order, and give up other namespaces' authorizations (RFC 8555, section 7.5.2)."""
     for _ in range(ORDER_ATTEMPTS_MAX):
         order.on_new_order()
-        placed = acme.new_order(csr)
+        placed = acme.new_order(csr, order.issuer.profile)
         foreign = [item for item in placed.authorizations if not _may_use(order, item.body)]
         if not foreign:
             return placed
@@ -212,6 +288,15 @@ def _answer_challenges(
         acme.answer_challenge(challenge, response)
 
 
+def _failure(error: Exception, network: _AcmeNetwork) -> OrderFailedError:
+    message, hosts = _explain(error)
+    # The issuer's own errors quote a team's hosts, where a gap would confirm a guessed password.
+    if not isinstance(error, errors.Error):
+        for password in proxy_passwords.spellings(os.environ):
+            message = message.replace(password, "…")
+    return OrderFailedError(message, hosts, network.retry_at)
+
+
 def _explain(error: Exception) -> tuple[str, list[str]]:
     """Return a message for an error of the library, and the hosts that failed validation."""
     if isinstance(error, errors.ValidationError):
@@ -228,11 +313,14 @@ def _explain(error: Exception) -> tuple[str, list[str]]:
         return _words(error), []
     if isinstance(error, errors.TimeoutError):
         return f"The issuer did not finish within {VALIDATION_TIMEOUT_S} s", []
+    if isinstance(error, requests.exceptions.InvalidURL):  # It may quote a part of a password.
+        return "The URL of the issuer or of the HTTP proxy is invalid", []
     if isinstance(error, requests.RequestException):
         cause: BaseException = error
         while inner := cause.__cause__ or cause.__context__:
             cause = inner
-        return f"The issuer cannot be reached: {cause}", []
+        way = " through the HTTP proxy" if isinstance(error, requests.exceptions.ProxyError) else ""
+        return f"The issuer cannot be reached{way}: {cause}", []
     return f"The exchange with the issuer failed: {type(error).__name__}: {error}", []
 
 

@@ -14,7 +14,7 @@ import concurrent.futures
 import contextlib
 import threading
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from holdfast.api import identity, imports
 from holdfast.api.concurrency import TaskSet, cancel_and_wait
@@ -49,6 +49,8 @@ CLUSTER_CA_LIFETIME_S = 90 * 86400.0
 ORDER_TIMEOUT_S = 300.0
 """The time for an order, besides the waits of its DNS solvers."""
 PUBLISH_TIMEOUT_S = 60.0
+
+_Result = TypeVar("_Result")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -160,7 +162,7 @@ class OrderFulfiller:
         async with published:
             try:
                 async with asyncio.timeout(timeout_s):
-                    return await _in_daemon_thread(exchange)
+                    return await in_daemon_thread(exchange)
             except TimeoutError:
                 raise OrderFailedError(f"The order took more than {timeout_s:g} s") from None
             finally:
@@ -259,9 +261,9 @@ def _check_issued(order: CertificateOrder, data: dict[str, bytes]) -> secrets.St
     return certificate
 
 
-async def _in_daemon_thread(work: Callable[[], bytes]) -> bytes:
+async def in_daemon_thread(work: Callable[[], _Result]) -> _Result:
     """Run blocking work in a thread that, unlike those of an executor, cannot delay an exit."""
-    future: concurrent.futures.Future[bytes] = concurrent.futures.Future()
+    future: concurrent.futures.Future[_Result] = concurrent.futures.Future()
 
     def run() -> None:
         if future.set_running_or_notify_cancel():

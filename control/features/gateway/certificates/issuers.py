@@ -39,7 +39,8 @@ BUILT_IN_DIRECTORIES = {
 ENTRY_CHARACTERS_MAX = 32_768
 CACHED_MAX = 64
 _SETTINGS = f"the ConfigMap {SETTINGS_NAMESPACE}/{SETTINGS_NAME}"
-_FIELDS = ("directory", "email", "caBundle", "externalAccountSecret", "dns01")
+_FIELDS = ("directory", "email", "caBundle", "externalAccountSecret", "dns01", "profile")
+_PROFILE = re.compile(r"[!-~]{0,64}")
 _URL = re.compile(r"https://[^\s/?#@]+(/\S*)?")
 _EMAIL = re.compile(r"[^\s@,]+@[^\s@,]+")
 
@@ -62,6 +63,8 @@ class CertificateIssuer:
     """The Secret in kube-system with `keyID` and `hmacKey` (RFC 8555, section 7.3.4), or ""."""
     solvers: tuple[DnsSolver, ...] = field(default=(), hash=False)
     """The zones for DNS-01 challenges."""
+    profile: str = ""
+    """The kind of certificate to order, or "" for the issuer's default."""
 
     @property
     def is_acme(self) -> bool:
@@ -157,6 +160,7 @@ def _parse(name: str, text: str) -> CertificateIssuer:
         ca_bundle=fields.get("caBundle", ""),
         external_account_secret=fields.get("externalAccountSecret", ""),
         solvers=solvers,
+        profile=fields.get("profile", ""),
     )
     if not _URL.fullmatch(issuer.directory):
         raise IssuerSettingsError("needs a directory that is an https:// URL")
@@ -164,6 +168,8 @@ def _parse(name: str, text: str) -> CertificateIssuer:
         raise IssuerSettingsError("has an email that is not one address")
     if issuer.external_account_secret and names.subdomain(issuer.external_account_secret):
         raise IssuerSettingsError("has an externalAccountSecret that is not the name of a Secret")
+    if not _PROFILE.fullmatch(issuer.profile):
+        raise IssuerSettingsError("has a profile that is not one name, such as tlsserver")
     if issuer.ca_bundle:
         try:
             x509.load_pem_x509_certificates(issuer.ca_bundle.encode())

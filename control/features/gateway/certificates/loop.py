@@ -30,6 +30,7 @@ from holdfast.control.features.gateway.certificates.orders import (
     OrderFailedError,
     format_time,
 )
+from holdfast.control.features.gateway.certificates.renewal_poller import RenewalPoller
 from holdfast.control.features.gateway.certificates.status import (
     CertificateState,
     CertificateStatus,
@@ -97,6 +98,9 @@ class CertificateLoop:
             records=self._records,
         )
         self._index = requesters.RequesterIndex()
+        self._renewals = RenewalPoller(
+            cache, registry, clock, record, term, lambda key: key in self._index
+        )
         self._queue = WorkQueue(INTERVAL_S)
         self._informer = Informer(cache, _RESOURCES, self._on_updates)
         self._tasks: dict[asyncio.Task[None], None] = {}
@@ -108,7 +112,9 @@ class CertificateLoop:
         """Reconcile until cancelled. `peers` returns the other members of a federation, if any."""
         self._fulfiller = replace(self._fulfiller, peers=peers)
         await run_together(
-            self._records.clean_up(), self._informer.run(self._step, self._timeout_s)
+            self._records.clean_up(),
+            self._renewals.run(),
+            self._informer.run(self._step, self._timeout_s),
         )
 
     def _timeout_s(self) -> float | None:
@@ -188,6 +194,7 @@ class CertificateLoop:
         return order.solvers.keys() <= current.solvers.keys()
 
     def _reconcile(self, key: ReconcileKey) -> None:
+        self._renewals.add(key)
         status, now = self._evaluate(key), self._clock()
         order = status.order if status.state is CertificateState.DUE else None
         if order and order.issuer.is_acme and not self._fulfiller.can_answer(order):

@@ -99,6 +99,8 @@ class CertificateOrder:
     """Set once the order has an account."""
     on_new_order: Callable[[], None] = field(default=lambda: None, compare=False)
     """Charges the account's budget. The ACME client calls it before each newOrder request."""
+    replaces: str = ""
+    """The identifier of the certificate that it renews (RFC 9773, section 5), or ""."""
 
     @property
     def identity(self) -> str:

@@ -15,6 +15,7 @@ from cryptography.exceptions import InvalidSignature
 
 from holdfast.api.core.v1.core_pb2 import Secret
 from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
+from holdfast.control.features.gateway.certificates.renewal_info import SCHEDULE_ANNOTATION
 from holdfast.control.features.gateway.certificates.requesters import has_cert_manager_annotations
 from holdfast.control.features.gateway.controllers.certificates import serving_certificate
 
@@ -43,10 +44,15 @@ class StoredCertificate(NamedTuple):
         return self.leaf.not_valid_after_utc.timestamp()
 
     @property
+    def jitter(self) -> float:
+        """A number from 0 to 1. It comes from the serial number, so all leaders agree."""
+        return self.leaf.serial_number % 1009 / 1009
+
+    @property
     def renew_at(self) -> float:
-        """When to replace it. The jitter comes from its serial number, so all leaders agree."""
+        """When to replace it, unless its issuer asks for an earlier time."""
         start = self.leaf.not_valid_before_utc.timestamp()
-        jitter = JITTER_FRACTION * (self.leaf.serial_number % 1009) / 1009
+        jitter = JITTER_FRACTION * self.jitter
         return start + (self.expires_at - start) * (RENEWAL_FRACTION + jitter)
 
     def is_issued_by(self, ca: x509.Certificate) -> bool:
@@ -94,6 +100,7 @@ def build_secret(
     if existing is not None:
         secret.CopyFrom(existing)
         secret.data.pop("ca.crt", None)
+        secret.metadata.annotations.pop(SCHEDULE_ANNOTATION, None)
     secret.metadata.namespace, secret.metadata.name = order.namespace, order.secret
     secret.metadata.annotations.update(
         {ORDER_ANNOTATION: order.identity, ISSUER_ANNOTATION: order.issuer.name}

@@ -8,14 +8,14 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.features.gateway.gateway import SETTINGS_NAMESPACE
 from holdfast.api.features.gateway.ingress.claims import covering_wildcard
 from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey, accepts_new_objects
-from holdfast.control.features.gateway.certificates import hosts, issuers, secrets
+from holdfast.control.features.gateway.certificates import hosts, issuers, renewal_info, secrets
 from holdfast.control.features.gateway.certificates.orders import (
     HOSTS_MAX,
     CertificateOrder,
@@ -154,8 +154,12 @@ def evaluate(
     status.order = order
     identity = entry.message.metadata.annotations.get(secrets.ORDER_ANNOTATION) if entry else ""
     is_current = identity == order.identity and certified.issuperset(allowed)
-    if usable and is_current and now < usable.renew_at:
-        status.state, status.due_at = CertificateState.VALID, usable.renew_at
+    renew_at = now
+    if entry and usable and is_current:
+        renew_at = renewal_info.stored_schedule(entry.message, usable).renew_at
+        status.order = replace(order, replaces=renewal_info.certificate_id(usable.leaf))
+    if now < renew_at:
+        status.state, status.due_at = CertificateState.VALID, renew_at
     elif issuer.is_acme and (delay := order_delay(view, order, now)):
         status.state, status.due_at = CertificateState.DELAYED, delay.until
         status.report(status.requesters, "CertificateFailed", describe_delay(order, delay))

@@ -20,7 +20,7 @@ from holdfast.api.objects import host_ports, load_balancer_pool
 from holdfast.api.objects.conditions import condition
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.control.cache.indexes import SERVICE
-from holdfast.control.features.gateway.certificates import secrets
+from holdfast.control.features.gateway.certificates import renewal_info, secrets
 from holdfast.control.features.gateway.certificates.requesters import NO_SECRET, parse_requester
 from holdfast.control.features.gateway.certificates.status import (
     CertificateState,
@@ -238,13 +238,16 @@ def check_renewal(secret: CacheEntry, now: float, diagnosis: Diagnosis) -> None:
         return
     lifetime_s = stored.expires_at - stored.leaf.not_valid_before_utc.timestamp()
     late_at = stored.expires_at - min(EXPIRY_WARNING_S, lifetime_s / 6)
+    urgency = ""
     if not secrets.write_rejection(secret.message):
-        late_at = stored.renew_at + lifetime_s / 100  # That leaves time for several attempts.
+        late_at = renewal_info.stored_schedule(secret.message, stored).late_at
+        if late_at < stored.renew_at:
+            urgency = ", although its issuer asks for that and may have revoked it"
     if late_at <= now <= stored.expires_at:
         diagnosis.report(
             "CertificateNotRenewed",
             f'the certificate in the Secret "{secret.key.name}" expires on '
-            f"{_date(stored.leaf.not_valid_after_utc)}, and has not been renewed",
+            f"{_date(stored.leaf.not_valid_after_utc)}, and has not been renewed{urgency}",
             _CERTIFICATE_HINT,
             since=late_at,
             label="Certificate expires",

@@ -9,8 +9,10 @@ import argparse
 import base64
 import contextlib
 import difflib
+import os
 import re
 import socket
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, quote_plus
 
@@ -22,7 +24,9 @@ import dns.update
 import requests
 from lexicon._private import discovery  # Its Client guesses the zone from the public suffixes.
 from lexicon.config import ConfigResolver
+from lexicon.exceptions import AuthenticationError
 
+from holdfast.control import proxy_passwords
 from holdfast.control.features.gateway.certificates.dns01.protocol import (
     ZoneChange,
     ZoneChangeResult,
@@ -55,8 +59,7 @@ def apply_change(change: ZoneChange) -> ZoneChangeResult:
         if change.provider == RFC2136:
             _send_update(change)
             return ZoneChangeResult()
-        provider = create_provider(change)
-        provider.authenticate()
+        provider = _authenticated(change)
         is_untouched = False
         for name, value in change.records:
             _change_record(provider, name, value, deletes=change.deletes)
@@ -65,8 +68,21 @@ def apply_change(change: ZoneChange) -> ZoneChangeResult:
     except _RejectedError as error:
         return ZoneChangeResult(str(error), is_untouched=True)
     except Exception as error:
-        return ZoneChangeResult(describe_error(error, change.options.values()), is_untouched)
+        credentials = (*change.options.values(), *proxy_passwords.spellings(os.environ))
+        return ZoneChangeResult(describe_error(error, credentials), is_untouched)
     return ZoneChangeResult()
+
+
+def _authenticated(change: ZoneChange) -> Provider:
+    """Return a provider that has found the zone: the public one, if a private one has its name."""
+    if change.provider == "route53" and change.options and "private_zone" not in change.options:
+        with contextlib.suppress(AuthenticationError):  # There is no public zone.
+            return _authenticated(
+                replace(change, options=change.options | {"private_zone": "false"})
+            )
+    provider = create_provider(change)
+    provider.authenticate()
+    return provider
 
 
 def create_provider(change: ZoneChange) -> Provider:
@@ -93,6 +109,8 @@ def describe_error(error: Exception, credentials: Collection[str]) -> str:
     """Return the text of a provider's error, without URLs, responses and credentials."""
     if isinstance(error, requests.RequestException) and error.response is not None:
         return f"it answered with the HTTP status {error.response.status_code}"
+    if isinstance(error, requests.exceptions.InvalidURL):  # It may quote a part of a password.
+        return "its URL, or that of the HTTP proxy, is invalid"
     cause: BaseException = error
     while inner := cause.__cause__ or cause.__context__:
         cause = inner
@@ -127,14 +145,17 @@ def _convert(provider: str, key: str, text: str, default: object) -> Any:
 
 
 def _change_record(provider: Provider, name: str, value: str, *, deletes: bool) -> None:
+    def exists() -> bool:
+        return any(value in str(item["content"]) for item in provider.list_records("TXT", name))
+
     method = provider.delete_record if deletes else provider.create_record
     try:
-        if method(rtype="TXT", name=name, content=value) is False:
+        # Some providers, such as route53, take a refused deletion for a success.
+        if method(rtype="TXT", name=name, content=value) is False or (deletes and exists()):
             raise PermissionError("the change was rejected; check what the credentials allow")
     except Exception:
         # Providers differ in whether repeating a change is an error.
-        exists = any(value in str(item["content"]) for item in provider.list_records("TXT", name))
-        if exists == deletes:
+        if exists() == deletes:
             raise
 
 

@@ -28,6 +28,8 @@ _SECONDS = {
     "settleSeconds": (10, 0, 600),
 }
 """The default, the minimum and the maximum of each duration."""
+_PROVIDER_DEFAULTS = {"netcup": {"propagationTimeoutSeconds": 1200}}
+"""The name servers of netcup take about 15 minutes."""
 _FIELDS = ("zone", "provider", "secret", "namespaces", "nameservers", "resolvers", *_SECONDS)
 
 
@@ -98,6 +100,7 @@ def _parse(fields: dict[Any, Any], path: str) -> DnsSolver:
     for field, noun in (("zone", "a DNS zone"), ("provider", "a provider"), ("secret", "a Secret")):
         if not isinstance(fields.get(field), str) or names.subdomain(fields[field]):
             raise ValueError(f"needs a field {path}.{field} with the name of {noun}, in lower case")
+    fields = _PROVIDER_DEFAULTS.get(fields["provider"], {}) | fields
     return DnsSolver(
         zone=fields["zone"],
         provider=fields["provider"],
