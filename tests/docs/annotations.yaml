@@ -111,6 +111,7 @@ sections:
       added-resources: Node | The extended resources that clients added.
       canary-traffic rollout-state last-good-configuration: Revision | Its share of the requests, the state of its rollout, and the configuration with which it worked.
       certificate-order: Secret | The order that its certificate came from.
+      certificate-renewal: Secret | When its issuer wants the certificate [replaced](../guides/certificates.md#revoked-certificates).
       completed: Pod, Deployment | It has completed under `may-complete`.
       completed-before-restore: Job | It was complete in the backup.
       configuration-record: Workload | The copies of its configuration.
