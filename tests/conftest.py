@@ -51,6 +51,8 @@ UNPRIVILEGED = (
     "tests/sim/",
 )
 """The integration tests that root can run in a container without the privileges for pods."""
+NEEDS_PTRACE = "test_an_updated_haproxy_takes_over_unless_it_is_broken"
+"""The exception among them, which inspects a process of another user."""
 INTEGRATION_TIMEOUT_S = 300
 """The timeout of an integration test that sets none. It includes the setup of module fixtures."""
 
@@ -155,7 +157,11 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> Generator[None, N
 def _skip_without_privileges(items: list[pytest.Item]) -> None:
     if items and (lacking := privileges.missing()):
         for item in items:
-            if os.geteuid() or not item.nodeid.startswith(UNPRIVILEGED):
+            if (
+                os.geteuid()
+                or not item.nodeid.startswith(UNPRIVILEGED)
+                or item.name == NEEDS_PTRACE
+            ):
                 item.add_marker(pytest.mark.skip(reason=f"needs {lacking}"))
 
 
