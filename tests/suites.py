@@ -79,10 +79,13 @@ SUITES = (
     LongSuite(
         "ansible",
         20,
-        "the playbooks on booted machines: install, upgrade, rotate, restore, federate, reset",
+        "the playbooks on booted machines: install, take over, rotate, remove, restore, federate",
         tests=(
             "tests/integration/ansible/test_site.py",
             "tests/integration/ansible/test_maintenance.py",
+            "tests/integration/ansible/test_takeover.py",
+            "tests/integration/ansible/test_settings.py",
+            "tests/integration/ansible/test_refusals.py",
             "tests/integration/ansible/test_federation.py",
             "tests/integration/ansible/test_restore.py",
         ),

@@ -1,9 +1,8 @@
 ---
-# Removes machines from the cluster permanently: -e holdfast_remove=node-2,control-3. Live nodes are
-# drained, and Holdfast is uninstalled from live machines. Dead machines are not contacted.
+# Removes machines from the cluster permanently: -e holdfast_remove=node-2,control-3. Live machines
+# run `holdfast leave`, and dead ones are not contacted. The first refusal stops the playbook.
 # The group holdfast_asked holds the one control node that runs cluster commands, and
-# holdfast_living the machines to remove that are alive. The task file `dismiss` removes a control
-# node from the Raft group, and `forget` deletes the Node and revokes its certificates.
+# holdfast_living the machines to remove that are alive.
 - name: Validate the list of machines to remove
   hosts: localhost
   connection: local
@@ -35,19 +34,25 @@
         name: holdfast.cluster.holdfast
         tasks_from: machine
 
+    - name: Fail unless a control node would be left
+      when: not hostvars[holdfast_speaker].holdfast_machine.control | default(false)
+      run_once: true
+      any_errors_fatal: true
+      ansible.builtin.fail:
+        msg: >-
+          no reachable machine that stays has the cluster's data: if {{ holdfast_remove }} is the last
+          control node, reset.yml removes the cluster
+
 - name: Find out which machines are alive, and remove the dead ones
   hosts: holdfast_asked
   become: true
   gather_facts: false
   vars: *connection
   tasks:
-    - name: Check that replicated volumes need none of the machines
-      ansible.builtin.include_role:
-        name: holdfast.cluster.storaged
-        tasks_from: removable
-      loop: "{{ holdfast_remove | split(',') }}"
-      loop_control:
-        loop_var: holdfast_leaving
+    - name: Check the cluster's release
+      ansible.builtin.import_role:
+        name: holdfast.cluster.holdfast
+        tasks_from: require_commands
 
     - name: Check whether each machine is alive
       ansible.builtin.include_role:
@@ -60,12 +65,10 @@
     - name: Remove the dead machines from the cluster
       ansible.builtin.include_role:
         name: holdfast.cluster.holdfast
-        tasks_from: "{{ item.1 }}"
-      vars:
-        holdfast_leaving: "{{ item.0 }}"
-      loop: >-
-        {{ holdfast_remove | split(',') | difference(groups.holdfast_living | default([]))
-           | product(['dismiss', 'forget']) }}
+        tasks_from: leave
+      loop: "{{ holdfast_remove | split(',') | difference(groups.holdfast_living | default([])) }}"
+      loop_control:
+        loop_var: holdfast_leaving
 
 - name: Drain and remove the live machines, one at a time
   hosts: "{{ groups.holdfast_living | default([]) }}"
@@ -76,26 +79,10 @@
     ansible_pipelining: true
     holdfast_leaving: "{{ inventory_hostname }}"
   tasks:
-    - name: Drain the node
-      when: "'nodes' in group_names"
-      ansible.builtin.import_role:
-        name: holdfast.cluster.node
-        tasks_from: drain
-      vars:
-        holdfast_speaker_command: /usr/local/bin/holdfast
-
-    - name: Remove the control node from the Raft group
+    - name: Remove the machine
       ansible.builtin.import_role:
         name: holdfast.cluster.holdfast
-        tasks_from: dismiss
-
-    - name: Remove Holdfast and its data
-      holdfast.cluster.purge:
-
-    - name: Delete the Node and revoke its certificates
-      ansible.builtin.import_role:
-        name: holdfast.cluster.holdfast
-        tasks_from: forget
+        tasks_from: leave
 
 - name: Update the kubeconfig and report the result
   hosts: holdfast_asked

@@ -26,6 +26,11 @@
         name: holdfast.cluster.holdfast
         tasks_from: machine
 
+    - name: Check the machine's release
+      ansible.builtin.import_role:
+        name: holdfast.cluster.holdfast
+        tasks_from: require_commands
+
     - name: Check the list of keys
       ansible.builtin.assert:
         that: holdfast_rotate is subset(['ca', 'token-key', 'encryption-key'])
@@ -41,7 +46,7 @@
   tasks:
     - name: Restart the control node
       ansible.builtin.import_role:
-        name: holdfast.cluster.control
+        name: holdfast.cluster.holdfast
         tasks_from: restart
 
 - name: Rejoin the nodes, one at a time
@@ -53,7 +58,7 @@
   tasks:
     - name: Rejoin the node
       ansible.builtin.import_role:
-        name: holdfast.cluster.node
+        name: holdfast.cluster.holdfast
         tasks_from: rejoin
 
 - name: Revoke the old credentials

@@ -33,5 +33,3 @@
 
 - name: Roll out the release
   ansible.builtin.import_playbook: site.yml
-  vars:
-    holdfast_drain: false

@@ -185,14 +185,12 @@ def test_api_address_settings_are_validated(setting, good, bad):
 def test_dual_stack_needs_an_ipv6_address_on_every_machine():
     groups, hostvars = _inventory(1, 0)
     variables = hostvars["control-1"]
-    variables["holdfast_service_cidr"] = services = "fd00:96::/112,10.96.0.0/16"
+    variables["holdfast_service_cidr"] = "fd00:96::/112,10.96.0.0/16"
     assert "the same IP families" in inventories.inventory_mistake(groups, hostvars)
     variables["holdfast_pod_cidr"] = "fd00:244::/56,10.244.0.0/16"
     assert "set holdfast_ipv6_address" in inventories.inventory_mistake(groups, hostvars)
     variables["holdfast_ipv6_address"] = "2001:db8::1"
     assert inventories.inventory_mistake(groups, hostvars) == ""
-    assert inventories.node_ips(services, "192.0.2.1", "2001:db8::1") == "2001:db8::1,192.0.2.1"
-    assert inventories.dns_address(services) == "fd00:96::a"
 
 
 @pytest.mark.parametrize(

@@ -9,21 +9,16 @@ import pytest
 from ansible.errors import AnsibleError
 
 from holdfast.api import gateway_files, storage_files
-from holdfast.cli.features.machines import firewall
+from holdfast.cli.checks import report
+from holdfast.cli.checks.results import NamedCheckResult, warning
+from holdfast.cli.features.machines import cni_plugins, firewall, units
 from holdfast.runtime import runtime_config
-from tests.ansible.plugins import ANSIBLE, load
+from tests.ansible.plugins import load
 
-cni_plugins = load("modules/cni_plugins.py")
+machine = load("modules/machine.py")
 machine_info = load("modules/machine_info.py")
 manifest = load("lookup/manifest.py")
-program = load("modules/program.py")
 purge = load("modules/purge.py")
-
-
-def test_a_capability_is_read_from_the_mask():
-    full, container = "CapEff:\t000001ffffffffff\n", "CapEff:\t00000000a80425fb\n"
-    assert machine_info.capable(full, machine_info.CAP_SYS_RESOURCE)
-    assert not machine_info.capable(container, machine_info.CAP_SYS_RESOURCE)
 
 
 def test_cleanup_command_uses_the_flags_of_the_unit():
@@ -40,7 +35,7 @@ def test_a_path_unit_is_removed_with_its_service(tmp_path):
 
 
 def test_the_gateways_units_agree_with_its_files():
-    templates = ANSIBLE / "roles/gateway/templates"
+    templates = units.TEMPLATES
     command = purge.cleaning((templates / "holdfast-gateway.service.j2").read_text())
     directory = command[command.index("--dir") + 1]
     trigger = (templates / "holdfast-gateway.path.j2").read_text()
@@ -48,7 +43,7 @@ def test_the_gateways_units_agree_with_its_files():
 
 
 def test_the_storage_daemons_units_agree_with_its_files_and_ports():
-    templates = ANSIBLE / "roles/storaged/templates"
+    templates = units.TEMPLATES
     unit = (templates / "holdfast-storaged.service.j2").read_text()
     command = purge.cleaning(unit)
     marker = f"{command[command.index('--dir') + 1]}/{storage_files.MARKER}"
@@ -62,11 +57,19 @@ def test_innermost_mounts_are_unmounted_first():
     assert purge.mounts_below(Path("/data"), mounts) == ["/data/one/two words", "/data/one"]
 
 
-def test_diff_shows_the_unit_and_the_restart_reason():
-    diff = program.difference(program.Program("node"), "a\n", "b\n", ["settings changed"])
-    assert "-a\n+b\n" in diff["prepared"]
-    assert "holdfast-node.service is restarted: settings changed" in diff["prepared"]
-    assert program.difference(program.Program("node"), "a\n", "a\n", []) == {"prepared": ""}
+def test_a_newer_release_performs_the_rollback_to_an_old_one(tmp_path):
+    for name, text in {"0.2.0-a": "{}", "0.3.0-b": '{"installer": 1}'}.items():
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "manifest.json").write_text(text)
+    (tmp_path / "current").symlink_to("0.3.0-b")
+    assert machine.find_installer("0.3.0-b", tmp_path) == tmp_path / "0.3.0-b/bin/holdfast"
+    assert machine.find_installer("0.2.0-a", tmp_path) == tmp_path / "current/bin/holdfast"
+
+
+def test_the_preflight_checks_warnings_are_passed_on():
+    table = report.format_text([NamedCheckResult("disk space", warning("little", "add some"))], 0)
+    found = machine.WARNING.findall("\n".join([*table, "starting", "Warning: add a third"]))
+    assert [" ".join(text.split()) for text in found] == ["little → add some", "add a third"]
 
 
 def test_manifest_is_read_from_a_bundle(tmp_path):
@@ -121,7 +124,7 @@ def test_a_release_is_self_installed_unless_it_is_a_bundle_or_ansible_linked_it(
     (current / "manifest.json").write_text('{"size_bytes": 1}')
     assert machine_info.is_self_installed(current)
     for linked in "ab":
-        (tmp_path / program.LINKED.name).write_text(linked)
+        (tmp_path / machine.LINKED.name).write_text(linked)
         assert machine_info.is_self_installed(current) == (linked == "a")
 
 

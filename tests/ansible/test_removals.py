@@ -31,3 +31,19 @@ def test_invalid_removals_are_rejected_with_a_reason(leaving, why):
 
 def test_remaining_control_nodes():
     assert removals.staying(GROUPS, "n1,c1") == ["c2"]
+
+
+@pytest.mark.parametrize(
+    ("more", "leave", "drains_first"),
+    [
+        (["--timeout=5m", "--force"], ["--timeout=5m", "--force"], False),
+        (["--timeout=2h"], [], True),
+        (["--grace-period", 5], [], True),
+        (["--move-volumes"], [], True),
+    ],
+)
+def test_the_flags_that_leave_lacks_go_to_a_drain(more, leave, drains_first):
+    given = [*removals.IMPLIED, *more]
+    flags = removals.removal_flags(given, True, False, False)
+    assert (flags["leave"], flags["drain"]) == (leave, [*map(str, given)] if drains_first else [])
+    assert removals.removal_flags(given, False, True, True)["leave"] == ["--delete-data"]

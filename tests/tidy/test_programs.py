@@ -49,23 +49,14 @@ def test_import_rules_cover_every_program() -> None:
 
 
 @pytest.mark.parametrize("name", PROGRAMS)
-def test_ansible_installs_the_program(name: str) -> None:
-    unit = _text(f"ansible/roles/{name}/templates/holdfast-{name}.service.j2")
+def test_the_program_has_a_unit(name: str) -> None:
+    unit = _text(f"cli/features/machines/templates/holdfast-{name}.service.j2")
     assert f"bin/holdfast {name} " in unit
     assert PROGRAMS[name].dir_flag in unit
-    assert f"name: holdfast.cluster.{name}\n" in _text("ansible/playbooks/site.yml")
 
 
-@pytest.mark.parametrize(
-    ("module", "pattern"),
-    [
-        ("program", r"choices: \[(control.*)\]"),
-        ("program", r'"choices": \[("control"[^\]]*)\]'),
-        ("purge", r"\nNAMES = \(([^)]*)\)"),
-    ],
-)
-def test_ansible_modules_know_every_program(module: str, pattern: str) -> None:
-    assert _words(f"ansible/plugins/modules/{module}.py", pattern) == set(PROGRAMS)
+def test_the_purge_knows_every_program() -> None:
+    assert _words("ansible/plugins/modules/purge.py", r"\nNAMES = \(([^)]*)\)") == set(PROGRAMS)
 
 
 def test_the_launcher_installs_packages_for_node_programs() -> None:
@@ -73,5 +64,5 @@ def test_the_launcher_installs_packages_for_node_programs() -> None:
 
 
 def test_an_api_worker_that_runs_out_of_memory_does_not_stop_its_control_node() -> None:
-    unit = _text("ansible/roles/control/templates/holdfast-control.service.j2")
+    unit = _text("cli/features/machines/templates/holdfast-control.service.j2")
     assert "\nOOMPolicy=continue\n" in unit

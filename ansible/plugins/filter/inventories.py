@@ -14,8 +14,6 @@ from typing import Any
 
 CONTROL_COUNTS = (1, 3, 5)
 PORT_MAX = 65535
-DNS_PLACE = 10
-"""The offset of the cluster DNS address in the Service CIDR. It must match the control node's."""
 NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 HOST = re.compile(r"[][*:.A-Za-z0-9-]+")
 DIRECTORY = re.compile(r"(/[A-Za-z0-9_][A-Za-z0-9_.-]*)+/?")
@@ -40,7 +38,7 @@ CHOICES = {
     "holdfast_encryption": ("auto", "wireguard", "none"),
     "holdfast_pod_routing": ("auto", "direct", "tunnel"),
 }
-SUPPORTED = {"debian": ("12", "13"), "ubuntu": ("22.04", "24.04")}
+SUPPORTED = {"debian": ("12", "13"), "ubuntu": ("22.04", "24.04", "26.04")}
 
 Groups = Mapping[str, Sequence[str]]
 Hostvars = Mapping[str, Mapping[str, Any]]
@@ -285,7 +283,7 @@ def system_mistake(groups: Groups, hostvars: Hostvars) -> str:
             if os_release.get("VERSION_ID") not in SUPPORTED.get(os_release.get("ID", ""), ()):
                 return (
                     f"{host} has {os_release.get('PRETTY_NAME', 'an unknown system')}, which is not"
-                    " supported: use Debian 12 or 13, or Ubuntu 22.04 or 24.04"
+                    " supported: use Debian 12 or 13, or Ubuntu 22.04, 24.04 or 26.04"
                 )
     return ""
 
@@ -301,11 +299,12 @@ def cluster_mistake(groups: Groups, hostvars: Hostvars) -> str:
                 f"{host} is unreachable, and no other control node has the cluster's data: nothing"
                 " was changed, because the data may be on that machine"
             )
-    for host in groups.get("nodes", []):
-        if _has_data(host, hostvars, "node"):
+    for host in machines(groups):
+        machine = hostvars[host].get("holdfast_machine", {})
+        if machine.get("node") or (machine.get("installed") and machine["unfinished"] != "init"):
             return (
                 f"{host} belongs to a cluster, and no control node has a cluster's data: restore a"
-                " backup, or reset the nodes to create a new cluster"
+                " backup, or reset the machines to create a new cluster"
             )
     return ""
 
@@ -337,23 +336,11 @@ def may_be_older_than(release: str, other: str) -> bool:
     return release != other and own <= others
 
 
-def dns_address(service_cidr: str) -> str:
-    """Return the cluster DNS address for a Service CIDR."""
-    return str(ip_network(service_cidr.partition(",")[0]).network_address + DNS_PLACE)
-
-
-def node_ips(service_cidr: str, ipv4: str, ipv6: str) -> str:
-    """Return --node-ip: the machine's address in each family of the Service CIDRs, in order."""
-    return ",".join(ipv6 if ":" in cidr else ipv4 for cidr in service_cidr.split(","))
-
-
 class FilterModule:
     """The entry point through which Ansible loads the filters."""
 
     def filters(self) -> dict[str, Any]:
         """Return the filters by name."""
-        functions = (
-            address, cluster_mistake, dns_address, inventory_mistake, needs_checkout, node_ips,
-            may_be_older_than, speaker, storage_disks, system_mistake,
-        )  # fmt: skip
+        checks = (cluster_mistake, inventory_mistake, system_mistake)
+        functions = (*checks, address, needs_checkout, may_be_older_than, speaker, storage_disks)
         return {function.__name__: function for function in functions}

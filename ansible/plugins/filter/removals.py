@@ -1,11 +1,16 @@
-"""Filters that validate a request to remove machines from a cluster."""
+"""Filters that validate a request to remove machines, and translate it for `holdfast leave`."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 Groups = Mapping[str, Sequence[str]]
+IMPLIED = ("--ignore-daemonsets", "--delete-emptydir-data")
+"""The flags of `holdfast drain` that `leave` always uses."""
+SHARED = re.compile(r"--force|--timeout=[1-9]\d?[sm]")
+"""The flags that mean the same to both commands."""
 
 
 def removal_mistake(groups: Groups, leaving: str) -> str:
@@ -26,10 +31,36 @@ def staying(groups: Groups, leaving: str) -> list[str]:
     return [host for host in groups.get("control", []) if host not in leaving.split(",")]
 
 
+def removal_flags(
+    drain_flags: Sequence[str], drains: bool, deletes_data: bool, is_dead: bool
+) -> dict[str, list[str]]:
+    """Return the flags of `leave`, of its `check`, and of a `drain` before it, if one is needed."""
+    # Without a drain, nothing may hold the pods back.
+    flags = [*map(str, drain_flags)] if drains else [*IMPLIED, "--force", "--disable-eviction"]
+    flags = [] if is_dead else flags
+    leave = [*filter(SHARED.fullmatch, flags), *(["--delete-data"] if deletes_data else [])]
+    return {
+        "leave": leave,
+        # The volumes will be gone by the time that `leave` looks.
+        "check": [*leave, "--delete-data"] if "--move-volumes" in flags else leave,
+        "drain": flags if set(flags) - {*IMPLIED, *leave} else [],
+    }
+
+
+def with_variables(error: str) -> str:
+    """Return an error of `leave` with the playbook's variables in place of its flags."""
+    return (
+        error.replace("--delete-data", "-e holdfast_delete_data=true")
+        .replace("add --force", "add --force to holdfast_drain_flags")
+        .replace("add --local", "run `holdfast leave --local` on it")
+        .replace("add --delete-cluster", "run reset.yml")
+    )
+
+
 class FilterModule:
     """The entry point through which Ansible loads the filters."""
 
     def filters(self) -> dict[str, Any]:
         """Return the filters by name."""
-        functions = (removal_mistake, staying)
+        functions = (removal_flags, removal_mistake, staying, with_variables)
         return {function.__name__: function for function in functions}

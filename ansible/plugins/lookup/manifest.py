@@ -44,8 +44,7 @@ def package_manifest(file: BinaryIO) -> dict[str, object]:
         for member in tar:
             if member.name == "./control":
                 field = tar.extractfile(member).read().partition(b"\nHoldfast-Manifest: ")[2]
-                # apt installs the dependencies. HAProxy is only recommended.
-                return {**json.loads(field.partition(b"\n")[0]), "packages": ["haproxy"]}
+                return json.loads(field.partition(b"\n")[0])
     raise KeyError("control")
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python
-"""Report which parts of Holdfast a machine has, and root's capabilities. Changes nothing."""
+"""Report which parts of Holdfast a machine has. Changes nothing."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ DOCUMENTATION = r"""
 module: machine_info
 short_description: Report the state of Holdfast on a machine
 description:
-  - Reports which parts of Holdfast are installed, and whether root has CAP_SYS_RESOURCE.
+  - Reports which parts of Holdfast are installed.
 options: {}
 author: The Holdfast maintainers (@holdfast)
 """
@@ -40,31 +40,31 @@ node:
   description: Whether the machine has joined as a node.
   returned: always
   type: bool
-protects:
-  description:
-    - Whether root may protect processes from the kernel's out-of-memory killer (CAP_SYS_RESOURCE).
-      Machines that are containers themselves often may not.
+joining:
+  description: Whether the control node has begun to join, but not finished.
   returned: always
   type: bool
+installed:
+  description: Whether the machine has Holdfast's units.
+  returned: always
+  type: bool
+unfinished:
+  description: The command that was interrupted (V(init), V(join) or V(leave)), or empty.
+  returned: always
+  type: str
 """
 
 CURRENT = Path("/opt/holdfast/current")
 CONTROL = Path("/var/lib/holdfast/control")
 STORES = ("store.db", "store.json")
 NODE = Path("/var/lib/holdfast/node/credentials/tls.crt")
-CAP_SYS_RESOURCE = 24
-
-
-def capable(status: str, capability: int) -> bool:
-    """Return whether a process has a capability, given the text of its /proc/PID/status."""
-    fields = dict(line.split(":", 1) for line in status.splitlines() if ":" in line)
-    return bool(int(fields["CapEff"], 16) >> capability & 1)
+UNFINISHED = Path("/etc/holdfast/unfinished")
 
 
 def is_self_installed(current: Path) -> bool:
     """Return whether the current release is a package's, and Ansible did not link it."""
     manifest, linked = current / "manifest.json", current.with_name(".linked_by_ansible")
-    # The manifest of a bundle, which only Ansible installs, has no size.
+    # The manifest of a virtual environment, which earlier playbooks installed, has no size.
     if not manifest.exists() or "size_bytes" not in json.loads(manifest.read_bytes()):
         return False
     return not linked.exists() or linked.read_text("utf-8") != current.resolve().name
@@ -73,13 +73,16 @@ def is_self_installed(current: Path) -> bool:
 def main() -> None:
     """Run the Ansible module."""
     module = AnsibleModule(argument_spec={}, supports_check_mode=True)
+    is_joining = (CONTROL / "joining.json").exists()
     module.exit_json(
         changed=False,
         release=CURRENT.resolve().name if CURRENT.is_symlink() else "",
         self_installed=is_self_installed(CURRENT),
-        control=any((CONTROL / name).exists() for name in STORES),
+        control=any((CONTROL / name).exists() for name in STORES) and not is_joining,
         node=NODE.exists(),
-        protects=capable(Path("/proc/self/status").read_text("ascii"), CAP_SYS_RESOURCE),
+        joining=is_joining,
+        installed=any(Path("/etc/systemd/system").glob("holdfast-*.service")),
+        unfinished=UNFINISHED.read_text().partition(" ")[0] if UNFINISHED.exists() else "",
     )
 
 

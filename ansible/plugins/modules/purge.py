@@ -25,11 +25,9 @@ description:
 options:
   only:
     description:
-      - Remove only this program's units and state, and leave the rest of Holdfast running.
-        V(storaged) fails while the cluster has a pool.
       - V(mounts) only stops the pods of a node with replicated volumes, and unmounts those.
     type: str
-    choices: [gateway, storaged, machine, mounts]
+    choices: [mounts]
 author: The Holdfast maintainers (@holdfast)
 """
 
@@ -56,6 +54,8 @@ CLEANED = ("gateway", "node", "storaged", "netproxy")
 STORAGE_MARKER = Path("/var/lib/holdfast/node/storage/enabled")
 """It exists while the cluster has a pool for replicated volumes."""
 LINK = Path("/usr/local/bin/holdfast")
+NEEDRESTART = Path("/etc/needrestart/conf.d/holdfast.conf")
+CONTAINERD_DROP_IN = UNITS / "containerd.service.d/holdfast-proxy.conf"
 RELEASES = Path("/opt/holdfast")
 FOLDERS = (Path("/var/lib/holdfast"), RELEASES, Path("/etc/holdfast"))
 
@@ -157,6 +157,11 @@ def remove_files() -> None:
     """Delete the data, the releases and the settings. Raises PurgeError or OSError."""
     if ours(LINK):
         LINK.unlink()
+    NEEDRESTART.unlink(missing_ok=True)
+    if CONTAINERD_DROP_IN.exists():
+        CONTAINERD_DROP_IN.unlink()
+        run("systemctl", "daemon-reload")
+        run("systemctl", "try-restart", "containerd.service")
     for folder in FOLDERS:
         for point in mounts_below(folder, Path("/proc/self/mounts").read_text("utf-8")):
             run("umount", "--lazy", point)
@@ -169,15 +174,10 @@ def main() -> None:
     from ansible.module_utils.basic import AnsibleModule
 
     module = AnsibleModule(
-        argument_spec={
-            "only": {"type": "str", "choices": ["gateway", "storaged", EXECUTOR, "mounts"]}
-        },
+        argument_spec={"only": {"type": "str", "choices": ["mounts"]}},
         supports_check_mode=True,
     )
     only = module.params["only"]
-    has_pool = STORAGE_MARKER.exists()
-    if only == "storaged" and has_pool:
-        module.fail_json(msg="the cluster has replicated volumes, which need the storage daemon")
     units = installed_units(only)
     existing = [*path_units(units), *units.values()]
     if not only:
@@ -185,7 +185,7 @@ def main() -> None:
         existing += [path for folder in FOLDERS for path in contents(folder)]
     removed = [str(path) for path in existing]
     diff = {"before": "".join(f"{path}\n" for path in removed), "after": ""}
-    unmounts = only == "mounts" and has_pool
+    unmounts = only == "mounts" and STORAGE_MARKER.exists()
     result = {"changed": bool(existing) or unmounts, "removed": removed, "diff": diff}
     if result["changed"] and not module.check_mode:
         try:
@@ -193,7 +193,6 @@ def main() -> None:
                 unmount_volumes()
             else:
                 remove_programs(units)
-            if not only:
                 remove_files()
         except (PurgeError, OSError) as error:
             module.fail_json(msg=str(error), **result)

@@ -1,39 +1,33 @@
 #!/usr/bin/python
-"""Install a Holdfast release next to the existing ones, without affecting running programs.
+"""Install Holdfast's Debian package, and stage its release beside the running one.
 
-A bundle (see `bin/bundle`) is installed as the virtual environment /opt/holdfast/RELEASE. The
-manifest is written last, so a directory without one is an interrupted installation and is
-recreated. The module runs on the machine's own Python, 3.10 (Ubuntu 22.04) or newer, and needs only
-the standard library. A Debian package is installed with apt, and then copies its own release there.
+The module runs on the machine's own Python, 3.10 (Ubuntu 22.04) or newer.
 """
 
 from __future__ import annotations
 
-import json
 import os
-import shutil
 import subprocess
-import tarfile
 import tempfile
+import time
 from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
 
 DOCUMENTATION = r"""
 module: release
-short_description: Install a release of Holdfast
+short_description: Install the Debian package of Holdfast
 description:
-  - Installs the Debian packages that are missing, and the release from its bundle into a directory
-    of its own. Programs keep running from the release that they were started from.
-  - If it installs haproxy, it disables the service that the package starts.
-  - Warns about features for which a program is too old, and fails if pods could not run.
+  - Installs the package with apt, which may neither remove a package nor follow recommendations.
+    Programs keep running from the release that they were started from.
+  - If the bundle holds only the source, the package is built on the machine first.
 options:
   release:
-    description: The release's name, as given in the bundle's manifest.
+    description: The release's name, as given in the manifest.
     type: str
     required: true
   packages:
-    description: Debian packages that the machine needs.
+    description: Further Debian packages that the machine needs.
     type: list
     elements: str
     default: []
@@ -41,6 +35,15 @@ options:
     description: The path of the bundle or package on the machine. It is deleted afterwards.
     type: path
     required: true
+  http_proxy:
+    description: The URL of the proxy for downloads.
+    type: str
+    default: ""
+  no_proxy:
+    description: The destinations that are reached without the proxy.
+    type: list
+    elements: str
+    default: []
 author: The Holdfast maintainers (@holdfast)
 """
 
@@ -48,200 +51,94 @@ EXAMPLES = r"""
 - name: Install the release
   holdfast.cluster.release:
     release: 0.3.0+g1a2b3c4d-3f2a1b0c9d8e
-    packages: [python3-venv]
     bundle: /var/cache/holdfast-bundle.tar
 """
 
 RETURN = r"""
-has_gateway:
-  description: Whether the release has the gateway. Null if the release was not installed yet.
+is_staged:
+  description: Whether the machine had the release already.
   returned: always
   type: bool
-has_storaged:
-  description: Whether the release has the storage daemon.
-  returned: if the release is installed
-  type: bool
-packages:
-  description: The packages that were missing.
-  returned: always
-  type: list
-  elements: str
-release:
-  description: The release's name, as it was given.
-  returned: always
-  type: str
 """
 
 ROOT = Path("/opt/holdfast")
-MANIFEST = "manifest.json"
-PYTHON_MIN = (3, 11)
-PYTHONS = ("python3", "python3.13", "python3.12", "python3.11")
-PYTHON_PACKAGE = "python3.11-venv"
-"""The package to install if the distribution's default Python is too old (Ubuntu 22.04)."""
-HAPROXY_UNIT = "haproxy.service"
 LOCK_S = 300
-"""How long to wait for the dpkg lock. A machine that has just booted may be installing updates."""
-FIND_OLD_PROGRAMS = """
-import json
-from holdfast.api.installed_programs import survey
-old = [each for each in survey(is_node=True) if each.path and each.error]
-print(json.dumps([(each.program.package, each.program.is_optional, each.error) for each in old]))
-"""
-"""A script for the release's own Python, because each release has its own minimum versions."""
+"""How long to wait for apt's locks. A machine that has just booted may be installing updates."""
+APT_GET = ("apt-get", "--quiet", "--yes", f"--option=DPkg::Lock::Timeout={LOCK_S}")
+INSTALL = (
+    *("install", "--no-remove", "--no-install-recommends", "--no-install-suggests"),
+    *("--allow-downgrades", "--option=Dpkg::Options::=--force-confold"),
+)
+ENVIRONMENT = {"DEBIAN_FRONTEND": "noninteractive", "NEEDRESTART_SUSPEND": "1", "LC_ALL": "C.UTF-8"}
 
 
 class InstallError(Exception):
     """The installation failed. The message is shown to the user."""
 
 
-def run(*command: str, folder: Path = ROOT, **environment: str) -> None:
-    """Run a command in `folder`. Raises InstallError with the end of its output if it fails."""
+def run(*command: str | Path) -> str:
+    """Return a command's output. Raises InstallError with its last lines if it fails."""
     result = subprocess.run(
-        command, capture_output=True, text=True, check=False, cwd=folder,
-        env={**os.environ, **environment},
-    )  # fmt: skip
+        command, input="", capture_output=True, text=True, env=os.environ | ENVIRONMENT
+    )
     if result.returncode:
-        last_lines = (result.stderr.strip() or result.stdout.strip()).splitlines()[-8:]
-        raise InstallError(f"`{' '.join(command[:3])} …` failed: " + "\n".join(last_lines))
+        last_lines = (result.stdout + result.stderr).strip().splitlines()[-12:]
+        raise InstallError(f"{command[0]} failed: " + "\n".join(last_lines))
+    return result.stdout
 
 
 def missing_packages(wanted: list[str]) -> list[str]:
-    """Return the packages in `wanted` that are not installed."""
-    output_format = "${Package} ${db:Status-Status}\n"
-    result = subprocess.run(
-        ["dpkg-query", "--show", f"--showformat={output_format}", *wanted],
-        capture_output=True, text=True, check=False,
-    )  # fmt: skip
-    installed = {
-        line.split()[0] for line in result.stdout.splitlines() if line.endswith(" installed")
-    }
-    return [name for name in wanted if name not in installed]
+    """Return the packages in `wanted` that no installed package is or provides."""
+    listing = run("dpkg-query", "--show", "-f=${db:Status-Status} ${Package} ${Provides}\n")
+    rows = (line.replace(",", " ").split() for line in listing.splitlines())
+    provided = {name for status, *names in rows if status == "installed" for name in names}
+    return [name for name in wanted if name not in provided]
 
 
 def install_packages(names: list[str], folder: Path) -> None:
     """Install packages from the bundle if it contains any, or else from the machine's sources."""
-    options = ["-o", f"DPkg::Lock::Timeout={LOCK_S}"]
+    options = []
     if (folder / "debs").is_dir():
-        source = folder / "bundle.list"
-        source.write_text(f"deb [trusted=yes] file:{folder}/debs ./\n")
-        lists = folder / "lists"
-        lists.mkdir()
-        options += [
-            "-o", f"Dir::Etc::SourceList={source}",
-            "-o", "Dir::Etc::SourceParts=/dev/null",
-            "-o", f"Dir::State::Lists={lists}",
-        ]  # fmt: skip
-    run("apt-get", *options, "--quiet", "update")
-    # The gateway runs its own HAProxy. A service that is already running is the administrator's.
-    starts_haproxy = "haproxy" in names and not systemctl_succeeds("is-active", HAPROXY_UNIT)
-    try:
-        run(
-            "apt-get", *options, "--quiet", "--yes", "--no-install-recommends",
-            "-o", "Dpkg::Options::=--force-confold", "install", *names,
-            DEBIAN_FRONTEND="noninteractive", NEEDRESTART_SUSPEND="1",
-        )  # fmt: skip
-    finally:
-        if starts_haproxy:
-            systemctl_succeeds("disable", "--now", HAPROXY_UNIT)
+        (folder / "bundle.list").write_text(f"deb [trusted=yes] file:{folder}/debs ./\n")
+        (folder / "lists").mkdir()
+        options = [
+            f"--option=Dir::Etc::SourceList={folder}/bundle.list",
+            "--option=Dir::Etc::SourceParts=/dev/null",
+            f"--option=Dir::State::Lists={folder}/lists",
+        ]
+    update_lists(options)
+    run(*APT_GET, *options, *INSTALL, *names)
 
 
-def systemctl_succeeds(*arguments: str) -> bool:
-    """Run systemctl, and return whether it succeeded."""
-    return subprocess.run(["systemctl", *arguments], capture_output=True).returncode == 0
+def update_lists(options: list[str]) -> None:
+    """Update apt's lists, for whose lock apt does not wait. If it fails, the old ones may do."""
+    deadline = time.monotonic() + LOCK_S
+    while True:
+        try:
+            run(*APT_GET, *options, "update")
+        except InstallError as error:
+            if "Could not get lock" in str(error) and time.monotonic() < deadline:
+                time.sleep(1)
+                continue
+        return
 
 
-def has_program(release: str, name: str) -> bool:
-    """Return whether an installed release has the program `holdfast NAME`."""
-    return any((ROOT / release).glob(f"lib/*/site-packages/holdfast/{name}/__main__.py"))
-
-
-def find_python() -> str:
-    """Return a Python that is new enough and can create virtual environments, or ""."""
-    # ensurepip is importable only if the distribution's -venv package is installed.
-    version_check = f"import sys, ensurepip; sys.exit(sys.version_info < {PYTHON_MIN})"
-    for name in PYTHONS:
-        executable = shutil.which(name, path="/usr/bin:/usr/local/bin")
-        if (
-            executable
-            and subprocess.run([executable, "-c", version_check], capture_output=True).returncode
-            == 0
-        ):
-            return executable
-    return ""
-
-
-def require_python(folder: Path) -> str:
-    """Return the Python to use, installing it if necessary. Raises InstallError."""
-    if python := find_python():
-        return python
-    try:
-        install_packages([PYTHON_PACKAGE], folder)
-    except InstallError:
-        version = ".".join(map(str, PYTHON_MIN))
-        raise InstallError(
-            f"Holdfast needs Python {version} or newer: this machine has none, and its package"
-            f" sources have no {PYTHON_PACKAGE}"
-        ) from None
-    return find_python()
-
-
-def install(release: str, folder: Path) -> None:
-    """Create the release's virtual environment from the unpacked bundle.
-
-    Two shortcuts halve the installation time: the distribution's pip is used instead of installing
-    one, and the libraries' tests are not byte-compiled.
-    """
-    release_dir = ROOT / release
-    shutil.rmtree(release_dir, ignore_errors=True)
-    run(require_python(folder), "-m", "venv", "--without-pip", str(release_dir))
-    python = str(release_dir / "bin" / "python3")
-    (pip,) = Path("/usr/share/python-wheels").glob("pip-*.whl")
-    run(
-        python, f"{pip}/pip", "--disable-pip-version-check", "--no-cache-dir", "install",
-        "--quiet", "--no-compile", "-r", "requirements.txt", folder=folder,
-    )  # fmt: skip
-    run(python, "-m", "compileall", "-q", "-x", "/tests/", str(release_dir / "lib"))
-    shutil.copyfile(folder / MANIFEST, release_dir / "manifest.new")
-    run("sync", "--file-system", str(release_dir))  # flush all files before the manifest appears
-    (release_dir / "manifest.new").rename(release_dir / MANIFEST)
-
-
-def unpack(bundle: Path, folder: Path, release: str) -> None:
-    """Extract the bundle into `folder`. Raises InstallError if it contains another release."""
-    with tarfile.open(bundle) as tar:
-        tar.extractall(folder)  # noqa: S202 (made by the administrator)
-    actual_release = json.loads((folder / MANIFEST).read_text("utf-8"))["release"]
-    if actual_release != release:
-        raise InstallError(f"{bundle} holds the release {actual_release}, not {release}")
-
-
-def check_versions(module: AnsibleModule, release: str) -> None:
-    """Fail if a program is too old for pods, and warn if one is too old for another feature."""
-    command = [str(ROOT / release / "bin/python3"), "-I", "-c", FIND_OLD_PROGRAMS]
-    # A release that declares no minimum versions prints nothing.
-    output = subprocess.run(command, capture_output=True, text=True, check=False).stdout
-    for package, is_optional, error in json.loads(output or "[]"):
-        if package in (*module.params["packages"], "systemd"):
-            if not is_optional:
-                module.fail_json(msg=error)
-            module.warn(error)
-
-
-def is_package(path: Path) -> bool:
-    """Return whether a file is a Debian package, rather than a bundle."""
-    with path.open("rb") as file:
-        return file.read(8) == b"!<arch>\n"
-
-
-def install_package(package: Path, folder: Path, release: str, missing: list[str]) -> None:
-    """Install Holdfast's package with the `missing` ones, and stage its release."""
-    copy = folder / "holdfast.deb"  # apt recognizes a file by its suffix
-    shutil.copyfile(package, copy)
-    copy.chmod(0o644)
-    install_packages(["--allow-downgrades", str(copy), *missing], folder)
+def install(bundle: Path, folder: Path, missing: list[str], *, is_staged: bool) -> None:
+    """Install the `missing` packages and, unless its release is staged, Holdfast's."""
+    package = folder / "holdfast.deb"  # apt recognizes a file by its suffix.
+    with bundle.open("rb") as file:
+        is_package = file.read(8) == b"!<arch>\n"
+    if is_package:
+        run("install", "--mode=644", bundle, package)
+    else:
+        run("tar", "--extract", "--file", bundle, "--directory", folder)
+    if is_staged:
+        install_packages(missing, folder)
+        return
+    if not package.exists():
+        run("sh", folder / "build")
+    install_packages([str(package), *missing], folder)
     run("/usr/bin/holdfast", "init", "--stage")
-    if not (ROOT / release / MANIFEST).exists():
-        raise InstallError(f"the package does not hold the release {release}")
 
 
 def main() -> None:
@@ -251,43 +148,35 @@ def main() -> None:
             "release": {"type": "str", "required": True},
             "packages": {"type": "list", "elements": "str", "default": []},
             "bundle": {"type": "path", "required": True},
+            "http_proxy": {"type": "str", "default": "", "no_log": True},
+            "no_proxy": {"type": "list", "elements": "str", "default": []},
         },
         supports_check_mode=True,
     )
     release, bundle = module.params["release"], Path(module.params["bundle"])
-    missing = missing_packages(module.params["packages"])
-    release_is_missing = not (ROOT / release / MANIFEST).exists()
-    result = {
-        "changed": bool(missing or release_is_missing),
-        "packages": missing,
-        "release": release,
-        "has_gateway": None if release_is_missing else has_program(release, "gateway"),
-    }
-    to_install = [
-        *(f"package {name}" for name in missing),
-        *([f"release {release}"] if release_is_missing else []),
-    ]
-    result["diff"] = {"before": "", "after": "".join(f"{line}\n" for line in to_install)}
-    if result["changed"] and not module.check_mode:
-        ROOT.mkdir(mode=0o755, parents=True, exist_ok=True)
+    if proxy := module.params["http_proxy"]:
+        direct = ",".join(module.params["no_proxy"])
+        os.environ.update(http_proxy=proxy, https_proxy=proxy, no_proxy=direct)
+    missing, manifest = (
+        missing_packages(module.params["packages"]),
+        ROOT / release / "manifest.json",
+    )
+    is_staged = manifest.exists()
+    added = "".join(f"package {name}\n" for name in missing)
+    added += "" if is_staged else f"release {release}\n"
+    if added and not module.check_mode:
         try:
-            with tempfile.TemporaryDirectory(prefix=".bundle-", dir=ROOT) as folder:
-                Path(folder).chmod(0o755)  # apt reads the files as its own user
-                if is_package(bundle):
-                    install_package(bundle, Path(folder), release, missing)
-                else:
-                    unpack(bundle, Path(folder), release)
-                    if missing:
-                        install_packages(missing, Path(folder))
-                    if release_is_missing:
-                        install(release, Path(folder))
-            bundle.unlink()
-        except (InstallError, OSError, tarfile.TarError) as error:
-            module.fail_json(msg=str(error), **result)
-    if (ROOT / release / MANIFEST).exists() and (ROOT / release / "bin/python3").exists():
-        check_versions(module, release)
-        result["has_storaged"] = has_program(release, "storaged")
-    module.exit_json(**result)
+            # Unlike /tmp, this is on a disk and allows programs to run.
+            with tempfile.TemporaryDirectory(prefix=".holdfast-", dir=ROOT.parent) as folder:
+                Path(folder).chmod(0o755)  # apt reads the files as its own user.
+                install(bundle, Path(folder), missing, is_staged=is_staged)
+        except (InstallError, OSError) as error:
+            module.fail_json(msg=str(error))
+        finally:
+            bundle.unlink(missing_ok=True)
+        if not manifest.exists():
+            module.fail_json(msg=f"the package does not hold the release {release}")
+    module.exit_json(changed=bool(added), is_staged=is_staged, diff={"before": "", "after": added})
 
 
 if __name__ == "__main__":

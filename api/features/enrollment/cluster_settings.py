@@ -16,6 +16,8 @@ FOR_NODES = (
     "service_cidr",
     "pod_cidr",
     "dns_servers",
+    "http_proxy",
+    "no_proxy",
     "proxy_mode",
     "pod_routing",
     "log_level",

@@ -40,8 +40,8 @@ async def check_pool(client: Client, name: str, request: LeaveRequest) -> None:
         raise ApiError(Reason.CONFLICT, f"{obstacle}, or give up its copies with --delete-data")
 
 
-async def drain_node(client: Client, name: str, request: LeaveRequest) -> None:
-    """Evict a node's pods. Nothing changes if `request` does not allow all that would be lost."""
+async def check_node(client: Client, name: str, request: LeaveRequest) -> drain.DrainOptions:
+    """Refuse a node unless `request` allows all that would be lost. Return how to drain it."""
     if not request.delete_data and (held := await claims_on(client, name)):
         raise ApiError(
             Reason.CONFLICT,
@@ -53,6 +53,12 @@ async def drain_node(client: Client, name: str, request: LeaveRequest) -> None:
         force=request.force, delete_emptydir_data=True, ignore_daemonsets=True
     )
     await drain.pods_to_evict(client, name, options)
+    return options
+
+
+async def drain_node(client: Client, name: str, request: LeaveRequest) -> None:
+    """Evict a node's pods. Nothing changes if `check_node` refuses it."""
+    options = await check_node(client, name, request)
     with tolerating(Reason.NOT_FOUND):
         await drain.set_unschedulable(client, await client.get("nodes", name), True)
     obstacle, timeout_s = DrainObstacle(), min(request.timeout_s, DRAIN_S_MAX)

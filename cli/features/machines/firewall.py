@@ -32,9 +32,19 @@ def openings(settings: MachineSettings) -> list[str]:
 
 def open_ports(settings: MachineSettings) -> None:
     """Add the rules to ufw, if the settings ask for that. Raises ApiError."""
-    if settings.values["open_ports"] and shutil.which("ufw"):
-        for rule in openings(settings):
-            systemd.run("ufw", "allow", *rule.split())
+    for rule in to_open(settings):
+        systemd.run("ufw", "allow", *rule.split())
+
+
+def to_open(settings: MachineSettings) -> list[str]:
+    """Return the rules that `open_ports` would add."""
+    is_asked = settings.values["open_ports"] and shutil.which("ufw")
+    return _missing(openings(settings)) if is_asked else []
+
+
+def _missing(rules: list[str]) -> list[str]:
+    added = _output("ufw", "show", "added")
+    return [rule for rule in rules if f"ufw allow {rule}" not in added]
 
 
 def check(settings: MachineSettings) -> CheckResult:
@@ -43,8 +53,7 @@ def check(settings: MachineSettings) -> CheckResult:
     if (layout.NODE_DIR / storage_files.MARKER).exists():
         rules.append(STORAGE_RULE)
     if _is_ufw_enabled():
-        added = _output("ufw", "show", "added")
-        missing = [rule for rule in rules if f"ufw allow {rule}" not in added]
+        missing = _missing(rules)
         if not missing or settings.values["open_ports"]:
             return ok("ufw allows the cluster's ports, or will")
         fix = "add --set open_ports=true, or --ignore-check firewall if your own rules allow them"

@@ -20,6 +20,7 @@ from holdfast.api import atomic_files, host_addresses
 from holdfast.api.atomic_files import Durability
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.package_files import ReleaseError
+from holdfast.api.tls import credentials
 from holdfast.cli.cluster.plan import BRIDGE
 from holdfast.cli.features.machines import layout, settings, systemd
 from holdfast.cli.features.machines.purge import PurgeError
@@ -110,6 +111,12 @@ def has_control_data() -> bool:
     """Return whether a control node has completed its first start here."""
     stores = (layout.CONTROL_DIR / name for name in ("store.db", "store.json"))
     return any(map(Path.exists, stores)) and not JOINING.exists()
+
+
+def units_without_data() -> list[str]:
+    """Return the units that cannot start until the machine has joined in their role."""
+    control = [] if has_control_data() else [layout.CONTROL_UNIT]
+    return control + ([] if credentials.exist(layout.CREDENTIALS) else [*layout.NODE_UNITS])
 
 
 def default_name() -> str:

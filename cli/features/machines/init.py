@@ -20,6 +20,7 @@ from holdfast.cli.features.machines import (
     cluster_calls,
     firewall,
     host,
+    host_files,
     install_flags,
     installation,
     layout,
@@ -57,6 +58,13 @@ TOKEN_LIFETIME_S = 3600
     metavar="DATA_DIR",
     help=f"Data directory of a cluster of `holdfast up`, if it is not {layout.DATA}.",
 )
+@click.option("--no-token", is_flag=True, help="Do not create a join token.")
+@click.option(
+    "--dry-run",
+    is_flag=True,
+    help="Only print what would change on an installed machine. Elsewhere, it acts like --check.",
+)
+@click.option("--release", default="", hidden=True)  # Ansible names the staged release to run.
 @click.option("--write-units", is_flag=True, hidden=True)  # An upgrade calls the new release so.
 @click.option("--stage", is_flag=True, hidden=True)  # Ansible calls the package so.
 def command(**flags: Any) -> None:
@@ -71,22 +79,29 @@ def command(**flags: Any) -> None:
         firewall.open_ports(machine)  # This release may use ports that the previous one did not.
         units.upgrade(machine)
         return
-    given = install_flags.given_settings(flags)
-    options = PreflightOptions(flags["check"], flags["ignore_check"])
+    if not (flags["stage"] or flags["release"]):
+        installation.defer_to_current_release()
+    given, options = install_flags.given_settings(flags), install_flags.preflight_options(flags)
     with host.locked():
         if flags["stage"]:
             click.echo(releases.stage_running())
             return
-        installation.defer_to_current_release()
         if not host.resumed(HostCommand.INIT) and purge.installed_units():
             if flags["adopt"]:
                 raise ApiError(Reason.CONFLICT, "--adopt: this machine has a cluster already")
             if flags["encryption"] and not layout.KUBECONFIG.exists():
                 raise ApiError(Reason.BAD_REQUEST, "--encryption: run this on a control node")
-            reconfiguration.run(given, options)
-            _set_encryption(flags["encryption"])
+            if flags["dry_run"]:
+                reconfiguration.preview(given, flags["release"])
+            else:
+                reconfiguration.run(given, options, flags["release"])
+                _set_encryption(flags["encryption"])
             return
         _create(given, flags["adopt"], options, flags["encryption"])
+        if flags["no_token"]:
+            host.finish()
+            installation.report("The cluster is running.")
+            return
         line = cluster_calls.call(cluster_calls.as_admin(), _join_command)
         host.finish()
     installation.report(
@@ -105,12 +120,14 @@ def _create(
     marker, stored = host.unfinished(), host.stored_settings()
     if marker and stored:
         machine, up_dir = stored.changed(given), Path(marker.up_dir) if marker.up_dir else None
-        new_roles = []
+        new_roles: list[MachineRole] = []
     else:
         up_dir = up_dir or up_adoption.default_directory()
         machine = _new_settings(given, up_dir)
-        new_roles = [] if up_dir else list(MachineRole)
-    preflight.conclude(preflight.check_machine(machine, new_roles), options)
+        new_roles = [] if up_dir else machine.values["roles"]
+    results = preflight.check_machine(machine, new_roles, host_ports=options.host_ports)
+    preflight.conclude(results, options)
+    host_files.use_proxy(machine)
     release = installation.stage()
     if up_dir:
         up_adoption.copy_images(up_dir)
@@ -121,11 +138,13 @@ def _create(
     installation.install_files(machine, release)
     installation.start_control(machine, None)
     _set_encryption(encryption)
+    if not machine.is_node:
+        return
     if not credentials.exist(layout.CREDENTIALS):
         installation.certify_node(machine, installation.own_target(machine))
     installation.start_node(machine)
     if not up_dir:  # An adopted cluster keeps its choice of gateways and of their ports.
-        installation.enable_gateway(machine, take_ports=True)
+        installation.enable_gateway(machine, take_ports=options.host_ports)
 
 
 def _set_encryption(mode: str | None) -> None:
@@ -139,6 +158,9 @@ def _new_settings(given: Mapping[str, object], up_dir: Path | None) -> MachineSe
     if up_dir:
         values |= up_adoption.inherited_settings(up_dir, given)
     machine = settings.parse(values)
+    if not machine.is_control or (up_dir and not machine.is_node):
+        needed = "control and node" if up_dir else "control"
+        raise ApiError(Reason.BAD_REQUEST, f"the setting roles must have {needed} on this machine")
     settings.check_new_ranges(machine)
     return machine
 

@@ -37,8 +37,6 @@ from holdfast.cli.features.machines.cluster_calls import as_admin, as_node
 from holdfast.cli.features.machines.preflight import GATEWAY_PORTS
 from holdfast.cli.features.machines.settings import MachineSettings, save
 
-_CONTROL_UNIT = "holdfast-control.service"
-_NODE_UNITS = ("holdfast-node.service", "holdfast-netproxy.service")
 _FIRST_START, _TOKEN = (layout.SETTINGS_DIR / f"control.{name}" for name in ("first", "token"))
 """The files from which the control node's unit takes the arguments of its first start."""
 _OWN_TOKEN_S = 300
@@ -51,8 +49,7 @@ def report(text: str) -> None:
 
 def is_self_managing() -> bool:
     """Return whether the machine's current release has `init`, and so can upgrade itself."""
-    module = "lib/*/site-packages/holdfast/cli/features/machines/installation.py"
-    return any((releases.ROOT / releases.CURRENT).glob(module))
+    return releases.has_module(releases.CURRENT, "cli/features/machines/installation.py")
 
 
 def defer_to_current_release() -> None:
@@ -81,11 +78,17 @@ def install_files(settings: MachineSettings, release: str) -> None:
         link.symlink_to(layout.CURRENT_COMMAND)
     layout.DATA.mkdir(exist_ok=True)
     layout.DATA.chmod(0o700)
-    system_services.prepare_containerd()
-    system_services.disable_idle_haproxy()
-    firewall.open_ports(settings)
+    prepare_system(settings)
     units.write(settings)
     units.enable(settings)
+
+
+def prepare_system(settings: MachineSettings) -> None:
+    """Configure containerd, HAProxy and the firewall for the machine's roles."""
+    if settings.is_node:
+        system_services.prepare_containerd()
+    system_services.disable_idle_haproxy()
+    firewall.open_ports(settings)
 
 
 def start_control(settings: MachineSettings, target: JoinTarget | None) -> None:
@@ -95,17 +98,17 @@ def start_control(settings: MachineSettings, target: JoinTarget | None) -> None:
     """
     report(f"starting the control node {settings.name} at {settings.address}")
     if not host.has_control_data():
-        systemd.systemctl("stop", _CONTROL_UNIT)
+        systemd.systemctl("stop", layout.CONTROL_UNIT)
         arguments = ""
         if target:
             atomic_files.write(_TOKEN, f"{target.token}\n".encode(), Durability.NEW)
             arguments = f"--join-file {_TOKEN} --server {target.address}"
         atomic_files.write(_FIRST_START, f"HOLDFAST_FIRST={arguments}\n".encode(), Durability.NEW)
     try:
-        systemd.start(_CONTROL_UNIT)
+        systemd.start(layout.CONTROL_UNIT)
     except ApiError as error:
         if not host.has_control_data():  # It would retry a rejected token for ever.
-            systemd.systemctl("stop", _CONTROL_UNIT)
+            systemd.systemctl("stop", layout.CONTROL_UNIT)
         elif target:
             error.message += f"; check that the leader can reach port {settings.port + 3} here"
         raise
@@ -129,15 +132,18 @@ def own_target(settings: MachineSettings) -> JoinTarget:
 
 def certify_node(settings: MachineSettings, target: JoinTarget) -> None:
     """Obtain and store the node's credentials. The token is never written to disk."""
-    systemd.systemctl("stop", *_NODE_UNITS)
+    agent, netproxy = layout.NODE_UNITS
+    systemd.systemctl("stop", agent)
     layout.NODE_DIR.mkdir(mode=0o700, exist_ok=True)
     credentials.save(layout.CREDENTIALS, asyncio.run(bootstrap.join(target, settings.name)))
+    # Unlike a stop, a restart leaves the DNS sockets open.
+    systemd.systemctl("try-restart", "--no-block", netproxy)
 
 
 def start_node(settings: MachineSettings) -> None:
     """Start the node's programs, and wait until the Node is Ready."""
     report(f"starting the node {settings.name}")
-    for unit in _NODE_UNITS:
+    for unit in layout.NODE_UNITS:
         systemd.start(unit)
     cluster_calls.wait(as_node, partial(node_problem, settings.name))
 

@@ -6,6 +6,7 @@ The cluster checks the token, and the machine passes its preflight check, before
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import time
 from collections.abc import Mapping
@@ -25,6 +26,7 @@ from holdfast.cli import members, session
 from holdfast.cli.features.machines import (
     cluster_calls,
     host,
+    host_files,
     install_flags,
     installation,
     layout,
@@ -62,12 +64,11 @@ def command(line: str, token_file: BinaryIO | None, control: bool, **flags: Any)
     """
     if bool(line) == bool(token_file):
         raise click.UsageError("give either TOKEN@HOST or --token-file")
-    given = install_flags.given_settings(flags)
     installation.defer_to_current_release()
+    given, options = install_flags.given_settings(flags), install_flags.preflight_options(flags)
     if token_file:
         line = token_file.read(_FILE_BYTES_MAX).decode("utf-8-sig", errors="replace")
     target, line_says_control = parse_line(line)
-    options = PreflightOptions(flags["check"], flags["ignore_check"])
     with host.locked():
         machine = _plan(target, given, options, control=control or line_says_control)
         if host.unfinished() or machine != host.stored_settings() or not _is_complete(machine):
@@ -125,12 +126,18 @@ def _present(target: JoinTarget, method: str, name: str, reply_type: Any) -> Any
 
 
 def _plan(
-    target: JoinTarget, given: Mapping[str, object], options: PreflightOptions, *, control: bool
+    target: JoinTarget, given: Mapping[str, Any], options: PreflightOptions, *, control: bool
 ) -> MachineSettings:
     """Return the machine's settings, once the checks have passed."""
     is_resumed, stored = host.resumed(HostCommand.JOIN), host.stored_settings()
     _refuse_other_cluster(target, stored)
-    if stored and (stored.is_control or not control):
+    had = stored.values["roles"] if stored else []
+    default = had if MachineRole.CONTROL in had else MachineRole if control else [MachineRole.NODE]
+    roles = [role for role in MachineRole if role in (*had, *given.get("roles", default))]
+    new_roles = [role for role in roles if role not in had]
+    control = MachineRole.CONTROL in new_roles
+    given = {name: value for name, value in given.items() if name != "roles"}
+    if stored and not new_roles:
         machine = stored.changed(given)
         if machine != stored and not is_resumed:
             message = "this machine has joined already: change settings with `holdfast init --set`"
@@ -141,11 +148,10 @@ def _plan(
         return machine
     name = stored.name if stored else str(given.get("name") or host.default_name())
     cluster, received_at = describe(target, name, control=control), time.time()
-    roles = list(MachineRole) if control else [MachineRole.NODE]
+    cluster.has_member &= MachineRole.CONTROL not in had  # That member is this machine.
     shared = json.loads(cluster.settings)
     of_control = {key: shared.pop(key) for key in FOR_CONTROL_NODES if key in shared}
-    for key in given.keys() & {"port", "pod_cidr", "service_cidr", "store"}:
-        raise ApiError(Reason.BAD_REQUEST, f"the setting {key} comes from the cluster: omit it")
+    _check_agreement(given, shared | of_control)
     if stored:
         own = {**stored.changed(given).values, "port": shared["port"]}
     else:
@@ -161,14 +167,26 @@ def _plan(
     if control and (obstacle := nat_obstacle(machine.address, cluster.caller_address, pod_ranges)):
         cure = "join without --control, or over a private network or a VPN"
         raise ApiError(Reason.CONFLICT, f"{obstacle}; {cure}")
-    new_roles = [MachineRole.CONTROL] if stored else roles
     results = (
-        *preflight.check_machine(machine, new_roles),
+        *preflight.check_machine(machine, new_roles, host_ports=options.host_ports),
         *preflight.check_reachable((cluster.endpoint, cluster.peer if control else "")),
         *preflight.check_cluster(cluster, name, new_roles, build_info.current(), received_at),
     )
     preflight.conclude(results, options)
     return machine
+
+
+def _check_agreement(given: Mapping[str, object], cluster: Mapping[str, object]) -> None:
+    """Raise ApiError if a given setting contradicts the cluster."""
+
+    def meaning(key: str, value: object) -> object:
+        with contextlib.suppress(ValueError):  # A range has several spellings.
+            return ip_families.parse_ranges(key, str(value))
+        return value
+
+    for key in given.keys() & cluster.keys() & {"port", "pod_cidr", "service_cidr", "store"}:
+        if meaning(key, given[key]) != meaning(key, cluster[key]):
+            raise ApiError(Reason.BAD_REQUEST, f"the setting {key} comes from the cluster: omit it")
 
 
 def _refuse_other_cluster(target: JoinTarget, stored: MachineSettings | None) -> None:
@@ -203,6 +221,7 @@ def _is_complete(machine: MachineSettings) -> bool:
 
 
 def _install(machine: MachineSettings, target: JoinTarget) -> None:
+    host_files.use_proxy(machine)
     release = installation.stage()
     host.begin(HostCommand.JOIN)
     installation.install_files(machine, release)

@@ -12,6 +12,8 @@ SETTINGS_DIR = SETTINGS.parent
 UNFINISHED = SETTINGS_DIR / "unfinished"
 """Exists from the first change of `init`, `join` or `leave` until the last, and names it."""
 UNITS = Path("/etc/systemd/system")
+CONTROL_UNIT = "holdfast-control.service"
+NODE_UNITS = ("holdfast-node.service", "holdfast-netproxy.service")
 COMMAND = Path("/usr/local/bin/holdfast")
 CURRENT_COMMAND = Path("/opt/holdfast/current/bin/holdfast")
 CONTROL_DIR = cluster_settings.CONTROL_DIR

@@ -43,6 +43,11 @@ _REPLY_S = 60
     metavar="NAME",
     help="Remove this other machine, which is off for good. Needs an administrator's kubeconfig.",
 )
+@click.option(
+    "--check",
+    metavar="NAME",
+    help="Only check whether this machine could be removed. Needs an administrator's kubeconfig.",
+)
 @click.option("--force", is_flag=True, help="Also evict pods that have no controller.")
 @click.option("--delete-data", is_flag=True, help="Also destroy the data of the machine's volumes.")
 @click.option(
@@ -72,6 +77,13 @@ def command(target: ClusterTarget, dead: str | None, **flags: Any) -> None:
     request = LeaveRequest(
         force=flags["force"], delete_data=flags["delete_data"], timeout_s=flags["timeout"]
     )
+    if (name := flags["check"]) is not None:
+        if flags["local"] or flags["delete_cluster"] or dead is not None:
+            raise click.UsageError("--check cannot go with --local, --delete-cluster or --dead")
+        endpoint = kubeconfig.load(target.files, target.context)
+        session.run(target, lambda client: check_removal(client, endpoint, name, request))
+        click.echo(f"{name} can be removed from the cluster")
+        return
     if dead is not None:
         if flags["local"] or flags["delete_cluster"] or flags["force"]:
             raise click.UsageError("--dead cannot go with --local, --delete-cluster or --force")
@@ -80,7 +92,7 @@ def command(target: ClusterTarget, dead: str | None, **flags: Any) -> None:
         click.echo(f"{dead} was removed from the cluster")
         return
     if target.kubeconfig or target.context or target.impersonation:
-        raise click.UsageError("--kubeconfig, --context and --as need --dead")
+        raise click.UsageError("--kubeconfig, --context and --as need --dead or --check")
     if os.geteuid():
         raise ApiError(Reason.FORBIDDEN, "only root can remove this machine: use sudo")
     with host.locked():
@@ -162,15 +174,8 @@ async def remove_control(
     client: Client, endpoint: Endpoint, name: str, request: LeaveRequest, delete_cluster: bool
 ) -> None:
     """Remove a live control node and its Node. The last one is left for the caller to erase."""
-    voters = [member.name for member in await members.list_members(client) if member.voter]
-    if voters == [name]:
-        if delete_cluster:
-            return
-        raise ApiError(
-            Reason.CONFLICT,
-            f"{name} is the last control node: add --delete-cluster to destroy the cluster and"
-            " this machine's volumes",
-        )
+    if delete_cluster and await _is_last(client, name):
+        return
     await _check_quorum(client, endpoint, name)
     report(f"draining {name}")
     await removal.drain_node(client, name, request)
@@ -179,24 +184,51 @@ async def remove_control(
 
 async def remove_dead(client: Client, endpoint: Endpoint, name: str, request: LeaveRequest) -> None:
     """Remove a machine that does not respond. Its pods start elsewhere. Raises ApiError."""
-    is_member = any(member.name == name for member in await members.list_members(client))
-    is_node = is_alive = False
-    with tolerating(Reason.NOT_FOUND, Reason.BAD_REQUEST):
-        node = await client.get("nodes", name)
-        is_node, is_alive = True, conditions.is_true(node.status.conditions, "Ready")
-    if not (is_member or is_node):
-        raise ApiError(Reason.NOT_FOUND, f"--dead: the cluster has no machine {name!r}")
-    if is_alive or (is_member and not await quorum.check_members(client, endpoint, [name], "")):
+    if await _is_running(client, endpoint, name, "--dead"):
         message = f"{name} is running: run `holdfast leave` on it, or turn it off first"
         raise ApiError(Reason.CONFLICT, message)
+    await _check_lost_data(client, name, request)
+    await _remove(client, endpoint, name)
+
+
+async def check_removal(
+    client: Client, endpoint: Endpoint, name: str, request: LeaveRequest
+) -> None:
+    """Raise the ApiError with which the removal of a live or dead machine would be refused."""
+    is_running = await _is_running(client, endpoint, name, "--check")
+    await _check_quorum(client, endpoint, name)
+    await (removal.check_node if is_running else _check_lost_data)(client, name, request)
+
+
+async def _is_running(client: Client, endpoint: Endpoint, name: str, flag: str) -> bool:
+    is_member = any(member.name == name for member in await members.list_members(client))
+    is_node = is_ready = False
+    with tolerating(Reason.NOT_FOUND, Reason.BAD_REQUEST):
+        node = await client.get("nodes", name)
+        is_node, is_ready = True, conditions.is_true(node.status.conditions, "Ready")
+    if not (is_member or is_node):
+        raise ApiError(Reason.NOT_FOUND, f"{flag}: the cluster has no machine {name!r}")
+    return is_ready or (is_member and not await quorum.check_members(client, endpoint, [name], ""))
+
+
+async def _check_lost_data(client: Client, name: str, request: LeaveRequest) -> None:
     if not request.delete_data and (held := await removal.claims_on(client, name)):
         message = f"{name} holds the data of the claims {held}: add --delete-data to give it up"
         raise ApiError(Reason.CONFLICT, message)
     await removal.check_pool(client, name, request)
-    await _remove(client, endpoint, name)
+
+
+async def _is_last(client: Client, name: str) -> bool:
+    return [member.name for member in await members.list_members(client) if member.voter] == [name]
 
 
 async def _check_quorum(client: Client, endpoint: Endpoint, name: str) -> None:
+    if await _is_last(client, name):
+        raise ApiError(
+            Reason.CONFLICT,
+            f"{name} is the last control node: add --delete-cluster to destroy the cluster and"
+            " this machine's volumes",
+        )
     if reason := await quorum.check_removal(client, endpoint, name):
         raise ApiError(Reason.CONFLICT, reason)
 

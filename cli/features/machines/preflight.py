@@ -53,6 +53,8 @@ class PreflightOptions:
     only_check: bool = False
     ignored: Collection[str] = ()
     """The names of the checks whose failures count as warnings."""
+    host_ports: bool = True
+    """Whether the gateway is to take GATEWAY_PORTS."""
 
 
 def conclude(results: Iterable[NamedCheckResult], options: PreflightOptions) -> None:
@@ -73,7 +75,7 @@ def conclude(results: Iterable[NamedCheckResult], options: PreflightOptions) -> 
 
 
 def check_machine(
-    settings: MachineSettings, new_roles: Collection[MachineRole]
+    settings: MachineSettings, new_roles: Collection[MachineRole], *, host_ports: bool = True
 ) -> Iterator[NamedCheckResult]:
     """Check the machine itself. Only `new_roles` need their ports and ranges to be free."""
     is_root = os.geteuid() == 0
@@ -86,7 +88,7 @@ def check_machine(
     for result in [ok("it is detected")] if settings.values["follow_address"] else found:
         yield NamedCheckResult("address", result)
     if new_roles:
-        for result in problems_or("they are free", _port_problems(settings, new_roles)):
+        for result in problems_or("they are free", _port_problems(settings, new_roles, host_ports)):
             yield NamedCheckResult("ports", result)
     if is_root:
         yield NamedCheckResult("firewall", firewall.check(settings))
@@ -126,13 +128,13 @@ def _address_problems(settings: MachineSettings) -> Iterator[CheckResult]:
 
 
 def _port_problems(
-    settings: MachineSettings, new_roles: Collection[MachineRole]
+    settings: MachineSettings, new_roles: Collection[MachineRole], host_ports: bool
 ) -> Iterator[CheckResult]:
     """Check the ports that the shared checks leave out, because `holdfast up` can do without."""
     alternatives: dict[int, str] = {}
     if MachineRole.CONTROL in new_roles:
         alternatives[settings.port - 1] = ""
-        if settings.values["gateway"]:
+        if host_ports and "gateway" in settings.programs:
             alternatives |= dict.fromkeys(GATEWAY_PORTS, ", or add --set gateway=false")
     if MachineRole.NODE in new_roles:
         alternatives[settings.values["kubelet_port"]] = ", or add --set kubelet_port=0"

@@ -1,7 +1,8 @@
-"""`holdfast init` on an installed machine: adopt it from Ansible, or apply changed settings.
+"""`holdfast init` on an installed machine: apply changed settings, or adopt it from an old release.
 
-Both restart Holdfast's programs but no pod, and go back if the programs do not come up. Control
-nodes take turns through a Lease, so the command may be started on all of them at once.
+The playbooks also upgrade and roll back through it. It restarts Holdfast's programs but no pod, and
+goes back if the programs do not come up. Control nodes take turns through a Lease, so the command
+may be started on all of them at once.
 """
 
 from __future__ import annotations
@@ -18,19 +19,22 @@ from holdfast.api.client import Client
 from holdfast.api.client.endpoint import is_external
 from holdfast.api.coordination.v1.coordination_pb2 import Lease
 from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.cli import members, quorum, session
 from holdfast.cli.checks.evaluators.versions import parse_version
 from holdfast.cli.features.backups import download
 from holdfast.cli.features.machines import (
     cluster_calls,
-    firewall,
+    drift,
     host,
+    host_files,
     installation,
     layout,
     preflight,
     purge,
     releases,
     settings,
+    systemd,
     unit_settings,
     units,
 )
@@ -38,7 +42,7 @@ from holdfast.cli.features.machines.cluster_calls import as_admin, as_node
 from holdfast.cli.features.machines.installation import report
 from holdfast.cli.features.machines.preflight import PreflightOptions
 from holdfast.cli.features.machines.settings import MachineSettings
-from holdfast.cli.features.machines.switch import ReleaseSwitcher
+from holdfast.cli.features.machines.switch import ReleaseSwitcher, SwitchError
 
 BACKUP = layout.DATA / "before-adoption.backup"
 TURN_S = 900
@@ -46,36 +50,103 @@ TURN_S = 900
 _LEASES, _LEASE, _NAMESPACE = "leases.coordination.k8s.io", "holdfast-init", "kube-system"
 
 
-def run(given: Mapping[str, object], options: PreflightOptions) -> None:
-    """Make the machine run this release with its settings and `given`."""
-    switcher = ReleaseSwitcher()
+def preview(given: Mapping[str, object], staged: str = "") -> None:
+    """Print what `run` would change."""
+    for step in drift.find(
+        _checked_settings().changed(given), staged or build_info.version()
+    ).steps:
+        click.echo(step)
+
+
+def run(given: Mapping[str, object], options: PreflightOptions, staged: str = "") -> None:
+    """Make the machine run a staged release, by default this one, with its settings and `given`."""
     if not options.only_check:
-        switcher.recover()
-    is_adoption, before = not installation.is_self_managing(), current_settings()
-    if is_adoption or not layout.SETTINGS.exists():
-        unit_settings.check_nothing_lost(_unit_texts(), units.render(before))
-    elif before.unknown:
-        session.warn(f"{layout.SETTINGS} has unknown settings: {', '.join(before.unknown)}")
+        ReleaseSwitcher().recover()
+    is_adoption, before = not installation.is_self_managing(), _checked_settings()
     machine = before.changed(given)
-    if is_adoption:
+    if is_adoption and not staged:  # The playbooks keep the order themselves.
         _check_order(machine)
     if is_adoption or options.only_check:
         preflight.conclude(preflight.check_machine(machine, ()), options)
-    firewall.open_ports(machine)
-    if is_adoption or units.outdated(machine):
-        staged = installation.stage()
-        with _turn(machine.name) if machine.is_control else contextlib.nullcontext():
-            if is_adoption and machine.is_control:
-                cluster_calls.call(as_admin(), lambda client: download.save(client, BACKUP))
-                report(f"the cluster is saved in {BACKUP}")
-            report("restarting Holdfast's programs; pods keep running")
-            switcher.switch(staged, lambda: units.write(machine), lambda: _health_problem(machine))
-    if machine != host.stored_settings():
-        settings.save(machine)
-    units.enable(machine)
+    host_files.use_proxy(machine)
+    staged = staged or releases.stage_running()
+    if (found := drift.find(machine, staged)).steps:
+        _apply(before, machine, staged, needs_restart=found.needs_restart)
     click.echo(f"{machine.name} runs holdfast {releases.current()} with {layout.SETTINGS}")
+    if idle := _idle_units(machine):
+        session.warn(f"{idle[0]} has no data: run `holdfast join` here with a new token")
+    if machine.is_node and machine.values["gateway"] != before.values["gateway"]:
+        label = GATEWAY_NODE_LABEL + ("=true" if machine.values["gateway"] else "-")
+        report(f"As an administrator, also run `holdfast label node {machine.name} {label}`.")
     if machine.is_control and not (given or is_adoption):
         report("To add a machine, run `holdfast token create --print-join-command`.")
+
+
+def _checked_settings() -> MachineSettings:
+    """Return the current settings. Raises ApiError if they lack something that the units have."""
+    machine = current_settings()
+    if not (installation.is_self_managing() and layout.SETTINGS.exists()):
+        unit_settings.check_nothing_lost(_unit_texts(), units.render(machine, releases.current()))
+    elif machine.unknown:
+        session.warn(f"{layout.SETTINGS} has unknown settings: {', '.join(machine.unknown)}")
+    return machine
+
+
+def _apply(
+    before: MachineSettings, machine: MachineSettings, staged: str, *, needs_restart: bool
+) -> None:
+    obsolete = units.obsolete(machine, staged)
+    if "storaged" in obsolete and purge.STORAGE_MARKER.exists():
+        message = f"the cluster has replicated volumes, which the release {staged} cannot serve"
+        raise ApiError(Reason.CONFLICT, message)
+    # A control node that is down needs no turn, so a bad setting can be repaired.
+    is_serving = machine.is_control and systemd.state(layout.CONTROL_UNIT) == "active"
+    with _turn(machine.name) if is_serving and needs_restart else contextlib.nullcontext():
+        if is_serving and staged != releases.current() and not installation.is_self_managing():
+            cluster_calls.call(as_admin(), lambda client: download.save(client, BACKUP))
+            report(f"the cluster is saved in {BACKUP}")
+        installation.prepare_system(machine)
+        purge.remove_programs(obsolete)  # Only the current release can clean up after them.
+        if needs_restart:
+            _restart(before, machine, staged)
+    units.write(machine, staged)
+    settings.save(machine)
+    units.enable(machine, staged)
+    for unit in _runnable_units(machine):
+        systemd.start(unit)
+
+
+def _restart(before: MachineSettings, machine: MachineSettings, staged: str) -> None:
+    report("restarting Holdfast's programs; pods keep running")
+    is_new = staged != releases.current()
+    # The switch restarts and watches exactly the programs that are not stopped.
+    for unit in _idle_units(machine):
+        systemd.systemctl("stop", unit)
+        with tolerating(Reason.INTERNAL):  # It has not failed.
+            systemd.systemctl("reset-failed", unit)
+    for unit in _runnable_units(machine):
+        systemd.systemctl("start", "--no-block", unit)
+    try:
+        ReleaseSwitcher().switch(
+            staged, lambda: units.write(machine, staged), lambda: _health_problem(machine)
+        )
+    except SwitchError:
+        host_files.write(before)
+        raise
+    if is_new:
+        releases.prune()
+
+
+def _role_units(machine: MachineSettings) -> list[str]:
+    return [unit for unit in units.started_at_boot(machine) if unit.endswith(".service")]
+
+
+def _idle_units(machine: MachineSettings) -> list[str]:
+    return [unit for unit in _role_units(machine) if unit in host.units_without_data()]
+
+
+def _runnable_units(machine: MachineSettings) -> list[str]:
+    return [unit for unit in _role_units(machine) if unit not in host.units_without_data()]
 
 
 def current_settings() -> MachineSettings:
@@ -89,14 +160,15 @@ def _unit_texts() -> dict[str, str]:
 
 
 def _health_problem(machine: MachineSettings) -> str:
+    runnable = _runnable_units(machine)
     try:
-        if machine.is_control and (
+        if layout.CONTROL_UNIT in runnable and (
             problem := cluster_calls.call(
                 as_admin(), partial(installation.control_problem, machine.name)
             )
         ):
             return problem
-        if machine.is_node:
+        if layout.NODE_UNITS[0] in runnable:
             return cluster_calls.call(as_node(), partial(installation.node_problem, machine.name))
     except ApiError as error:
         return error.message
@@ -118,7 +190,7 @@ def _check_order(machine: MachineSettings) -> None:
 @contextlib.contextmanager
 def _turn(name: str) -> Iterator[None]:
     """Wait until this control node may restart, and keep the others waiting during the block."""
-    # A single control node need not even run, so a bad setting can be repaired.
+    # A single control node has nobody to wait for.
     if list(map(is_external, as_admin().addresses)) in ([False], [True], [False, True]):
         yield
         return

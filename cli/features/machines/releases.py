@@ -1,7 +1,7 @@
 """The releases in /opt/holdfast: stage one beside the others, switch to it, and prune old ones.
 
-A directory is a release only while it has a manifest, as with Ansible's module `release`. A new one
-is filled under a hidden name, flushed and renamed, so every step can be interrupted and repeated.
+A directory is a release only while it has a manifest. A new one is filled under a hidden name,
+flushed and renamed, so every step can be interrupted and repeated.
 Nothing here restarts a program. The functions block, and raise ReleaseError.
 """
 
@@ -89,6 +89,11 @@ def current(root: Path = ROOT) -> str:
     """Return the name of the release that the units start, or "" if there is none."""
     link = root / CURRENT
     return link.resolve().name if (link / MANIFEST).exists() else ""
+
+
+def has_module(release: str, path: str, root: Path = ROOT) -> bool:
+    """Return whether an installed release has a file or directory in its package `holdfast`."""
+    return any((root / release).glob(f"lib/*/site-packages/holdfast/{path}"))
 
 
 def switch(release: str, root: Path = ROOT) -> None:

@@ -1,6 +1,6 @@
 """Validate, read and write /etc/holdfast/machine.yaml, from which a machine's units are rendered.
 
-`init` and `join` write the file, and so does Ansible. All functions raise ApiError.
+`init` and `join` write the file. All functions raise ApiError.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from holdfast.cli.features.machines import layout
 from holdfast.cli.features.machines.settings_table import SETTINGS
 from holdfast.cli.program_table import GATEWAY, PROGRAMS, MachineRole
 
+FILE_BYTES_MAX = 1 << 20
 _HEADER = "# The settings of this machine. Change one with `holdfast init --set NAME=VALUE`.\n"
 
 
@@ -77,8 +78,9 @@ class MachineSettings:
     def changed(self, changes: Mapping[str, object]) -> MachineSettings:
         """Return the settings with the changes that an installed machine allows."""
         new = parse({**self.values, **changes})
+        movable = () if self.is_control else ("address", "ipv6_address")
         for name, old in self.values.items():
-            if SETTINGS[name].is_fixed and new.values[name] != old:
+            if SETTINGS[name].is_fixed and name not in movable and new.values[name] != old:
                 raise _invalid(
                     f"this machine's setting {name} is {old}, and cannot change until the machine"
                     " has left the cluster with `holdfast leave`"
@@ -91,7 +93,8 @@ def parse_value(name: str, value: object) -> object:
     try:
         return SETTINGS[name].parse(value)
     except ValueError as error:
-        raise _invalid(f"the setting {name} must be {error}, not {value!r:.80}") from None
+        shown = "" if name == "http_proxy" else f", not {value!r:.80}"  # It may have a password.
+        raise _invalid(f"the setting {name} must be {error}{shown}") from None
 
 
 def parse(given: Mapping[str, object]) -> MachineSettings:
@@ -122,19 +125,31 @@ def check_new_ranges(settings: MachineSettings) -> None:
 def load(path: Path = layout.SETTINGS) -> MachineSettings:
     """Return the stored settings. The error's reason is NotFound if there are none."""
     try:
-        stored = yaml.safe_load(path.read_bytes())
+        stored = decode(path.read_bytes(), str(path))
     except FileNotFoundError:
         raise ApiError(Reason.NOT_FOUND, f"{path} is missing: run `holdfast init`") from None
     except PermissionError:
         raise ApiError(Reason.FORBIDDEN, f"only root may read {path}: use sudo") from None
-    except (yaml.YAMLError, ValueError) as error:
-        raise _invalid(f"{path} is not YAML: {' '.join(str(error).split())}") from None
-    if not isinstance(stored, dict):
-        raise _invalid(f"{path} must map the names of settings to their values")
     try:
-        return parse({str(name).removeprefix(PREFIX): value for name, value in stored.items()})
+        return parse(stored)
     except ApiError as error:
         raise _invalid(f"{path}: {error.message}") from None
+
+
+def decode(data: bytes, source: str) -> dict[str, object]:
+    """Return the values in a file of settings, by their names without the prefix."""
+    if len(data) > FILE_BYTES_MAX:
+        raise _invalid(f"{source} is larger than 1 MiB")
+    try:
+        stored = yaml.safe_load(data)
+    except yaml.MarkedYAMLError as error:  # Its text quotes the line, which may have a password.
+        line = error.problem_mark.line + 1 if error.problem_mark else 1
+        raise _invalid(f"{source} is not YAML: {error.problem} in line {line}") from None
+    except (yaml.YAMLError, ValueError, RecursionError) as error:
+        raise _invalid(f"{source} is not YAML: {' '.join(str(error).split())}") from None
+    if not isinstance(stored, dict):
+        raise _invalid(f"{source} must map the names of settings to their values")
+    return {str(name).removeprefix(PREFIX): value for name, value in stored.items()}
 
 
 def save(settings: MachineSettings, path: Path = layout.SETTINGS) -> None:

@@ -101,6 +101,11 @@ _PATH = _matching(
     "an absolute path outside /home, /root and /tmp",
 )
 _URL = r"[\]\[\w.~:/?#@&+,=%-]+"
+_PROXY = _matching(
+    r"https?://([\w.~%!*+,=:-]+@)?([\w.-]+|\[[0-9a-fA-F:]+\])(:\d{1,5})?/?",
+    "a URL such as http://USER:PASSWORD@HOST:PORT, with special characters percent-encoded",
+)
+_DESTINATION = _matching(r"[:.\w-]+(/\d{1,3})?", "names, domains, addresses or ranges")
 _NAME = _text(lambda text: not names.label(text), "lower-case letters, digits and hyphens")
 _TAINT = _matching(
     r"[\w./-]+(=[\w.-]*)?:(NoSchedule|PreferNoSchedule|NoExecute)", "KEY[=VALUE]:EFFECT"
@@ -128,12 +133,14 @@ SETTINGS = {
     "kubelet_port": SettingSpec(10250, _number(0, 65535)),
     "log_archive_size": SettingSpec(None, _optional(_SIZE, None)),
     "log_archive_age": SettingSpec(None, _optional(_AGE, None)),
-    "gateway": SettingSpec(True, _boolean, is_fixed=True),
+    "gateway": SettingSpec(True, _boolean),
     "open_ports": SettingSpec(False, _boolean),
     "floating_address": SettingSpec("", _optional(_IPV4)),
     "control_plane_endpoint": SettingSpec("", _optional(_HOST)),
     "tls_sans": SettingSpec([], _list_of(_HOST)),
     "dns_servers": SettingSpec([], _list_of(_HOST)),
+    "http_proxy": SettingSpec("", _optional(_PROXY)),
+    "no_proxy": SettingSpec([], _list_of(_DESTINATION)),
     "proxy_mode": SettingSpec("auto", _one_of("auto", "iptables", "nftables")),
     "pod_routing": SettingSpec("auto", _one_of("auto", "direct", "tunnel")),
     "log_level": SettingSpec("info", _one_of("debug", "info", "warning", "error")),

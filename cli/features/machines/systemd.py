@@ -32,6 +32,11 @@ def systemctl(*arguments: str) -> str:
     return run("systemctl", *arguments)
 
 
+def state(unit: str, name: str = "ActiveState") -> str:
+    """Return one property of a unit."""
+    return systemctl("show", f"--property={name}", "--value", unit).strip()
+
+
 def start(unit: str) -> None:
     """Start a unit unless it runs, and wait for at most START_S until it is ready."""
     try:

@@ -1,6 +1,7 @@
 """Render a machine's systemd units from its settings.
 
-The templates are links to those of the Ansible roles, and give the same text as they do there.
+The functions take the name of the installed release that the units will start. It matters only for
+a rollback to one that lacks some programs or flags, and defaults to the running one.
 """
 
 from __future__ import annotations
@@ -10,52 +11,66 @@ from pathlib import Path
 from holdfast.api import atomic_files
 from holdfast.api.atomic_files import Durability
 from holdfast.api.features.enrollment.cluster_settings import PREFIX
-from holdfast.cli.features.machines import layout, systemd
+from holdfast.cli.features.machines import host_files, layout, purge, releases, systemd
 from holdfast.cli.features.machines.purge import EXECUTOR
 from holdfast.cli.features.machines.settings import MachineSettings
 
 TEMPLATES = Path(__file__).with_name("templates")
 
 
-def render(settings: MachineSettings) -> dict[str, str]:
+def _programs(settings: MachineSettings, release: str) -> list[str]:
+    modules = {name: name for name in settings.programs} | {EXECUTOR: "cli/features/machines"}
+    is_other = release in releases.installed()
+    return [
+        name for name, path in modules.items() if not is_other or releases.has_module(release, path)
+    ]
+
+
+def render(settings: MachineSettings, release: str = "") -> dict[str, str]:
     """Return the text of each of the machine's units, by file name."""
     import jinja2
 
     environment = jinja2.Environment(  # noqa: S701 (the output is not HTML)
         trim_blocks=True, keep_trailing_newline=True, undefined=jinja2.StrictUndefined
     )
-    environment.filters["bool"] = bool
-    values = settings.values
+    values, programs = settings.values, _programs(settings, release)
     node_ips = (
         values["ipv6_address" if ":" in cidr else "address"]
         for cidr in values["service_cidr"].split(",")
     )
     derived = {
-        "tells": True,
-        "self_managing": True,
+        "notifies": not release.startswith("0.1."),
+        "self_managing": EXECUTOR in programs,
         "dns": settings.network.dns,
         "node_ips": ",".join(node_ips),
     }
     variables = {PREFIX + name: value for name, value in {**values, **derived}.items()}
     return {
         path.stem: environment.from_string(path.read_text("utf-8")).render(variables)
-        for name in (*settings.programs, EXECUTOR)
+        for name in programs
         for path in sorted(TEMPLATES.glob(f"holdfast-{name}.*.j2"))
     }
 
 
-def outdated(settings: MachineSettings) -> dict[str, str]:
+def outdated(settings: MachineSettings, release: str = "") -> dict[str, str]:
     """Return the part of `render` that differs from the installed files."""
     return {
         name: text
-        for name, text in render(settings).items()
-        if not (path := layout.UNITS / name).exists() or path.read_text("utf-8") != text
+        for name, text in render(settings, release).items()
+        if host_files.installed_text(layout.UNITS / name) != text
     }
 
 
-def write(settings: MachineSettings) -> None:
-    """Install the units, without starting or restarting any. Raises ApiError or OSError."""
-    for name, text in outdated(settings).items():
+def obsolete(settings: MachineSettings, release: str = "") -> dict[str, Path]:
+    """Return the installed optional services that the machine no longer has, by program."""
+    unwanted = {"gateway", "storaged", EXECUTOR}.difference(_programs(settings, release))
+    return {name: path for name, path in purge.installed_units().items() if name in unwanted}
+
+
+def write(settings: MachineSettings, release: str = "") -> None:
+    """Install the units and `host_files`, without starting any. Raises ApiError or OSError."""
+    host_files.write(settings)
+    for name, text in outdated(settings, release).items():
         atomic_files.write(layout.UNITS / name, text.encode(), Durability.NEW, 0o644)
     systemd.systemctl("daemon-reload")
 
@@ -70,9 +85,15 @@ def upgrade(settings: MachineSettings) -> None:
         atomic_files.sync(layout.UNITS / "multi-user.target.wants")
 
 
-def enable(settings: MachineSettings) -> None:
+def started_at_boot(settings: MachineSettings, release: str = "") -> list[str]:
+    """Return the units that always run. The path units among them start the others on demand."""
+    return [name for name, text in render(settings, release).items() if "\n[Install]\n" in text]
+
+
+def enable(settings: MachineSettings, release: str = "") -> None:
     """Have the units start at boot, and start the path units now. Raises ApiError."""
-    names = [name for name, text in render(settings).items() if "\n[Install]\n" in text]
+    names = started_at_boot(settings, release)
     systemd.systemctl("enable", "--quiet", *names)
-    systemd.systemctl("start", *(name for name in names if name.endswith(".path")))
+    if triggers := [name for name in names if name.endswith(".path")]:
+        systemd.systemctl("start", *triggers)
     atomic_files.sync(layout.UNITS / "multi-user.target.wants")

@@ -112,7 +112,7 @@ class _MachineTasks:
 
     def _remove_unknown_units(self) -> None:
         """Remove the storage daemon's units after a rollback to a release that has none."""
-        if not any((releases.ROOT / self._release).glob("lib/*/site-packages/holdfast/storaged")):
+        if not releases.has_module(self._release, "storaged"):
             with contextlib.suppress(purge.PurgeError):  # That release never starts them.
                 purge.remove_programs(purge.installed_units("storaged"), ())
 

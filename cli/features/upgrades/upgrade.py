@@ -87,6 +87,7 @@ def start_(
     The cluster saves a backup, and then upgrades its control nodes and its nodes. It goes on if you
     interrupt the command. Run the command again to follow it, or to retry after a failure.
     """
+    from holdfast.cli.features.machines import host_files
     from holdfast.cli.features.upgrades import output, packages, start
 
     if len(sources) != len(checksums) or len(sources) > _PACKAGES_MAX:
@@ -98,6 +99,7 @@ def start_(
         if upgrade is not None and not detach:
             await output.follow(client, upgrade)
 
+    host_files.use_proxy()
     scratch = tempfile.TemporaryDirectory(prefix="holdfast-upgrade-")
     with scratch:
         files = [

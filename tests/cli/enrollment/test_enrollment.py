@@ -112,6 +112,16 @@ def test_only_a_dead_machine_is_removed_from_afar(own: Cluster, admin: Endpoint)
     assert not asyncio.run(bootstrap.is_accepted(node, time.time()))
 
 
+def test_a_check_refuses_like_a_removal_and_changes_nothing(own: Cluster) -> None:
+    silent_node(own, "checked")
+    problems = {"checked": "holds the data", "control-1": "last control", "other": "no machine"}
+    for name, problem in problems.items():
+        assert problem in own.refused("leave", "--check", name)
+    for name in ("checked", "node-0"):
+        assert "can be removed" in own.run("leave", "--check", name, "--delete-data")
+        assert "SchedulingDisabled" not in own.run("get", "node", name)
+
+
 def test_the_last_control_node_stays(admin: Endpoint) -> None:
     request = LeaveRequest(force=True, delete_data=True)
     with pytest.raises(ApiError, match="--delete-cluster"):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import json
 import os
 import subprocess
@@ -17,7 +18,7 @@ from holdfast.api.features.enrollment.cluster_settings import FOR_CONTROL_NODES,
 from holdfast.api.release import Release
 from holdfast.api.rpc.v1.enrollment_pb2 import EnrollmentDescription
 from holdfast.cli.features.machines import (
-    firewall,
+    host_files,
     install_flags,
     preflight,
     settings,
@@ -48,13 +49,11 @@ PLAYBOOK = """
 - hosts: all
   gather_facts: false
   tasks:
-  - import_role: {name: holdfast.cluster.machine}
+  - import_role: {name: holdfast.cluster.holdfast}
     when: false
   - debug:
       msg:
-        settings: "{{ machine_settings | to_nice_yaml }}"
-        openings: "{{ holdfast_openings }}"
-        units: "{{ query('template', *templates) }}"
+        settings: "{{ holdfast_settings | to_json }}"
 """
 
 
@@ -63,20 +62,15 @@ def services(machine: settings.MachineSettings) -> dict[str, str]:
     return {name: rendered[f"holdfast-{name}.service"] for name in machine.programs}
 
 
-def test_the_defaults_and_templates_are_ansibles() -> None:
+def test_the_defaults_are_ansibles() -> None:
     defaults = yaml.safe_load((ANSIBLE / "roles/holdfast/defaults/main.yml").read_text())
     for name in SETTINGS.keys() - LEAST.keys():
         assert SETTINGS[name].default == defaults[PREFIX + name], name
     assert {*FOR_NODES, *FOR_CONTROL_NODES} <= SETTINGS.keys()
-    linked = {path.resolve() for path in units.TEMPLATES.iterdir()}
-    assert linked == set(ANSIBLE.resolve().glob("roles/*/templates/*"))
 
 
-def test_the_file_that_ansible_writes_gives_the_units_that_it_installs(tmp_path: Path) -> None:
-    expected = settings.parse(LEAST | MOST)
-    rendered = units.render(expected)
+def test_the_playbooks_pass_every_setting(tmp_path: Path) -> None:
     host = {PREFIX + name: value for name, value in (LEAST | MOST).items()}
-    host["templates"] = [str(units.TEMPLATES / f"{name}.j2") for name in rendered]
     inventory = {group: {"hosts": {"a": host}} for group in ("control", "nodes")}
     (tmp_path / "hosts.json").write_text(json.dumps(inventory))
     (tmp_path / "play.yml").write_text(PLAYBOOK)
@@ -92,11 +86,58 @@ def test_the_file_that_ansible_writes_gives_the_units_that_it_installs(tmp_path:
     )
     assert result.returncode == 0, result.stdout + result.stderr
     found = json.JSONDecoder().raw_decode(result.stdout.partition("ok: [a] => ")[2])[0]["msg"]
-    assert yaml.safe_load(found["settings"]).keys() == {PREFIX + name for name in SETTINGS}
-    (tmp_path / "machine.yaml").write_text(found["settings"])
-    assert settings.load(tmp_path / "machine.yaml") == expected
-    assert found["units"] == list(rendered.values())
-    assert found["openings"] == firewall.openings(expected)
+    given = from_config(found["settings"].encode())
+    assert given.keys() == SETTINGS.keys() - {"http_proxy"}  # That is a secret option of its own.
+    assert settings.parse(given) == settings.parse(LEAST | MOST)
+
+
+def from_config(data: bytes, *assignments: str) -> dict[str, object]:
+    file = io.BytesIO(data)
+    file.name = "settings.yaml"
+    return install_flags.given_settings({"config": file, "assignments": assignments})
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_flags_override_the_configuration_file(encoding: str) -> None:
+    data = "holdfast_max_pods: 1\r\nlog_level: debug\r\n".encode(encoding)
+    assert from_config(data, "log_level=error") == {"max_pods": 1, "log_level": "error"}
+
+
+@pytest.mark.parametrize(
+    ("text", "problem"),
+    [
+        ("max_pod: 1", "--config: there is no setting 'max_pod'; did you mean max_pods"),
+        ("- secret", "must map the names"),
+        ("http_proxy: 'http://a:secret@b", "is not YAML"),
+        ("http_proxy: a:secret@b", "the setting http_proxy must be a URL"),
+    ],
+)
+def test_a_bad_configuration_file_is_rejected_without_its_secrets(text: str, problem: str) -> None:
+    with pytest.raises(ApiError, match=problem) as raised:
+        from_config(text.encode())
+    assert "secret" not in raised.value.message
+
+
+def test_the_proxys_password_is_in_one_private_file() -> None:
+    proxy = {"http_proxy": "http://a:secret@b:3128", "no_proxy": ".example,10.0.0.0/8"}
+    machine = settings.parse(LEAST | proxy)
+    files = {**host_files.render(machine), **units.render(machine)}
+    assert [name for name, text in files.items() if ":secret@" in text] == [host_files.PROXY]
+    assert str(host_files.PROXY) in files["holdfast-control.service"]
+    direct = host_files.proxy_environment(machine)["NO_PROXY"].split(",")
+    assert {"localhost", "10.96.0.0/16", ".example", "10.0.0.0/8"} <= set(direct)
+
+
+def test_only_a_machine_without_a_control_node_may_get_another_address() -> None:
+    change = {"address": "192.0.2.2"}
+    assert settings.parse(LEAST | {"roles": ["node"]}).changed(change).address == "192.0.2.2"
+    with pytest.raises(ApiError, match="cannot change"):
+        settings.parse(LEAST).changed(change)
+
+
+def test_a_dual_stack_node_has_its_addresses_in_the_order_of_the_ranges() -> None:
+    unit = services(settings.parse(LEAST | MOST))["node"]
+    assert "--node-ip fd00::1,192.0.2.1 " in unit and "--cluster-dns fd00:96::a " in unit
 
 
 @pytest.mark.parametrize(

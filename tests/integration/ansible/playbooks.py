@@ -100,6 +100,13 @@ def run_playbook(
     return PlaybookResult(output, time.monotonic() - started_at, changed, broken)
 
 
+def play(machines: Machines, playbook: str, *arguments: str) -> PlaybookResult:
+    """Run a playbook that must succeed."""
+    result = run_playbook(machines, playbook, *arguments)
+    assert not result.broken, result.output
+    return result
+
+
 def holdfast(machines: Machines, *arguments: str) -> str:
     """Run the CLI on the first control node and return its standard output."""
     return machines.run("control-1", "holdfast", *arguments)

@@ -10,26 +10,23 @@ from __future__ import annotations
 import contextlib
 import json
 import logging
-import shutil
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 import yaml
 
+from tests.integration.ansible import released
 from tests.integration.ansible.playbooks import (
-    ROOT,
     apply_web,
     assert_no_token_leaked,
     bundle,
     holdfast,
+    play,
     run_playbook,
 )
-from tests.integration.versions.builds import RELEASED
 from tests.machines import sets
-from tests.released import commits
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 
@@ -41,13 +38,11 @@ log = logging.getLogger(__name__)
 
 
 def test_upgrade_rotate_remove_and_restore(tmp_path: Path) -> None:
-    old = _released_bundle(tmp_path)
+    released.bundle(released.FIRST)
     new = bundle()
     # With `same=True`, each control machine is also a worker node.
     with sets.booted(control=3, same=True) as machines:
-        assert not (
-            result := run_playbook(machines, "site", "-e", f"holdfast_bundle={old}")
-        ).broken, result
+        released.install(machines, released.FIRST)
         address = _deploy_service(machines)
         with _client_traffic(machines, address) as report:
             upgraded = run_playbook(machines, "upgrade", "-e", f"holdfast_bundle={new}")
@@ -56,26 +51,8 @@ def test_upgrade_rotate_remove_and_restore(tmp_path: Path) -> None:
         assert holdfast(machines, "get", "nodes").count(" v0.1.0") == 0
 
         _check_rotation(machines)
+        _check_lost_store(machines)
         _check_remove_and_restore(machines, tmp_path / "cluster.backup")
-
-
-def _released_bundle(scratch: Path) -> Path:
-    """Build a bundle of the first release."""
-    commits.require(RELEASED)
-    tree = scratch / "released"
-    git = ["git", "-C", str(ROOT), "worktree"]
-    subprocess.run([*git, "add", "--detach", str(tree), RELEASED], check=True, capture_output=True)
-    try:
-        for name in ("bundle", "requirements"):
-            shutil.copytree(ROOT / name, tree / name)
-        result = subprocess.run(
-            [sys.executable, "-m", "bundle", "--out", str(scratch)],
-            cwd=tree, capture_output=True, text=True,
-        )  # fmt: skip
-        assert result.returncode == 0, result.stderr
-        return Path(result.stdout.strip())
-    finally:
-        subprocess.run([*git, "remove", "--force", str(tree)], check=True)
 
 
 def _deploy_service(machines: sets.Machines) -> str:
@@ -133,6 +110,15 @@ def _check_rotation(machines: sets.Machines) -> None:
     use_old_kubeconfig = "holdfast --kubeconfig /srv/old get nodes 2>&1 || :"
     assert "was revoked" in machines.run("control-1", "sh", "-c", use_old_kubeconfig)
     assert_no_token_leaked(machines, rotated.output)
+
+
+def _check_lost_store(machines: sets.Machines) -> None:
+    """A control node that has lost its data joins again, as a new member."""
+    machines.run("control-2", "systemctl", "stop", "holdfast-control")
+    machines.run("control-2", "rm", "-r", "/var/lib/holdfast/control")
+    play(machines, "site")
+    assert holdfast(machines, "member", "list").count("voter") == 2
+    holdfast(machines, "member", "wait")
 
 
 def _check_remove_and_restore(machines: sets.Machines, backup: Path) -> None:

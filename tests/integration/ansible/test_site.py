@@ -53,7 +53,7 @@ def test_site_playbook_installs_a_cluster_on_bare_machines() -> None:
     with sets.booted(control=3, nodes=2) as machines:
         dry_run = run_playbook(machines, "site", "--check", "--diff")
         assert not dry_run.broken, dry_run.output
-        assert "+ExecStart=/opt/holdfast/current/bin/holdfast control" in dry_run.output
+        assert '+roles: ["control"]' in dry_run.output
         assert not machines.run("control-1", "sh", "-c", "ls -d /opt/holdfast* /etc/holdfast* || :")
 
         # Install containerd on node-2 without a configuration file, as Ubuntu's package does.
@@ -165,6 +165,7 @@ def _check_reset(machines: sets.Machines) -> None:
     result = run_playbook(machines, "reset", "-e", "holdfast_reset=yes")
     assert not result.broken, result.output
     for member in machines.members:
+        machines.run(member.name, "dpkg", "--purge", "holdfast")  # Holdfast removes no package.
         # /var/lib/holdfast is a mount point on these machines, so it stays, but must be empty.
         find_command = (
             "find / -xdev -name '*holdfast*' -not -path /var/lib/holdfast -not -path '/var/log/*'"

@@ -123,7 +123,7 @@ def restart_and_reboot(machines: Machines) -> None:
 
 def remove_and_reset(machines: Machines, devices: dict[str, str]) -> None:
     refused = play(machines, "remove", "-e", "holdfast_remove=node-2")
-    assert "node-2 holds copies of replicated volumes" in refused.output
+    assert "node-2 has a disk of the storage pool" in refused.output
     assert signatures(machines, "node-2", devices["node-2"]) == ["ceph_bluestore"]
     reset = play(machines, "reset", "-e", "holdfast_reset=yes")
     assert not reset.broken, reset.output

@@ -98,7 +98,7 @@ def limits_of(cluster: MixedCluster, pod: Any) -> list[tuple[int, int]]:
 def test_machine_is_debian_13_with_cgroup_v2(cluster: MixedCluster) -> None:
     node = cluster.node
     assert node.run("stat -f -c %T /sys/fs/cgroup").strip() == "cgroup2fs"
-    assert node.run("/opt/holdfast/current/bin/python3 --version").startswith("Python 3.13.")
+    assert node.run("/opt/holdfast/current/bin/python3 --version").startswith("Python 3.11.")
     assert node.run("readlink /opt/cni/bin/bridge").strip() == "/usr/lib/cni/bridge"
     assert (
         "Debian GNU/Linux 13" in cluster.get(f"node/{node.name}")["status"]["nodeInfo"]["osImage"]

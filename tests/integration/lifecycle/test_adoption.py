@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
 from holdfast.api import package_files
+from tests.integration.ansible import released
 from tests.integration.ansible.playbooks import run_playbook
 from tests.integration.lifecycle import applications
 from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.machines import packages, sets
-from tests.released import commits
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 
@@ -55,31 +52,15 @@ def adopt_from_up(pair: InstalledCluster) -> None:
     pair.wait_until_ready()
 
 
-def test_a_released_ansible_cluster_is_adopted_under_load(package: Path, tmp_path: Path) -> None:
-    bundle = released_bundle(tmp_path)
+def test_a_released_ansible_cluster_is_adopted_under_load(package: Path) -> None:
+    bundle = released.bundle(RELEASED)
     with sets.booted(3, same=True, prepared=True) as machines:
         cluster = InstalledCluster(machines)
-        install_released(cluster, bundle)
+        released.install(machines, RELEASED, *VARIABLES)
+        applications.deploy_database(cluster)
+        applications.deploy_web(cluster)
         adopt_from_ansible(cluster, package)
         ansible_goes_on(cluster, bundle, package)
-
-
-def released_bundle(checkout: Path) -> Path:
-    """Unpack the released commit, and build its bundle with its own tools."""
-    commits.require(RELEASED)
-    subprocess.run(["tar", "x", "-C", checkout], input=commits.archive(RELEASED), check=True)
-    command = [sys.executable, "-m", "bundle", "--out", str(checkout)]
-    return Path(os.fsdecode(subprocess.check_output(command, cwd=checkout).strip()))
-
-
-def install_released(cluster: InstalledCluster, bundle: Path) -> None:
-    bundles = dict.fromkeys(cluster.names, bundle)
-    site = run_playbook(
-        cluster.machines, "site", *VARIABLES, bundles=bundles, checkout=bundle.parent
-    )
-    assert not site.broken, site.output
-    applications.deploy_database(cluster)
-    applications.deploy_web(cluster)
 
 
 def adopt_from_ansible(cluster: InstalledCluster, package: Path) -> None:

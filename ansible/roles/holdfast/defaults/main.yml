@@ -48,6 +48,8 @@ holdfast_storage_disks: []
 
 # Open the cluster's ports in ufw, if the machine uses it. docs/guides/install.md lists them.
 holdfast_open_ports: false
+# The preflight checks whose failures are only warnings. Your own rules in ufw may be enough.
+holdfast_ignore_checks: [firewall]
 
 # --- Cluster settings: the same on all hosts -------------------------------------------------
 
@@ -67,6 +69,10 @@ holdfast_control_plane_endpoint: ""
 holdfast_tls_sans: []
 # Upstream DNS servers for names outside the cluster. If empty, the machine's resolv.conf is used.
 holdfast_dns_servers: []
+# The proxy for images, packages, certificates, alerts and backups, such as http://proxy:3128, and
+# the names, domains and ranges that are reached without it.
+holdfast_http_proxy: ""
+holdfast_no_proxy: []
 # The packet filter for Services: iptables, nftables or auto. With auto, a machine keeps the one that
 # it used before, and a new machine uses nftables if it works there.
 holdfast_proxy_mode: auto
@@ -118,11 +124,12 @@ holdfast_backup_directories: []
 # The options of `holdfast storage enable`, which waits until the pool is healthy, such as --no-wait.
 holdfast_storage_flags: [--timeout=30m]
 
-# Whether to drain a node before changing it, and with which flags. A node is drained only if
-# another node can take its pods. Pods survive agent restarts, so draining is only a precaution. See
-# `holdfast drain --help`.
+# Whether the playbook `remove` drains a node, and with which flags of `holdfast drain`. Otherwise it
+# deletes the node's pods, whatever their disruption budgets say.
 holdfast_drain: true
 holdfast_drain_flags: [--ignore-daemonsets, --delete-emptydir-data, --timeout=5m]
+# Whether `remove` may destroy the data of volumes. Pass it with -e for one run.
+holdfast_delete_data: false
 
 # --- Federation: the same on all hosts of a cluster ------------------------------------------
 
@@ -138,8 +145,8 @@ holdfast_may_coordinate: true
 # That defaults to the first by name.
 holdfast_cluster: ""
 holdfast_coordinator: ""
-# The bundle to install, built by `bin/bundle`. If empty, this checkout is installed, and machines
-# get the dependencies from their own package sources and Python index.
+# The bundle to install, built by `bin/bundle`. If empty, each machine builds the Debian package of
+# this checkout, with its own package sources and Python index.
 holdfast_bundle: ""
 # The Debian package to install instead, built by `bin/package`. Machines then need no Python index.
 holdfast_package: ""

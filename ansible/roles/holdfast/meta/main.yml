@@ -1,7 +1,7 @@
 ---
 galaxy_info:
   author: The Holdfast maintainers
-  description: Defines the variables of all roles and installs a release
+  description: Installs Holdfast's Debian package and calls its commands
   license: Apache-2.0
   min_ansible_version: "2.16"
   platforms:

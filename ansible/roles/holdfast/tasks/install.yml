@@ -30,12 +30,22 @@
 - name: Check whether the release is installed
   holdfast.cluster.release: &release
     release: "{{ holdfast_release }}"
-    packages: "{{ holdfast_packages }}"
+    packages: "{{ ['haproxy'] if holdfast_is_gateway else [] }}"
+    http_proxy: "{{ holdfast_http_proxy or '' }}"
+    no_proxy: "{{ holdfast_no_proxy }}"
     bundle: /var/cache/holdfast-bundle.tar
   check_mode: true
   diff: false
   changed_when: false
   register: holdfast_installed
+
+- name: Fail if the bundle or package is older than these playbooks
+  when: not holdfast_installed.is_staged and not holdfast_manifest.installer | default(0)
+  any_errors_fatal: true
+  ansible.builtin.fail:
+    msg: >-
+      {{ holdfast_bundle_file }} holds {{ holdfast_manifest.release }}, which is older than these
+      playbooks: build it again in this checkout, or use the playbooks of that release
 
 - name: Copy the bundle
   when: holdfast_installed.diff.after != ''
@@ -48,4 +58,3 @@
 - name: Install the release
   when: holdfast_installed.diff.after != ''
   holdfast.cluster.release: *release
-  register: holdfast_unpacked

@@ -1,11 +1,9 @@
 ---
 # Sets holdfast_leads to whether this machine is the leader. It is false if there is no cluster yet.
-# holdfast_speaker is the control node on which CLI commands run, and holdfast_speaker_command is
-# the path of the CLI there.
 - name: List the control nodes
   run_once: true
   ansible.builtin.command:
-    argv: ["{{ holdfast_speaker_command }}", member, list]
+    argv: ["{{ holdfast_command }}", member, list]
   delegate_to: "{{ holdfast_speaker }}"
   check_mode: false
   changed_when: false

@@ -20,12 +20,14 @@
   ansible.builtin.fail:
     msg: "{{ holdfast_groups | holdfast.cluster.system_mistake(hostvars) }}"
 
+# apt does not wait for the lock of its lists. A proxy's password must not be on a command line.
 - name: Install Python
   when: "'/python3' not in holdfast_system"
   ansible.builtin.raw: >-
-    export DEBIAN_FRONTEND=noninteractive;
-    apt-get -q -o DPkg::Lock::Timeout=300 update &&
-    apt-get -q -y -o DPkg::Lock::Timeout=300 --no-install-recommends install python3
+    export LC_ALL=C DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
+    {{ 'http_proxy=' + holdfast_http_proxy | quote if holdfast_http_proxy and '@' not in holdfast_http_proxy else '' }};
+    for _ in $(seq 150); do apt-get -q update 2>&1 | grep 'Could not get lock' || break; sleep 2; done;
+    apt-get -q -y -o DPkg::Lock::Timeout=300 install --no-remove --no-install-recommends python3
   changed_when: true
 
 - name: Report that check mode needs Python

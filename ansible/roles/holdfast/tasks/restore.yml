@@ -32,6 +32,7 @@
           {% for name in ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY', 'AWS_DEFAULT_REGION'] if holdfast_restore_from is match('s3:') %}
           export {{ name }}={{ lookup('ansible.builtin.env', name) | quote }}
           {% endfor %}
+          [ ! -e /etc/holdfast/proxy.env ] || { set -a; . /etc/holdfast/proxy.env; }
           exec "$@"
         mode: "0600"
       no_log: true

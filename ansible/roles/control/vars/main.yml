@@ -1,2 +1,0 @@
----
-control_unit: "{{ lookup('ansible.builtin.template', 'holdfast-control.service.j2') }}"

@@ -1,2 +1,0 @@
----
-netproxy_unit: "{{ lookup('ansible.builtin.template', 'holdfast-netproxy.service.j2') }}"

@@ -1,5 +1,0 @@
----
-- name: Restart containerd
-  ansible.builtin.service:
-    name: containerd
-    state: restarted
