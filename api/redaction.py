@@ -28,7 +28,7 @@ EXCERPT_CHARACTERS_MIN = 300
 
 _NAME_KEYS = ("namespace", "database", "dbname", "host", "user", "username")
 """Keys of Secrets whose values usually also name objects, which must stay readable."""
-_WORD = re.compile(r"\\[nrt]|([\w+~.!#$%^*-]{5,}[\w+~!#$%^*-])")
+_WORD = re.compile(r"\\[nrt]|([\w+~!#$%^*-][\w+~.!#$%^*-]{4,}[\w+~!#$%^*-])")
 """A word of six or more characters. An escape of JSON is not part of the word that follows it."""
 _LOGIN_URL = re.compile(r"[\w+:-]{1,32}://[^\s/:]*:([^\s/]+)@[^\s?]*(.*)")
 _SENSITIVE = re.compile("pass|secret|token|key|credential|auth", re.IGNORECASE)
@@ -105,7 +105,7 @@ class Redactor:
             return
         text = value[:VALUE_BYTES_MAX].decode(errors="replace").strip()
         parts, lines = [text], text.splitlines()
-        if url := _LOGIN_URL.fullmatch(text):
+        if len(lines) == 1 and (url := _LOGIN_URL.match(text)):
             parts += [url[1], unquote(url[1])]
             words = _words(f"{url[1]} {url[2]}")
         elif len(lines) == 1:

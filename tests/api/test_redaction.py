@@ -77,3 +77,10 @@ def test_values_that_overlap_or_were_cut_leave_no_part() -> None:
     assert redactor.redact_values("open-sesame-seed") == "[redacted]"
     assert redactor.redact_excerpt(f"me-seed{filler}open-s") == f"[redacted]{filler}[redacted]"
     assert redactor.redact_excerpt("cannot open") == "cannot open"
+
+
+@pytest.mark.parametrize("unit", ["@", ".", ":", "http://", " -a"])
+def test_repetitive_values_cause_no_endless_backtracking(unit: str) -> None:
+    redactor, value = Redactor(), f"a://a:{(unit * 4000)[:4000]}\nx"
+    redactor.learn("a", value.encode())
+    assert redactor.redact_text(value) == "[redacted]"
