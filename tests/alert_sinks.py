@@ -1,16 +1,21 @@
-"""A mail server and a webhook that keep the alerts they get. Each serves in threads."""
+"""A mail server and a webhook that keep their alerts, and a proxy. Each serves in threads."""
 
 from __future__ import annotations
 
+import base64
+import contextlib
 import email
 import email.policy
 import json
+import select
+import socket
 import socketserver
 import threading
 import time
 from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler
 from typing import Any, NamedTuple, Self
+from urllib.parse import urlsplit
 
 TOKEN = "open-sesame"
 """The secret part of the webhook's URL."""
@@ -75,9 +80,48 @@ class WebhookSink(_Sink):
         """The method and target of every request, accepted or not."""
         self.code = 200
         self.location = ""
+        self.body = b"ok"
         self.answers = threading.Event()
         """While it is clear, the server keeps what it gets, but does not answer yet."""
         self.answers.set()
+
+
+class LoopbackProxy(_Sink):
+    """An HTTP proxy with a password, which connects only to this machine."""
+
+    def __init__(self) -> None:
+        super().__init__("127.0.0.2", _ProxyHandler)
+        self.url = f"http://ops:p%40ss@{self.address}"
+        self.requests: list[str] = []
+        """The method and target of every request."""
+
+
+class _ProxyHandler(socketserver.StreamRequestHandler):
+    server: LoopbackProxy
+    rbufsize = 0
+
+    def handle(self) -> None:
+        head = b""
+        while (line := self.rfile.readline()).strip():
+            head += line
+        method, target, *_ = head.decode().split()
+        self.server.requests.append(f"{method} {target}")
+        url = urlsplit(f"//{target.removeprefix('http://')}")
+        if base64.b64encode(b"ops:p@ss") not in head:
+            self.wfile.write(b"HTTP/1.0 407 wrong\r\n\r\n")
+        elif url.hostname in ("localhost", "127.0.0.1"):
+            with socket.create_connection(("127.0.0.1", url.port)) as server:
+                if method == "CONNECT":
+                    self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\n")
+                else:
+                    server.sendall(head + line)
+                self._relay(server)
+
+    def _relay(self, server: socket.socket) -> None:
+        peers = {server: self.connection, self.connection: server}
+        with contextlib.suppress(ConnectionError):
+            while data := (source := select.select(peers, (), ())[0][0]).recv(1 << 16):
+                peers[source].sendall(data)
 
 
 class _MailHandler(socketserver.StreamRequestHandler):
@@ -121,9 +165,9 @@ class _WebhookHandler(BaseHTTPRequestHandler):
         sink.answers.wait(60)
         self.send_response(code)
         self.send_header("Location", sink.location)
-        self.send_header("Content-Length", "2")
+        self.send_header("Content-Length", str(len(sink.body)))
         self.end_headers()
-        self.wfile.write(b"ok")
+        self.wfile.write(sink.body)
 
     def do_GET(self) -> None:
         self.do_POST()

@@ -13,7 +13,7 @@ from holdfast.control.features.alerts.sender import protocol
 from holdfast.control.features.alerts.sender.protocol import SendOrder, SendResult
 from holdfast.control.library_process import start_module
 
-_TIMED_OUT = SendResult("the delivery did not finish in time")
+_TIMED_OUT = SendResult(protocol.TIMED_OUT)
 
 
 class SenderProcess:
@@ -27,15 +27,15 @@ class SenderProcess:
         """Deliver, unless the check has failed. Call it at most once."""
         if self._child is None or self.checked.error:
             return self.checked
-        return await _exchange(self._child, b"", protocol.SEND_TIMEOUT_S)
+        result = await _exchange(self._child, b"", protocol.SEND_TIMEOUT_S)
+        return protocol.with_advice(result, self.checked.service)
 
 
 @contextlib.asynccontextmanager
 async def start_sender(order: SendOrder) -> AsyncIterator[SenderProcess]:
     """Yield a sender, and end it after the block."""
     try:
-        # A proxy would connect to addresses that the sender cannot check.
-        child = await start_module(f"{__package__}.sender", uses_proxy=not order.policy)
+        child = await start_module(f"{__package__}.sender", uses_proxy=True)
     except OSError as error:
         yield SenderProcess(
             None, SendResult(f"the leader cannot start a process: {error.strerror}")

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
 import pytest
 from apprise import plugins
+from requests.adapters import HTTPAdapter
 
 from holdfast.control.features.alerts.process import start_sender
-from holdfast.control.features.alerts.sender import destinations
+from holdfast.control.features.alerts.sender import destinations, failures, on_call, protocol
 from holdfast.control.features.alerts.sender.protocol import (
     AddressPolicy,
     AlertNotification,
@@ -166,3 +168,44 @@ async def test_the_machines_own_address_must_be_allowed_by_itself(hook: WebhookS
     ) as sender:
         assert "--allow-cidr" in (await sender.send()).error
     assert not hook.requests
+
+
+@pytest.fixture
+def service(hook: WebhookSink, monkeypatch: pytest.MonkeyPatch) -> WebhookSink:
+    """A server that gets the requests for all services with fixed addresses."""
+    original = HTTPAdapter.send
+
+    def redirect(adapter: HTTPAdapter, request: Any, **_options: Any) -> Any:
+        request.url = f"http://{hook.address}{request.path_url}"
+        return original(adapter, request)
+
+    monkeypatch.setattr(HTTPAdapter, "send", redirect)
+    hook.body = b'{"requestId": "1"}'
+    return hook
+
+
+@pytest.mark.parametrize("scheme", on_call.INCIDENT_ARGUMENTS)
+def test_an_alert_opens_and_closes_its_own_incident(service: WebhookSink, scheme: str) -> None:
+    rest = {"pagertree": "int_0123456789", "incidentio": "SOURCE/token"}.get(scheme, "key")
+    if scheme.startswith(("splunk", "victorops", "pagerduty", "opsimate")):
+        rest = "key@localhost"
+    elif scheme.startswith("goalert"):
+        rest = "localhost/12345678-1234-4234-8234-123456789012"
+    for status in ("firing", "resolved", "test"):
+        notification = replace(FIRING, alert="the-uid", status=status)
+        assert send(f"{scheme}://{rest}", notification) == SendResult(is_accepted=True)
+    sent = [str(pair) for pair in zip(service.requests, service.received, strict=True)]
+    assert all("the-uid" in text for text in sent)
+    closing = re.compile(
+        r"'(resolved?|closed?|recovery)'|/close\?identifierType=alias", re.IGNORECASE
+    )
+    assert [bool(closing.search(text)) for text in sent] == [False, True] * 2, sent
+    service.code = 401
+    assert not send(f"{scheme}://{rest}", notification).is_accepted
+
+
+def test_a_silent_mail_server_suggests_a_blocked_port() -> None:
+    for error in (*map(failures.describe, (TimeoutError(), OSError())), protocol.TIMED_OUT):
+        assert "block the mail ports" in protocol.with_advice(SendResult(error), "mail").error
+        assert protocol.with_advice(SendResult(error), "webhook").error == error
+    assert not protocol.with_advice(SendResult(is_accepted=True), "mail").error

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import requests
 
-from holdfast.control.features.alerts.sender import failures, restrictions
+from holdfast.control.features.alerts.sender import failures, on_call, restrictions
 from holdfast.control.features.alerts.sender.protocol import (
     AlertNotification,
     SendError,
@@ -74,8 +74,9 @@ def create_plugin(arguments: dict[str, Any], notification: AlertNotification) ->
     # The leader retries, and must learn of every failure.
     arguments.update(redirect=False, retry=0, optional=False, emojis=False)
     arguments.update(cto=CONNECT_TIMEOUT_S, rto=TIMEOUT_S)
+    on_call.identify(arguments, notification.alert)
     if scheme == "pagerduty":
-        arguments.update(action="map", dedup=notification.alert)
+        arguments["action"] = "map"
         arguments.setdefault("click", notification.fields["link"])
         arguments["source"] = arguments["source"] or notification.fields["cluster"]
         arguments["details"]["message"] = notification.text  # The summary is cut short.
@@ -101,6 +102,7 @@ def create_plugin(arguments: dict[str, Any], notification: AlertNotification) ->
     plugin = Apprise.instantiate(arguments, asset)
     if plugin is None:
         raise SendError(_INVALID)
+    on_call.adapt(plugin)
     return plugin
 
 
@@ -119,7 +121,7 @@ def notify(plugin: NotifyBase, notification: AlertNotification) -> SendResult:
     logger.addHandler(failure)
     send = partial(Apprise(plugin).notify, text, title, body_format="text")
     is_sent = bool(send(_TYPES[notification.status]))
-    if is_sent and (plugin.schema, notification.status) == ("pagerduty", "test"):
+    if is_sent and notification.status == "test" and plugin.schema in on_call.INCIDENT_ARGUMENTS:
         is_sent = bool(send(_TYPES["resolved"]))
     logger.removeHandler(failure)
     return SendResult("" if is_sent else failure.text, is_accepted=is_sent or bool(reached))

@@ -11,11 +11,15 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 START_TIMEOUT_S = 60
 SEND_TIMEOUT_S = 20
 """The time limits of the steps 2 and 4."""
+NO_ANSWER = "the server did not answer in time"
+NO_ROUTE = "the server cannot be reached"
+TIMED_OUT = "the delivery did not finish in time"
+"""The errors that a blocked port causes, depending on the number and family of the addresses."""
 
 
 @dataclass(frozen=True)
@@ -77,3 +81,14 @@ class SendResult:
 
 class SendError(Exception):
     """The message is for `SendResult.error`."""
+
+
+def with_advice(result: SendResult, service: str) -> SendResult:
+    """Add the usual cause to the error of a mail server that is silent."""
+    if service != "mail" or result.error not in (NO_ANSWER, NO_ROUTE, TIMED_OUT):
+        return result
+    advice = (
+        "many clouds block the mail ports 25, 465 and 587, and mail does not use an HTTP proxy,"
+        " so try another port of your mail service, such as 2525, or a receiver that uses HTTPS"
+    )
+    return replace(result, error=f"{result.error}; {advice}")

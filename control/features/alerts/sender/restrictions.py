@@ -55,6 +55,14 @@ def may_connect(host: str, policy: AddressPolicy) -> bool:
     return is_unicast and address.is_global
 
 
+def is_in_ranges(host: str, ranges: Iterable[str]) -> bool:
+    """Return whether a host is an IP address in one of the ranges. Names match nothing."""
+    try:
+        return _longest_prefix(ip_address(host), ranges) >= 0
+    except ValueError:
+        return False
+
+
 def check_service(scheme: str, parameters: Iterable[str] = ()) -> None:
     """Raise SendError unless a team may use an Apprise service with these query parameters."""
     if scheme not in _PARAMETERS:
