@@ -141,7 +141,7 @@ PROGRAMS = (
         "pods",
         is_shipped=True,  # Installing its package would remove the package busybox.
         paths=("/bin/busybox",),
-        version_arguments=None,
+        version_arguments=("--help",),
     ),
     OutsideProgram("ip", "iproute2", "pods", version_arguments=None),
     OutsideProgram("nsenter", "util-linux", "pods"),

@@ -2,20 +2,31 @@
 
 `bin/bundle` writes a tar archive named holdfast-RELEASE[-DISTRIBUTION-ARCHITECTURE].tar:
 
-    manifest.json       the release and the required system packages; for an offline bundle also
-                        the distribution, architecture and Python version
-    requirements.txt    input for `pip install -r`: Holdfast and its locked dependencies, by hash
-    wheels/             Holdfast's wheel; for an offline bundle also all of its dependencies
-    debs/               for an offline bundle, an apt repository with the system packages and
-                        their dependencies, whose hashes apt verifies
+    manifest.json       see `archive.Manifest`
 
-RELEASE is the version plus a digest of the wheels, so different builds never share a name. To
-install into the virtual environment V, unpack the archive into DIR and run there:
+An offline bundle also has:
 
-    apt-get install --no-install-recommends PACKAGES    with `deb [trusted=yes] file:DIR/debs ./`
-    V/bin/pip install -r requirements.txt
+    holdfast.deb        the Debian package
+    debs/               an apt repository with HAProxy and all of the package's dependencies, for
+                        `deb [trusted=yes] file:DIR/debs ./`
+
+A product-only bundle has instead:
+
+    build               `sh DIR/build` writes DIR/holdfast.deb on a target machine
+    release/            Holdfast's own files in the package
+    bundle/, ...        the parts of the checkout that `build` needs
 """
+
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[1]
+"""The checkout, or the unpacked product-only bundle."""
 
 
 class BundleError(Exception):
     """The bundle cannot be built. The message says why, and what to do about it."""
+
+    def __init__(self, reason: str, flag_hint: str = "") -> None:
+        super().__init__(f"{reason} ({flag_hint})" if flag_hint else reason)
+        self.reason = reason
+        """The message without advice about flags, which the script `build` does not have."""

@@ -5,18 +5,17 @@ Progress goes to standard error.
 
 from __future__ import annotations
 
-import platform
 import tempfile
 from pathlib import Path
 
 import click
 
-from bundle import BundleError, archive, debs, lock, wheels
+from bundle import ROOT, BundleError, archive, debs
 from bundle.archive import Manifest
-from bundle.package import assembly, deb, layers
+from bundle.package import assembly, deb, layers, mirrors, source
+from bundle.package.commands import say
 from bundle.target import PROCESSORS
-
-ROOT = Path(__file__).parents[1]
+from holdfast.api import package_files
 
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100})
@@ -62,11 +61,11 @@ def main(
         with tempfile.TemporaryDirectory(prefix="holdfast-bundle-") as scratch:
             folder = Path(scratch)
             if product_only:
-                manifest = _build_product_bundle(folder)
+                manifest = Manifest(source.write_bundle(folder), changed_at=deb.source_date())
             else:
                 codename = distribution or debs.host_codename()
                 manifest = _build_offline_bundle(
-                    folder, codename, architecture or _own_architecture(), sources
+                    folder, codename, architecture or package_files.own_architecture(), sources
                 )
             (folder / "manifest.json").write_text(manifest.text())
             archive.write(folder, out / manifest.file)
@@ -75,44 +74,18 @@ def main(
     click.echo(out / manifest.file)
 
 
-def _build_product_bundle(folder: Path) -> Manifest:
-    product = _build_wheel(folder)
-    (folder / "requirements.txt").write_text(archive.requirements([product], complete=False))
-    return Manifest(archive.release(product, lock.read()))
-
-
 def _build_offline_bundle(
     folder: Path, distribution: str, architecture: str, sources: Path | None
 ) -> Manifest:
     texts = [sources.read_text("utf-8-sig")] if sources else debs.host_sources(distribution)
-    debian_sources = sources if distribution == layers.DISTRIBUTION else None
+    debian_sources = sources if distribution == mirrors.DISTRIBUTION else None
     with assembly.assembled(architecture, debian_sources, update=True) as (tree, manifest):
-        package = deb.write(tree, manifest, folder, fast=True).rename(folder / "holdfast.deb")
-        _say(f"fetching the dependencies from {distribution} for {architecture}")
+        package = deb.write(tree, manifest, folder, fast=True).rename(folder / archive.PACKAGE)
+        say(f"fetching the dependencies from {distribution} for {architecture}")
         apt = debs.Apt(layers.CACHE / f"apt-{distribution}-{architecture}", architecture, texts)
         chosen = apt.choose([str(package), "haproxy"])
         apt.fetch([each for each in chosen if each.name != "holdfast"], folder / "debs")
     return Manifest(manifest.release, distribution, architecture)
-
-
-def _build_wheel(folder: Path) -> wheels.Wheel:
-    _say("building the wheel")
-    (folder / "wheels").mkdir()
-    return wheels.build(folder / "wheels")
-
-
-def _own_architecture() -> str:
-    machine = platform.machine()
-    for architecture, name in PROCESSORS.items():
-        if name == machine:
-            return architecture
-    raise BundleError(
-        f"specify --architecture: Holdfast does not support this machine's ({machine})"
-    )
-
-
-def _say(text: str) -> None:
-    click.echo(f"bundle: {text}", err=True)
 
 
 if __name__ == "__main__":

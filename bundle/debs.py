@@ -6,7 +6,6 @@ for a minimal machine. The directory is kept between runs and holds only the new
 
 from __future__ import annotations
 
-import contextlib
 import hashlib
 import os
 import platform
@@ -18,14 +17,18 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from bundle import BundleError
-from bundle.target import EXTRA_PYTHON, is_deb822, needs_extra_python, sources_for
+from bundle.target import is_deb822, sources_for
+from holdfast.api import proxy_variables
 
+_SOURCES_HINT = "--sources FILE names other apt sources"
 # Clear the host's apt hooks and extra architectures, which apply only to its own packages.
 _CONFIG = """
 #clear APT::Architectures;
 #clear APT::Update::Pre-Invoke;
 #clear APT::Update::Post-Invoke;
 #clear APT::Update::Post-Invoke-Success;
+#clear APT::Install;
+#clear AptCli::Hooks;
 #clear DPkg::Pre-Invoke;
 #clear DPkg::Post-Invoke;
 #clear DPkg::Pre-Install-Pkgs;
@@ -39,6 +42,7 @@ Acquire::IndexTargets::deb::DEP-11::DefaultEnabled "false";
 Acquire::Retries "2";
 Dir::State "{directory}/state";
 Dir::State::status "{directory}/status";
+Dir::Log "{directory}";
 Dir::Cache "{directory}/cache";
 Dir::Etc::SourceList "/dev/null";
 Dir::Etc::SourceParts "{directory}/sources.list.d";
@@ -104,20 +108,18 @@ class Apt:
         try:
             self._run("update", "--error-on=any")
         except BundleError as error:
-            raise BundleError(f"{error} (--sources FILE names other apt sources)") from None
+            raise BundleError(str(error), _SOURCES_HINT) from None
         planned = self._run("install", "--simulate", *wanted)
         matches = re.findall(
             r"^Inst (\S+) (?:\[\S+\] )?\((\S+) .*\[(\S+)\]\)", planned, re.MULTILINE
         )
         return [Package(*match) for match in sorted(matches)]
 
-    def choose_with_python(self, package_names: Sequence[str]) -> list[Package]:
-        """Act like `choose`, but add `EXTRA_PYTHON`, if available, when the default is too old."""
-        chosen = self.choose(package_names)
-        if needs_extra_python({package.name: package.version for package in chosen}):
-            with contextlib.suppress(BundleError):  # The caller reports that Python is too old.
-                return self.choose([*package_names, EXTRA_PYTHON])
-        return chosen
+    def fetch_only(self, names: Sequence[str], folder: Path) -> None:
+        """Replace a directory with a repository of these packages, without their dependencies."""
+        chosen = [package for package in self.choose(names) if package.name in names]
+        shutil.rmtree(folder, ignore_errors=True)
+        self.fetch(chosen, folder)
 
     def fetch(self, packages: Sequence[Package], folder: Path) -> None:
         """Download the packages into a directory, as a repository that apt can install from."""
@@ -136,13 +138,13 @@ class Apt:
 
     def _run(self, *arguments: str) -> str:
         command = ["apt-get", "-c", str(self._configuration), "-q", *arguments]
-        environment = {**os.environ, "LC_ALL": "C.UTF-8"}
+        environment = {**os.environ, **proxy_variables.for_child(os.environ), "LC_ALL": "C.UTF-8"}
         result = subprocess.run(
             command, cwd=self._files, env=environment, capture_output=True, text=True
         )
         if result.returncode:
             errors = [line[3:] for line in result.stderr.splitlines() if line.startswith("E: ")]
-            raise BundleError("apt: " + "; ".join(errors or [result.stderr.strip()]))
+            raise BundleError("apt: " + (errors[0] if errors else result.stderr.strip()))
         return result.stdout
 
 
@@ -170,7 +172,5 @@ def host_sources(distribution: str) -> list[str]:
         if path.suffix in (".list", ".sources") and path.exists()
     ]
     if not any(texts):
-        raise BundleError(
-            f"no apt source of this machine is for {codename}: specify --sources FILE"
-        )
+        raise BundleError(f"no apt source of this machine is for {codename}", _SOURCES_HINT)
     return [text for text in texts if text]

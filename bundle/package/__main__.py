@@ -6,10 +6,9 @@ from pathlib import Path
 
 import click
 
-from bundle import BundleError
+from bundle import ROOT, BundleError
 from bundle.package import assembly, deb
 from bundle.target import PROCESSORS
-from bundle.wheels import ROOT
 from holdfast.api import package_files
 
 
@@ -28,7 +27,7 @@ from holdfast.api import package_files
 @click.option(
     "--sources",
     type=click.Path(dir_okay=False, exists=True, path_type=Path),
-    help="File with apt sources for Debian 12. On Debian, defaults to this machine's mirror.",
+    help="File with apt sources for Debian 12. Defaults to this machine's mirror or Debian's.",
 )
 @click.option(
     "--out",

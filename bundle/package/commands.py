@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import subprocess
+import sys
 from pathlib import Path
-
-import click
 
 from bundle import BundleError
 
@@ -20,4 +19,4 @@ def run(*command: str | Path) -> str:
 
 def say(text: str) -> None:
     """Report a slow step on standard error."""
-    click.echo(f"package: {text}", err=True)
+    sys.stderr.write(f"package: {text}\n")

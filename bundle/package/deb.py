@@ -8,9 +8,9 @@ import hashlib
 import time
 from pathlib import Path
 
+from bundle import ROOT
 from bundle.package import linkage
 from bundle.package.commands import run, say
-from bundle.wheels import ROOT
 from holdfast.api import atomic_files, outside_programs, package_files
 from holdfast.api.outside_programs import OutsideProgram
 from holdfast.api.package_files import ReleaseManifest
@@ -59,9 +59,14 @@ def files(tree: Path) -> list[Path]:
     return [path for path in paths if path.is_file() and not path.is_symlink()]
 
 
-def write(tree: Path, manifest: ReleaseManifest, out: Path, *, fast: bool) -> Path:
-    """Package the release in `tree`, which is moved to a sibling. Return the file in `out`."""
-    root, changed_at = tree.with_name("package"), _source_date()
+def write(
+    tree: Path, manifest: ReleaseManifest, out: Path, *, fast: bool, changed_at: int = 0
+) -> Path:
+    """Package the release in `tree`, which is moved to a sibling. Return the file in `out`.
+
+    `changed_at` replaces the checkout's `source_date`.
+    """
+    root, changed_at = tree.with_name("package"), changed_at or source_date()
     version = debian_version(manifest.release, changed_at)
     for directory in ("DEBIAN", "usr/bin", "usr/lib", "usr/share/doc/holdfast"):
         (root / directory).mkdir(parents=True)
@@ -128,7 +133,7 @@ def _write_documentation(directory: Path, version: str, changed_at: int) -> None
     (directory / "NEWS.gz").write_bytes(gzip.compress(news, mtime=0))
 
 
-def _source_date() -> int:
+def source_date() -> int:
     """Return the time of the commit, which `git archive` gives to all files."""
     if (ROOT / ".git").exists():
         return int(run("git", f"--git-dir={ROOT / '.git'}", "log", "-1", "--format=%ct"))

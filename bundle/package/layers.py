@@ -10,21 +10,20 @@ import contextlib
 import fcntl
 import hashlib
 import os
-import platform
 import shutil
+import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from bundle import BundleError, debs, lock, wheels
-from bundle.package import linkage
+from bundle import ROOT, BundleError, target
+from bundle.package import linkage, mirrors
 from bundle.package.commands import run, say
-from bundle.target import Target
 from holdfast.api import installed_programs, outside_programs
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "holdfast", "package")
 LAYERS_MAX = 3
 """How many layers of each kind the cache keeps."""
-DISTRIBUTION = "bookworm"
+REQUIREMENTS = ROOT / "requirements/run.txt"
 STANDARD_LIBRARY = "lib/python3.11"
 SITE_PACKAGES = f"{STANDARD_LIBRARY}/site-packages"
 VERSIONS = "licenses/versions"
@@ -40,6 +39,7 @@ _DEBIAN_PACKAGES = (
     *(program.package for program in _SHIPPED),
     *_HAPROXY_LIBRARIES,
 )
+_TOOLS = ("patchelf", "python3-pip-whl", "libbinutils", "libctf-nobfd0")
 _UNUSED = (
     *("sitecustomize.py", "test", "_*test*.so", "xx*.so"),
     *("_curses*.so", "_dbm.*.so", "nis.*.so", "readline.*.so"),  # These need more libraries.
@@ -60,36 +60,76 @@ def locked() -> Iterator[Path]:
             os.umask(umask)
 
 
-def debian(architecture: str, sources: Path | None, *, update: bool) -> Path:
-    """Return the layer with Python and the shipped programs, whose signatures apt verifies.
+def package_names(architecture: str) -> tuple[str, ...]:
+    """Return the packages of Debian 12 that a build downloads."""
+    processor = target.PROCESSORS[architecture].replace("_", "-")
+    return (*_DEBIAN_PACKAGES, *_TOOLS, f"binutils-{processor}-linux-gnu")
 
-    Without `update`, the packages of the previous build are used if there are any.
+
+def unpacked(architecture: str, sources: Path | None, *, update: bool) -> Path:
+    """Return the layer with the files of Debian's packages, both for releases and for the build.
+
+    That of this machine's architecture is the `tools` of the other functions, so that a build
+    installs nothing. Without `update`, the previous build's packages are used if there are any.
     """
-    downloads = CACHE / f"debs-{architecture}-{digest(*_DEBIAN_PACKAGES)}"
+    names = package_names(architecture)
+    downloads = CACHE / f"debs-{architecture}-{digest(*names)}"
     if update or not (downloads / "Packages").exists():
         say(f"fetching Python and the shipped programs from Debian 12 for {architecture}")
-        apt = debs.Apt(CACHE / f"apt-{architecture}", architecture, _source_texts(sources))
-        chosen = [each for each in apt.choose(_DEBIAN_PACKAGES) if each.name in _DEBIAN_PACKAGES]
-        shutil.rmtree(downloads, ignore_errors=True)
-        apt.fetch(chosen, downloads)
-    index = (downloads / "Packages").read_text()
-    return _layer(f"debian-{architecture}", index, lambda tree: _unpack_debian(downloads, tree))
+        mirrors.download(names, architecture, sources, CACHE / f"apt-{architecture}", downloads)
+
+    def extract(root: Path) -> None:
+        with (root / "versions").open("w") as versions:
+            for file in sorted(downloads.glob("*.deb")):
+                run("dpkg-deb", "--extract", file, root)
+                line = run("dpkg-deb", "-W", "--showformat=${Package}=${Version}\n", file)
+                if line.partition("=")[0] in _DEBIAN_PACKAGES:
+                    versions.write(line)
+
+    return cached(f"unpacked-{architecture}", (downloads / "Packages").read_text(), extract)
 
 
-def dependencies(architecture: str) -> Path:
+def debian(architecture: str, root: Path, tools: Path) -> Path:
+    """Return the layer with Python and the shipped programs from the `unpacked` layer `root`."""
+    return cached(f"debian-{architecture}", root.name, lambda tree: _copy_debian(root, tree, tools))
+
+
+def dependencies(architecture: str, tools: Path) -> Path:
     """Return the layer with the locked Python packages, whose hashes pip verifies."""
-    target = Target(DISTRIBUTION, architecture, (3, 11), linkage.GLIBC_MINOR)
 
     def install(tree: Path) -> None:
         say(f"fetching the Python packages for {architecture}")
         site = tree / SITE_PACKAGES
-        wheels.install(site, target)
+        pip(tools, architecture, "install", "--no-compile", f"--target={site}")
         for unused in [site / "bin", *site.glob("numpy/**/tests")]:
             shutil.rmtree(unused, ignore_errors=True)
         for record in site.glob("*.dist-info/RECORD"):
             record.unlink()  # It has hashes of the scripts in bin, which name the builder's Python.
+        _finish(tree, tools)
 
-    return _layer(f"wheels-{architecture}", lock.RUNTIME.read_text(), install)
+    return cached(f"wheels-{architecture}", REQUIREMENTS.read_text(), install)
+
+
+def python(tools: Path) -> tuple[Path, str]:
+    """Return the command that runs Debian 12's Python without this machine's modules."""
+    return tools / "usr/bin/python3.11", "-IBS"
+
+
+def pip(tools: Path, architecture: str, *arguments: str) -> None:
+    """Run pip for the locked packages. It evaluates their markers for the release's Python."""
+    (wheel,) = tools.glob("usr/share/python-wheels/pip-*.whl")
+    command = (
+        *(*python(tools), wheel / "pip", *arguments),
+        *("--quiet", "--no-input", "--no-cache-dir", "--disable-pip-version-check"),
+        *(f"--platform={tag}" for tag in target.platforms(architecture, linkage.GLIBC_MINOR)),
+        *("--only-binary=:all:", "--no-deps", "--require-hashes", f"--requirement={REQUIREMENTS}"),
+    )
+    result = subprocess.run(command, capture_output=True, text=True)
+    if result.returncode:
+        lines = result.stderr.strip().splitlines()
+        errors = [line[7:] for line in lines if line.startswith("ERROR: ") and line[-1] != ":"]
+        reason = [*errors[-1:], *lines[-1:], f"exit code {result.returncode}"][0]
+        raise BundleError(f"pip cannot get the packages from the Python index: {reason}")
 
 
 def digest(*parts: str) -> str:
@@ -97,15 +137,13 @@ def digest(*parts: str) -> str:
     return hashlib.sha256("\0".join(parts).encode()).hexdigest()[:12]
 
 
-def _layer(kind: str, inputs: str, fill: Callable[[Path], None]) -> Path:
+def cached(kind: str, inputs: str, fill: Callable[[Path], None]) -> Path:
+    """Return the layer for these inputs, and call `fill` to create it if the cache lacks it."""
     recipe = (Path(name).read_text() for name in (__file__, linkage.__file__))
     layer = CACHE / f"{kind}-{digest(inputs, *recipe)}"
     if not layer.exists():
         with _scratch("layer") as tree:
             fill(tree)
-            linkage.check(tree)
-            for path in filter(Path.is_file, tree.glob("lib/**/*")):
-                path.chmod(0o644)
             tree.rename(layer)
     os.utime(layer)
     for old in sorted(CACHE.glob(f"{kind}-*"), key=os.path.getmtime)[:-LAYERS_MAX]:
@@ -114,36 +152,34 @@ def _layer(kind: str, inputs: str, fill: Callable[[Path], None]) -> Path:
     return layer
 
 
-def _unpack_debian(downloads: Path, tree: Path) -> None:
+def _copy_debian(root: Path, tree: Path, tools: Path) -> None:
     programs = tree / installed_programs.SHIPPED_DIRECTORY
     for directory in (tree / "bin", tree / "licenses", programs):
         directory.mkdir()
-    with _scratch("unpacked") as root, (tree / VERSIONS).open("w") as versions:
-        for package in sorted(downloads.glob("*.deb")):
-            run("dpkg-deb", "--extract", package, root)
-            versions.write(run("dpkg-deb", "-W", "--showformat=${Package}=${Version}\n", package))
-        for notice in root.glob("usr/share/doc/*/copyright"):
+    shutil.copy(root / "versions", tree / VERSIONS)
+    for notice in root.glob("usr/share/doc/*/copyright"):
+        if notice.parent.name in _DEBIAN_PACKAGES:
             shutil.copy(notice, tree / "licenses" / notice.parent.name)
-        unused = shutil.ignore_patterns(*_UNUSED)
-        shutil.copytree(root / "usr" / STANDARD_LIBRARY, tree / STANDARD_LIBRARY, ignore=unused)
-        shutil.copy(root / "usr/bin/python3.11", tree / "python3")
-        for program in _SHIPPED:
-            shutil.copy(next(root.glob(f"**/*bin/{program.name}")), programs)
-        for library in _HAPROXY_LIBRARIES.values():
-            shutil.copy(next(root.glob(f"usr/lib/**/{library}")), tree / "lib")
+    unused = shutil.ignore_patterns(*_UNUSED)
+    shutil.copytree(root / "usr" / STANDARD_LIBRARY, tree / STANDARD_LIBRARY, ignore=unused)
+    shutil.copy(root / "usr/bin/python3.11", tree / "python3")
+    for program in _SHIPPED:
+        shutil.copy(next(root.glob(f"**/*bin/{program.name}")), programs)
+    for library in _HAPROXY_LIBRARIES.values():
+        shutil.copy(next(root.glob(f"usr/lib/**/{library}")), tree / "lib")
     # Unlike a RUNPATH, an RPATH also applies to the libraries' own dependencies.
-    run("patchelf", "--force-rpath", "--set-rpath", "$ORIGIN/../lib", programs / "haproxy")
+    patchelf = tools / "usr/bin/patchelf"
+    run(patchelf, "--force-rpath", "--set-rpath", "$ORIGIN/../lib", programs / "haproxy")
     (tree / "bin/python3").symlink_to("../python3")
     search_path = (STANDARD_LIBRARY, f"{STANDARD_LIBRARY}/lib-dynload", SITE_PACKAGES)
     (tree / "python3._pth").write_text("\n".join(search_path) + "\n")
+    _finish(tree, tools)
 
 
-def _source_texts(sources: Path | None) -> list[str]:
-    if sources:
-        return [sources.read_text("utf-8-sig")]
-    if platform.freedesktop_os_release()["ID"] == "debian":
-        return debs.host_sources(DISTRIBUTION)
-    raise BundleError("this is not Debian: pass --sources with the apt sources of Debian 12")
+def _finish(tree: Path, tools: Path) -> None:
+    linkage.check(tree, tools)
+    for path in filter(Path.is_file, tree.glob("lib/**/*")):
+        path.chmod(0o644)
 
 
 @contextlib.contextmanager

@@ -36,12 +36,17 @@ LIBRARIES = {
 """The package's dependencies on libraries, each with a pattern for the files that it provides."""
 
 
-def check(tree: Path) -> None:
-    """Raise BundleError if a binary in `tree` would not load on a supported distribution."""
+def check(tree: Path, tools: Path) -> None:
+    """Raise BundleError if a binary in `tree` would not load on a supported distribution.
+
+    `tools` has Debian's unpacked binutils.
+    """
+    (readelf,), (libraries,) = tools.glob("usr/bin/*-readelf"), tools.glob("usr/lib/*-linux-gnu")
+    command = ("env", "LC_ALL=C", f"LD_LIBRARY_PATH={libraries}", readelf)
     binaries = [path for path in sorted(tree.rglob("*")) if is_binary(path)]
     shipped = {path.name for path in binaries}
     for path in binaries:
-        listing = run("env", "LC_ALL=C", "readelf", "--wide", "--dynamic", "--version-info", path)
+        listing = run(*command, "--wide", "--dynamic", "--version-info", path)
         if needs := ", ".join(unmet_needs(listing, shipped)):
             raise BundleError(
                 f"{path.relative_to(tree)} needs {needs}, which a supported distribution may lack"

@@ -1,4 +1,4 @@
-"""Test a bundle's archive: reproducibility, release name, manifest and requirements.
+"""Test a bundle's archive: its manifest, and that it is reproducible.
 
 A complete bundle is one for offline installation, which includes all dependencies.
 """
@@ -11,22 +11,6 @@ from pathlib import Path
 
 from bundle import archive
 from bundle.archive import Manifest
-from bundle.wheels import Wheel
-
-
-def wheel(folder: Path, name: str, data: bytes, version: str = "1.0") -> Wheel:
-    path = folder / f"{name}-{version}-py3-none-any.whl"
-    path.write_bytes(data)
-    return Wheel(path, name, version, ())
-
-
-def test_different_builds_get_different_release_names(tmp_path: Path) -> None:
-    holdfast_wheel = wheel(tmp_path, "holdfast", b"one")
-    first = archive.release(holdfast_wheel, [])
-    assert first.startswith("1.0-")
-    assert archive.release(holdfast_wheel, []) == first
-    assert archive.release(holdfast_wheel, [wheel(tmp_path, "numpy", b"")]) != first
-    assert archive.release(wheel(tmp_path, "holdfast", b"two"), []) != first
 
 
 def test_a_complete_bundle_names_its_target() -> None:
@@ -38,18 +22,6 @@ def test_a_complete_bundle_names_its_target() -> None:
         "architecture": "arm64",
         "installer": 1,
     }
-
-
-def test_only_a_complete_bundle_disables_the_pip_index(tmp_path: Path) -> None:
-    holdfast_wheel = wheel(tmp_path, "holdfast", b"")
-    online = archive.requirements([holdfast_wheel], complete=False).splitlines()
-    assert online[-1].startswith(f"./wheels/{holdfast_wheel.path.name} ")
-    assert any(line.startswith("grpcio==") for line in online)
-    assert all(" --hash=sha256:" in line for line in online)
-    complete = archive.requirements([holdfast_wheel], complete=True)
-    assert complete.startswith(
-        "--no-index\n./wheels/holdfast-1.0-py3-none-any.whl --hash=sha256:e3b"
-    )
 
 
 def test_the_same_contents_give_the_same_bytes(tmp_path: Path) -> None:

@@ -9,7 +9,6 @@ import pytest
 
 from bundle import BundleError
 from bundle.debs import Apt, Package, stanza
-from bundle.target import from_packages
 
 pytestmark = pytest.mark.integration
 
@@ -58,21 +57,3 @@ def test_error_names_a_missing_repository(tmp_path: Path) -> None:
     apt = Apt(tmp_path / "apt", "amd64", [f"deb [trusted=yes] file:{tmp_path / 'none'} ./"])
     with pytest.raises(BundleError, match=r"none.*\(--sources FILE names other apt sources\)$"):
         apt.choose(["server"])
-
-
-@pytest.mark.parametrize(
-    ("default_python", "offers_python_3_11", "python"),
-    [("3.10.6-1~22.04", True, (3, 11)), ("3.12.3-0", True, (3, 12)), ("3.10.6-1", False, None)],
-)
-def test_a_newer_python_is_packed_where_the_default_is_too_old(
-    tmp_path: Path, default_python: str, offers_python_3_11: bool, python: tuple[int, int] | None
-) -> None:
-    packages = [("libc6", "2.35-0", ""), ("python3", default_python, "Depends: libc6\n")]
-    packages += [("python3.11-venv", "3.11.0~rc1-1~22.04", "")] * offers_python_3_11
-    apt = Apt(tmp_path / "apt", "amd64", [source(tmp_path, *packages)])
-    versions = {package.name: package.version for package in apt.choose_with_python(["python3"])}
-    if python is None:
-        with pytest.raises(BundleError, match=r"has Python 3\.10, and Holdfast needs 3\.11"):
-            from_packages("jammy", "amd64", versions)
-    else:
-        assert from_packages("jammy", "amd64", versions).python == python

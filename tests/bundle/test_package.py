@@ -89,6 +89,18 @@ def test_a_release_is_named_after_its_version(name: str) -> None:
         package_files.parse_manifest(dataclasses.replace(MANIFEST, release=name).text().encode())
 
 
+def test_a_manifest_without_an_installer_version_has_version_0() -> None:
+    text = dataclasses.replace(MANIFEST, installer=1).text().encode()
+    assert package_files.parse_manifest(text).installer == 1
+    assert package_files.parse_manifest(text.replace(b"installer", b"unknown")).installer == 0
+    with pytest.raises(ValueError, match="invalid"):
+        package_files.parse_manifest(text.replace(b": 1}", b': "1"}'))
+
+
+def test_no_dependency_removes_busybox_or_recommends_a_kernel() -> None:
+    assert {"busybox-static", "wireguard-tools"}.isdisjoint(deb.depends())
+
+
 def test_pruning_keeps_what_is_needed(tmp_path: Path) -> None:
     for second, name in enumerate(("previous", "running", "named", "current", "old")):
         tree = tmp_path / f"0.3.0-{name}"

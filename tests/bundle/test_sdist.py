@@ -6,7 +6,7 @@ from pathlib import Path
 
 from hatchling.builders.sdist import SdistBuilder
 
-from bundle.wheels import ROOT
+from bundle import ROOT
 
 
 def test_the_sdist_has_the_files_that_the_command_line_shares_with_ansible() -> None:

@@ -17,9 +17,10 @@ optional program is missing or too old, only the features that need it are unava
 |---|---|---|---|---|---|---|
 {rows}
 
-Ubuntu 22.04 has HAProxy 2.4 and restic 0.12, which are too old. The Debian package therefore
-includes {shipped}. Holdfast uses these copies only where the machine's own are missing or
-too old, even in a cluster that runs from a clone or a bundle, while the package is installed.
+The Debian package has copies of these programs: {shipped}.
+Ubuntu 22.04's HAProxy 2.4 and restic 0.12 are too old, installing `busybox-static` would remove
+`busybox`, and `wireguard-tools` recommends a kernel. Holdfast uses a copy only where the machine's
+own program is missing or too old, or where its busybox is not statically linked.
 
 Ceph is neither installed nor checked until you turn on replicated volumes. Each node then installs
 what it lacks with `apt-get`. If a machine cannot reach a mirror, install the packages yourself:
@@ -42,5 +43,5 @@ def text() -> str:
         f" | {'All' if each.on_control else 'Nodes'} |"
         for each in programs
     )
-    shipped = " and ".join(f"`{each.name}`" for each in programs if each.is_shipped)
+    shipped = ", ".join(f"`{each.name}`" for each in programs if each.is_shipped)
     return _PAGE.format(rows="\n".join(rows), shipped=shipped)

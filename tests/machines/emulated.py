@@ -10,18 +10,15 @@ boot.
 from __future__ import annotations
 
 import contextlib
-import json
 import shlex
 import shutil
 import subprocess
-import tarfile
 import time
 from collections.abc import Iterator
-from importlib import resources
 from pathlib import Path
 
 from tests.machines import images, inventories
-from tests.machines.inventories import ROOT, Member
+from tests.machines.inventories import Member
 from tests.machines.light.waiting import until
 from tests.machines.namespaces import Namespace
 from tests.machines.sets import MEMBERS_MAX, Machines
@@ -33,15 +30,16 @@ DISK_SIZE = "8G"
 BOOT_S = 900.0
 COMMAND_S = 900.0
 CONSOLE_LINES = 25
-_BUNDLE = "var/cache/holdfast-bundle.tar"
 _NETWORK = "[Match]\nType=ether\nName=e*\n\n[Network]\nAddress={address}/24\n"
 _INSTALL = """
-mount --bind -o ro "$2" "$1/mnt/ansible"
+tar -xf "$2" -C "$1/var/tmp" holdfast.deb debs
 mount --bind /dev "$1/dev"
-exec chroot "$1" env -i PATH=/usr/sbin:/usr/bin PYTHONPATH=/mnt \
-    python3 -B /mnt/release.py /mnt/arguments.json
+mount -t proc proc "$1/proc"
+chroot "$1" env -i sh -c "$(cat "$3")" sh --no-install-recommends /var/tmp/holdfast.deb >&2
+rm "$1/var/tmp/holdfast.deb"
+exec chroot "$1" env -i PATH=/usr/sbin:/usr/bin holdfast init --stage
 """
-"""A script that runs our Ansible module `release` in the chroot $1. $2 is the `ansible` package."""
+"""A script that stages the offline bundle $2 in the chroot $1. $3 is apt_install.sh."""
 
 
 class EmulatedMachine:
@@ -50,7 +48,7 @@ class EmulatedMachine:
     def __init__(self, machines: Machines, release: str) -> None:
         self.name = NAME
         self.release_directory = f"/opt/holdfast/{release}"
-        """The virtual environment with Holdfast, on the machine."""
+        """The directory of the staged release, on the machine."""
         self._ssh = [
             "ssh", "-F", str(machines.directory / "ssh_config"), "-l", "root",
             "-o", "BatchMode=yes", "-o", "ServerAliveCountMax=60",
@@ -141,20 +139,11 @@ def _new_disk(image: Path, home: Path) -> Iterator[Path]:
 
 def _install_release(root: Path, bundle: Path) -> str:
     """Install the bundle as the playbook does, and return the name of its release."""
-    with tarfile.open(bundle) as archive:
-        manifest_file = archive.extractfile("manifest.json")
-        assert manifest_file is not None
-        manifest = json.load(manifest_file)
-    shutil.copy(bundle, root / _BUNDLE)
-    shutil.copy(ROOT / "ansible/plugins/modules/release.py", root / "mnt")
-    (root / "mnt/ansible").mkdir()
-    arguments = {key: manifest[key] for key in ("release", "packages")} | {"bundle": f"/{_BUNDLE}"}
-    (root / "mnt/arguments.json").write_text(json.dumps({"ANSIBLE_MODULE_ARGS": arguments}))
-    library = Path(str(resources.files("ansible.module_utils"))).parent
-    command = ["unshare", "--mount", "sh", "-euc", _INSTALL, "sh", str(root), str(library)]
+    arguments = (root, bundle, Path(__file__).with_name("apt_install.sh"))
+    command = ["unshare", "--mount", "sh", "-euc", _INSTALL, "sh", *map(str, arguments)]
     result = subprocess.run(command, capture_output=True, text=True, timeout=COMMAND_S)
     assert result.returncode == 0, result.stdout + result.stderr
-    return str(manifest["release"])
+    return result.stdout.strip()
 
 
 def _plug(machines: Machines, member: Member) -> Namespace:

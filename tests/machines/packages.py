@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from bundle import debs
-from bundle.package import assembly, deb, layers
+from bundle.package import assembly, deb, layers, mirrors
 from holdfast.api import package_files
 
 if TYPE_CHECKING:
@@ -94,6 +94,45 @@ def offer(machines: Machines, *wanted: str) -> None:
         root = machines.root(member.name)
         shutil.copytree(repository, root / "srv/offer")
         (root / "etc/apt/sources.list").write_text("deb [trusted=yes] file:/srv/offer ./\n")
+
+
+def offer_build_inputs(machines: Machines) -> None:
+    """Give all machines apt sources and a Python index, as if they had internet access.
+
+    These have what a product-only bundle's `build` needs, the package's dependencies and HAProxy.
+    apt's lists are left as they are, so installing from the sources needs an update first.
+    """
+    suite, architecture = machines.image.name.partition("-")[0], package_files.own_architecture()
+    inputs, needed = _build_inputs(architecture), dependencies(machines.image)
+    for member in machines.members:
+        root = machines.root(member.name)
+        mirror = shutil.copytree(inputs, root / "srv/mirror")
+        shutil.copytree(needed, mirror / "needed")
+        for codename, folder in ((mirrors.DISTRIBUTION, "debs"), (suite, "needed")):
+            index = mirror / f"dists/{codename}/main/binary-{architecture}/Packages"
+            index.parent.mkdir(parents=True, exist_ok=True)
+            entries = (mirror / folder / "Packages").read_text()
+            with index.open("a") as file:
+                file.write(entries.replace("Filename: ./", f"Filename: {folder}/") + "\n")
+        source = f"deb [trusted=yes] file:/srv/mirror {suite} main\n"
+        (root / "etc/apt/sources.list").write_text(source)
+        (root / "etc/pip.conf").write_text("[global]\nno-index=1\nfind-links=/srv/mirror/wheels\n")
+
+
+def _build_inputs(architecture: str) -> Path:
+    """Return a cached directory with Debian 12's packages in debs/, and the wheels in wheels/."""
+
+    def download(tree: Path) -> None:
+        sources = debs.host_sources(mirrors.DISTRIBUTION)
+        with tempfile.TemporaryDirectory() as scratch:
+            apt = debs.Apt(Path(scratch), architecture, sources)
+            apt.fetch(apt.choose(layers.package_names(architecture)), tree / "debs")
+        layers.pip(tools, architecture, "download", f"--dest={tree / 'wheels'}")
+
+    inputs = layers.digest(layers.REQUIREMENTS.read_text(), *layers.package_names(architecture))
+    with layers.locked():
+        tools = layers.unpacked(architecture, None, update=False)
+        return layers.cached("offer", inputs, download)
 
 
 def dependencies(image: Path, extra: Sequence[str] = ()) -> Path:

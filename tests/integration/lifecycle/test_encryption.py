@@ -95,7 +95,7 @@ def netproxy_restarts(pair: InstalledCluster) -> None:
 
 
 def pods_wait_for_netproxy_after_a_reboot(pair: InstalledCluster) -> None:
-    key = pair.run(NODE, "wg", "show", "all", "public-key")
+    key = pair.run(NODE, "/usr/lib/holdfast/libexec/wg", "show", "all", "public-key")
     pair.run(NODE, "systemctl", "disable", NETPROXY)
     pair.run(NODE, "sync", "--file-system", "/etc")
     pair.machines.power_off(NODE)
@@ -103,7 +103,7 @@ def pods_wait_for_netproxy_after_a_reboot(pair: InstalledCluster) -> None:
     until(lambda: WAITING in pair.holdfast("get", "pods", "-ojson"), "the wait", WAIT_S, 1)
     pair.run(NODE, "systemctl", "enable", "--now", NETPROXY)
     until(lambda: pods_talk(pair), "pod traffic after the reboot", WAIT_S, 1)
-    assert pair.run(NODE, "wg", "show", "all", "public-key") == key
+    assert pair.run(NODE, "/usr/lib/holdfast/libexec/wg", "show", "all", "public-key") == key
 
 
 def the_node_gets_another_address(pair: InstalledCluster) -> None:

@@ -1,24 +1,17 @@
-"""Test that a bundle's Python dependencies are resolved for the target's Python, not the host's.
-
-A bundle is the offline installation package. `closure` returns the names of the wheels that the
-target needs, and the requirements that no available wheel satisfies.
-"""
+"""Test how the check of the lock files follows requirements."""
 
 from __future__ import annotations
 
-from pathlib import Path
-
 from packaging.requirements import Requirement
 
-from bundle.target import Target
-from bundle.wheels import Wheel, closure
+from tests.tidy.lock_files import Wheel, closure
 
-BOOKWORM_MARKERS = Target("bookworm", "amd64", (3, 11), 36).markers
-TRIXIE_MARKERS = Target("trixie", "amd64", (3, 13), 41).markers
+BOOKWORM_MARKERS = {"python_version": "3.11"}
+TRIXIE_MARKERS = {"python_version": "3.13"}
 
 
 def wheel(name: str, *requires: str, version: str = "1.0") -> Wheel:
-    return Wheel(Path(f"{name}.whl"), name, version, tuple(map(Requirement, requires)))
+    return Wheel(name, version, tuple(map(Requirement, requires)))
 
 
 def wheels(*entries: Wheel) -> dict[str, Wheel]:
