@@ -69,8 +69,7 @@ def _read(wireguard_device: str) -> Iterator[str]:
             if link.vxlan:
                 entries = netlink.forwarding(index) | netlink.neighbours(index)
                 yield from (_neighbour(name, entry.address) for entry in entries)
-            if name == wireguard_device:
-                yield from map(_rule, netlink.families_with_rule(ROUTING_TABLE))
+        yield from map(_rule, netlink.families_with_rule(ROUTING_TABLE))
 
 
 def _route(destination: str, table: int = rtnetlink.MAIN_TABLE) -> str:

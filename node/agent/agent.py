@@ -19,17 +19,18 @@ from pathlib import Path
 
 import structlog
 
-from holdfast.api import podstop, quantity
+from holdfast.api import podstop
 from holdfast.api.client import Client, Event, EventType, Reflector
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1.sessions_pb2 import PolicyCheck, PolicyCheckResult, RefreshCredentials
 from holdfast.api.rpc.v1.usage_pb2 import Followed, NodeUsage
 from holdfast.node import admission, checkpoints, directories, host
-from holdfast.node.agent import reclaim, shutdown
+from holdfast.node.agent import allocatable, reclaim, shutdown
 from holdfast.node.agent.cni import CniConfigurator, PodNetwork
 from holdfast.node.agent.executor import InstructionExecutor
-from holdfast.node.agent.image_maintenance import ImageMaintenance
+from holdfast.node.agent.image_maintenance import ImageMaintenance, create_collector
+from holdfast.node.agent.network_repair import PodNetworkRepairer
 from holdfast.node.agent.observability import AgentObservability
 from holdfast.node.agent.pleg import Inventory, Pleg, take_inventory
 from holdfast.node.agent.policy_gate import PolicyGate
@@ -44,7 +45,6 @@ from holdfast.node.eviction.thresholds import EvictionSignal
 from holdfast.node.extensions import AgentParts, node_hooks
 from holdfast.node.fencing.manager import FencingManager
 from holdfast.node.images import image_gc
-from holdfast.node.images.image_gc import ImageGarbageCollector
 from holdfast.node.machine import adoption, events
 from holdfast.node.machine.instructions import RecordPodEvent
 from holdfast.node.machine.pod import PodMachine
@@ -111,7 +111,7 @@ class NodeAgent:
         self._timers = timers
         self._images = images
         self._crash_backoff_s = settings.crash_max_s, settings.crash_first_s
-        self._image_gc = ImageGarbageCollector(deps.runtime, settings.image_gc, timers.now)
+        self._image_gc = create_collector(deps, settings.image_gc, timers.now)
         self.milestones = StartupMilestones()
         self._recorder = NodeEventRecorder(node_info.name, REAL_NODE_SCALE)
         self._inventory: Inventory = {}
@@ -143,6 +143,9 @@ class NodeAgent:
             self._leave_services,
             self._fencing.check_start,
             self._policy_gate,
+        )
+        self._repairer = PodNetworkRepairer(
+            network_plan, deps.owners, self.pods.machines, self.record_node_warning
         )
         self._proxies = self._proxy_listener(proxies)
         self._network_problems: str | None = None  # None until a proxy has connected.
@@ -199,9 +202,8 @@ class NodeAgent:
 
     def _proxy_listener(self, socket: Path) -> ProxyListener:
         applied = self._on_proxies_applied
-        return ProxyListener(
-            socket, applied, self._network_problems_changed, partial(applied, is_urgent=False)
-        )
+        added, restored = partial(applied, is_urgent=False), self._repairer.record_restored
+        return ProxyListener(socket, applied, self._network_problems_changed, added, restored)
 
     def _event_delivery(self, deps: NodeDependencies, timers: TimerHeap) -> EventDelivery:
         guard = CompletionGuard(self.pods.machines, self.pods.deliver, host.is_shutting_down)
@@ -259,6 +261,7 @@ class NodeAgent:
                 group.create_task(self._subscriptions.run())
                 group.create_task(self._fencing.run())
                 group.create_task(self._proxies.listen())
+                group.create_task(self._repairer.run())
                 group.create_task(self.eviction.run())
                 group.create_task(self._deps.drivers.registry.run())
                 group.create_task(self._devices.run())
@@ -428,12 +431,13 @@ class NodeAgent:
                 self._deps.apply_runtime_config(self._runtime_config)
                 self._records.exporter.sandbox_image = self._runtime_config.sandbox_image
                 await self._learn_runtime_version()
-                await self._enforce_allocatable()
+                await allocatable.enforce(self._deps, self._parts.settings)
                 self._features = host.detect_features(self._runtime_config)
                 self._network.detect_optional_plugins(self._runtime_config)
                 self._network.set_conf_dir(self._runtime_config.cni_conf_dir)
                 await self._network.remove_corrupt_state()
                 self._inventory = await take_inventory(self._deps)
+                self._repairer.enable(self._runtime_config.plugins)
                 self.executor.order_starts([s for own, _ in self._inventory.values() for s in own])
                 if self._images is not None:
                     await self._images(self._runtime_config.sandbox_image)
@@ -451,23 +455,6 @@ class NodeAgent:
         version = await self._deps.identify_runtime()
         if version != self._node_info.runtime_version:
             self._set_node_info(replace(self._node_info, runtime_version=version))
-
-    async def _enforce_allocatable(self) -> None:
-        """Limit the memory of all pods together. If that fails, pods can use the reserved memory.
-
-        The limit is the allocatable memory plus the hard eviction threshold, so that pods that stay
-        within their requests are not evicted.
-        """
-        limit_bytes = quantity.to_int(self._deps.allocatable.get("memory", "0"))
-        if not limit_bytes:
-            return
-        limit_bytes += self._parts.settings.eviction.hard_minimum(
-            EvictionSignal.MEMORY, self._deps.node_context.memory_bytes
-        )
-        try:
-            await asyncio.to_thread(self._deps.cgroups.limit_all_pods, limit_bytes)
-        except OSError as error:
-            log.warning("failed to enforce node allocatable", why=str(error))
 
     def _pods_synced(self) -> bool:
         """Return whether all of this node's pods are known, so other containers are orphans."""

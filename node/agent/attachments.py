@@ -74,15 +74,14 @@ def missing_ports(attachment: CniAttachment, saved: Mapping[str, str]) -> set[Ma
 
 
 def _forwarded_ports(sandbox_id: str, saved: str) -> Iterator[tuple[str, int]]:
-    lines = [line for line in saved.splitlines() if line.startswith("-A ") and "CNI-" in line]
+    lines = rules_of(sandbox_id, saved)
     # Each word maps to the next, which gives the options their values.
     rules = [dict(pairwise(line.split())) for line in lines]
-    if not _SHARED_RULES.issubset((rule["-A"], rule.get("-j")) for rule in rules):
+    if not _SHARED_RULES.issubset(map(_ends, lines)):
         return
     entries = {
         (rule.get("-j"), rule.get("-p"), port)
         for rule in rules
-        if sandbox_id in rule.get("id:", "")
         for port in rule.get("--dports", "").split(",")
     }
     for rule in rules:
@@ -91,6 +90,38 @@ def _forwarded_ports(sandbox_id: str, saved: str) -> Iterator[tuple[str, int]]:
             and (rule["-A"], rule.get("-p"), rule.get("--dport")) in entries
         ):
             yield rule["-p"], int(rule["--dport"])
+
+
+def rules_of(sandbox_id: str, saved: str) -> list[str]:
+    """Return the lines of `iptables-save -t nat` that a sandbox's host ports need."""
+    lines = _portmap_rules(saved)
+    chains = {_ends(line)[1] for line in lines if sandbox_id in line}
+    return [
+        line for line in lines if _ends(line) in _SHARED_RULES or chains.intersection(_ends(line))
+    ]
+
+
+def restore_script(rules: Iterable[str], saved: str) -> str:
+    """Return the input for `iptables-restore --noflush` that adds the rules which `saved` lacks.
+
+    It fails as a whole if the plugin has created one of the missing chains meanwhile.
+    """
+    present = set(saved.splitlines())
+    missing = [rule for rule in dict.fromkeys(rules) if rule not in present]
+    chains = {name for rule in missing for name in _ends(rule) if name.startswith("CNI-")}
+    lines = [f"-N {name}" for name in sorted(chains) if f"\n:{name} " not in saved]
+    # The plugin puts its masquerading before that of other programs.
+    lines += [rule.replace("-A POSTROUTING", "-I POSTROUTING") for rule in missing]
+    return "\n".join(["*nat", *lines, "COMMIT\n"])
+
+
+def _portmap_rules(saved: str) -> list[str]:
+    return [line for line in saved.splitlines() if line.startswith("-A ") and "CNI-" in line]
+
+
+def _ends(rule: str) -> tuple[str, str]:
+    """Return a rule's chain and target."""
+    return rule.split(" ", 2)[1], rule.rpartition(" -j ")[2].partition(" ")[0]
 
 
 def bridge_repairs(

@@ -1,8 +1,10 @@
 """Restore the pods' bridge and host ports after another program has removed them.
 
 The runtime calls the CNI plugins only when a sandbox starts or stops. libcni's cached results say
-what they set up, so a repair needs neither the runtime nor the control plane. Host ports return by
-calling the portmap plugin again, which adds only the rules that are missing.
+what they set up, so a repair needs neither the runtime nor the control plane.
+
+The rules of host ports are written back in one transaction, as an earlier check saw them. If none
+did, the portmap plugin is called again. That is slower, because it runs iptables for every rule.
 
 A sandbox that is being stopped loses its rules on purpose. Each check therefore reads the cache
 first, then the kernel, and only then asks whether the sandbox is still in use.
@@ -32,6 +34,8 @@ from holdfast.node.agent.attachments import (
     bridge_repairs,
     missing_ports,
     parse_attachment,
+    restore_script,
+    rules_of,
 )
 from holdfast.node.agent.cni import PodNetwork
 from holdfast.node.dependencies import ContainerOwners
@@ -46,7 +50,7 @@ FOLLOW_UP_S = 1.0
 """The delay of a second check after a notification, for the sandboxes that were still starting."""
 COMMAND_S = 10.0
 SHOWN_MAX = 6
-_SAVE = {ip_families.IPV4: "iptables-save", ip_families.IPV6: "ip6tables-save"}
+_IPTABLES = {ip_families.IPV4: "iptables", ip_families.IPV6: "ip6tables"}
 
 log = structlog.get_logger()
 
@@ -70,6 +74,8 @@ class PodNetworkRepairer:
         self._machines = machines
         self._record_warning = record_warning
         self._plugins: Sequence[Path] = ()
+        # Each attachment's rules by IP family, from the first check that found them complete.
+        self._rules: dict[CniAttachment, dict[str, list[str]]] = {}
         self._notified = asyncio.Event()
 
     def enable(self, plugins: Sequence[Path]) -> None:
@@ -147,20 +153,37 @@ class PodNetworkRepairer:
         return list(repairs.keys() - await find_repairs())
 
     async def _repair_ports(self, results: Mapping[CniAttachment, dict[str, Any]]) -> list[str]:
-        missing, repaired = await asyncio.to_thread(_find_missing_ports, results), []
-        for attachment in filter(self._is_in_use, missing):
-            # Concurrent calls could each add the rules that all pods share.
-            await self._run_portmap("ADD", results[attachment])
-            if self._is_in_use(attachment):
-                repaired.append(attachment)
-            else:  # It stopped meanwhile, and its rules would take the port from the next pod.
-                await self._run_portmap("DEL", results[attachment])
-        remaining = await asyncio.to_thread(_find_missing_ports, repaired)
+        saved, missing = await asyncio.to_thread(_read_ports, results)
+        self._rules = {item: rules for item, rules in self._rules.items() if item in results}
+        for item in results.keys() - missing - self._rules.keys():
+            families = {port.family for port in item.ports}
+            self._rules[item] = {name: rules_of(item.sandbox_id, saved[name]) for name in families}
+        if not (damaged := list(filter(self._is_in_use, missing))):
+            return []
+        await self._write_known_rules(damaged, saved)
+        _, remaining = await asyncio.to_thread(_read_ports, damaged)
+        for item in damaged:
+            # The plugin also deletes the UDP flows that began without the rules.
+            needs_plugin = item in remaining or any(port.protocol == "udp" for port in item.ports)
+            if needs_plugin and self._is_in_use(item):
+                await self._run_portmap("ADD", results[item])
+            if not self._is_in_use(item):  # Its rules would take the port from the next pod.
+                await self._run_portmap("DEL", results[item])
+        _, remaining = await asyncio.to_thread(_read_ports, remaining)
         return [
             f"host port {port.port}/{port.protocol.upper()}"
-            for attachment in repaired
-            for port in missing[attachment] - remaining.get(attachment, set())
+            for item in filter(self._is_in_use, damaged)
+            for port in missing[item] - remaining.get(item, set())
         ]
+
+    async def _write_known_rules(self, damaged: list[CniAttachment], saved: dict[str, str]) -> None:
+        for family, text in saved.items():
+            rules = [rule for item in damaged for rule in self._rules.get(item, {}).get(family, ())]
+            argv = f"{_IPTABLES[family]}-restore", "--noflush", "--wait"
+            try:
+                await asyncio.to_thread(_run, *argv, stdin=restore_script(rules, text))
+            except OSError as error:
+                log.info("host ports are left to the portmap plugin", why=str(error))
 
     async def _run_portmap(self, command: str, cached: dict[str, Any]) -> None:
         if not await asyncio.to_thread(networks.run_portmap, command, cached, self._plugins):
@@ -184,15 +207,14 @@ def _read_links(bridge: str) -> tuple[dict[str, Any], list[Any]]:
     return links, json.loads(_run("ip", "-json", "route", "show", "table", "all", "dev", bridge))
 
 
-def _find_missing_ports(
+def _read_ports(
     attachments: Iterable[CniAttachment],
-) -> dict[CniAttachment, set[MappedPort]]:
-    mapped = [attachment for attachment in attachments if attachment.ports]
-    families = {port.family for attachment in mapped for port in attachment.ports}
-    saved = {family: _run(_SAVE[family], "-t", "nat") for family in families}
-    return {
-        attachment: ports for attachment in mapped if (ports := missing_ports(attachment, saved))
-    }
+) -> tuple[dict[str, str], dict[CniAttachment, set[MappedPort]]]:
+    """Return the nat table of each family that has host ports, and the ports that it lacks."""
+    mapped = [item for item in attachments if item.ports]
+    families = {port.family for item in mapped for port in item.ports}
+    saved = {family: _run(f"{_IPTABLES[family]}-save", "-t", "nat") for family in families}
+    return saved, {item: ports for item in mapped if (ports := missing_ports(item, saved))}
 
 
 def _run(*argv: str, stdin: str = "") -> str:

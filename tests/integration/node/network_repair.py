@@ -67,6 +67,12 @@ async def network_repair(world: ScenarioCluster) -> None:
         await _shell(script)
         await until(answers, f"the host port to answer after: {script}")
     await until(has_events, "the Events")
+    agent = world.processes["agent"]
+    agent.terminate()
+    await asyncio.to_thread(agent.wait)
+    await _shell(DAMAGE[0])
+    world.start_agent()
+    await until(answers, "a new agent to restore rules that it has never seen")
     assert await has_only_kept_port()
     for name in ("kept", "ended"):
         await world.client.delete("pods", name, "default")

@@ -23,11 +23,13 @@ from holdfast.runtime import containerd
 from holdfast.runtime.cri import CriRuntime
 from holdfast.runtime.images import archive
 from holdfast.runtime.interface import SandboxSpec
+from tests.busybox import static_busybox
 from tests.integration.node import (
     bandwidth,
     interactive,
     lifecycle,
     mishaps,
+    network_repair,
     probe_hosts,
     pulling,
     self_fencing,
@@ -228,7 +230,7 @@ async def _check_users_and_volumes(world: ScenarioCluster) -> None:
 async def _import_non_root_image(world: ScenarioCluster) -> str:
     """Import an image that runs as a non-root user. That user and root each have an extra group."""
     name = "localhost/user:1"
-    busybox = await asyncio.to_thread(Path("/bin/busybox").read_bytes)
+    busybox = await asyncio.to_thread(static_busybox().read_bytes)
     entries = [
         archive.LayerEntry("bin/busybox", busybox, 0o755),
         *(
@@ -280,6 +282,7 @@ SCENARIOS = {
     for scenario in (
         *(life, streams, surroundings, leaving),
         *bandwidth.SCENARIOS,
+        *network_repair.SCENARIOS,
         *mishaps.SCENARIOS,
         *interactive.SCENARIOS,
         *probe_hosts.SCENARIOS,
