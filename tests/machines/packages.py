@@ -124,9 +124,8 @@ def _build_inputs(architecture: str) -> Path:
 
     def download(tree: Path) -> None:
         sources = debs.host_sources(mirrors.DISTRIBUTION)
-        with tempfile.TemporaryDirectory() as scratch:
-            apt = debs.Apt(Path(scratch), architecture, sources)
-            apt.fetch(apt.choose(layers.package_names(architecture)), tree / "debs")
+        apt = debs.Apt(layers.CACHE / f"apt-{architecture}", architecture, sources)
+        apt.fetch(apt.choose(layers.package_names(architecture)), tree / "debs")
         layers.pip(tools, architecture, "download", f"--dest={tree / 'wheels'}")
 
     inputs = layers.digest(layers.REQUIREMENTS.read_text(), *layers.package_names(architecture))
