@@ -119,7 +119,9 @@ def pip(tools: Path, architecture: str, *arguments: str) -> None:
     """Run pip for the locked packages. It evaluates their markers for the release's Python."""
     (wheel,) = tools.glob("usr/share/python-wheels/pip-*.whl")
     command: tuple[str | Path, ...] = (
-        *(*python(tools), wheel / "pip", *arguments),
+        *python(tools),
+        wheel / "pip",
+        *arguments,
         *("--quiet", "--no-input", "--no-cache-dir", "--disable-pip-version-check"),
         *(f"--platform={tag}" for tag in target.platforms(architecture, linkage.GLIBC_MINOR)),
         *("--only-binary=:all:", "--no-deps", "--require-hashes", f"--requirement={REQUIREMENTS}"),
