@@ -63,6 +63,7 @@ steps:
 """
 
 ROOT = Path("/opt/holdfast")
+CURRENT = ROOT / "current"
 PACKAGED = Path("/usr/lib/holdfast")
 LINKED = ROOT / ".linked_by_ansible"
 """Names the release that this module last made the current one. `machine_info` reads it."""
@@ -83,7 +84,8 @@ def call(module: AnsibleModule, settings: dict[str, object], *arguments: str) ->
     """Run the command with the settings, pass its warnings on, and return its standard output."""
     wanted = module.params
     installer = find_installer(wanted["release"])
-    if installer is None:
+    is_own = installer == ROOT / wanted["release"] / "bin/holdfast"
+    if not (is_own or (installer and wanted["action"] == "update")):
         module.fail_json(
             msg=f"the release {wanted['release']} is older than these playbooks: use its own"
             " playbooks, or upgrade to a bundle or package of this checkout"
@@ -91,7 +93,8 @@ def call(module: AnsibleModule, settings: dict[str, object], *arguments: str) ->
     with tempfile.NamedTemporaryFile("w", dir="/run") as config:
         json.dump({**settings, "http_proxy": wanted["http_proxy"]}, config)
         config.flush()
-        command = [str(installer), *arguments, f"--config={config.name}", *wanted["flags"]]
+        command = [str(installer), *arguments, f"--config={config.name}"]
+        command += [f"--release={wanted['release']}", *wanted["flags"]]
         code, output, errors = module.run_command(command, data=wanted["token"])
     if code:
         module.fail_json(msg=(output + errors).strip())
@@ -116,7 +119,7 @@ def main() -> None:
     action, release, settings = (module.params[name] for name in ("action", "release", "settings"))
     steps = f"{action} with the release {release} and these settings:\n"
     steps += "".join(f"+{name}: {json.dumps(value)}\n" for name, value in settings.items())
-    init = ("init", "--no-token", f"--release={release}")
+    init = ("init", "--no-token")
     is_staged = (ROOT / release / "manifest.json").exists()  # In check mode it may not be.
     if action == "update" and is_staged:
         settings.pop("roles", None)
@@ -124,10 +127,12 @@ def main() -> None:
     elif action == "create" and is_staged and module.check_mode:
         call(module, settings, *init, "--check")
     if steps and not module.check_mode:
-        is_switch = action != "update" or (ROOT / "current").resolve().name != release
-        call(module, settings, *(("join", "--token-file=-") if action == "join" else init))
-        if is_switch:
-            LINKED.write_text(release)
+        before = CURRENT.resolve().name
+        try:
+            call(module, settings, *(("join", "--token-file=-") if action == "join" else init))
+        finally:
+            if CURRENT.resolve().name != before:
+                LINKED.write_text(release)
     module.exit_json(changed=bool(steps), steps=steps, diff={"prepared": steps})
 
 

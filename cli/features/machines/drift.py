@@ -5,6 +5,7 @@ from __future__ import annotations
 import difflib
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 
 from holdfast.cli.features.machines import (
     firewall,
@@ -34,7 +35,7 @@ def find(machine: MachineSettings, release: str) -> MachineDrift:
     changed = [
         name for name, new in machine.values.items() if stored and stored.values[name] != new
     ]
-    restarts = [] if release == releases.current() else [f"switch to the release {release}"]
+    restarts = [] if _running_releases() == {release} else [f"switch to the release {release}"]
     if host_files.PROXY in files or "http_proxy" in changed:
         restarts.append("change the HTTP proxy")
     others = [f"change the setting {name}" for name in changed] if stored else ["save the settings"]
@@ -47,6 +48,13 @@ def find(machine: MachineSettings, release: str) -> MachineDrift:
     others += _repairs(machine, release)
     restarts += ["restart Holdfast's programs, but no pod"] if restarts else []
     return MachineDrift((*others, *restarts), bool(restarts))
+
+
+def _running_releases() -> set[str]:
+    """Return the current release, and any that an interrupted command has left running."""
+    pids = (systemd.state(unit, "MainPID") for unit in (layout.CONTROL_UNIT, *layout.NODE_UNITS))
+    running = {name for pid in pids for name in releases.of_process(Path("/proc", pid))}
+    return running - {releases.CURRENT} | {releases.current()}
 
 
 def _repairs(machine: MachineSettings, release: str) -> Iterator[str]:

@@ -64,7 +64,6 @@ TOKEN_LIFETIME_S = 3600
     is_flag=True,
     help="Only print what would change on an installed machine. Elsewhere, it acts like --check.",
 )
-@click.option("--release", default="", hidden=True)  # Ansible names the staged release to run.
 @click.option("--write-units", is_flag=True, hidden=True)  # An upgrade calls the new release so.
 @click.option("--stage", is_flag=True, hidden=True)  # Ansible calls the package so.
 def command(**flags: Any) -> None:

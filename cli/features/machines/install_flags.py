@@ -39,6 +39,8 @@ _OPTIONS = (
         is_flag=True,
         help="Do not need ports 80 and 443 to be free, nor give them to a new cluster's gateway.",
     ),
+    # The playbooks name the staged release to run, and have chosen the command that installs it.
+    click.option("--release", default="", hidden=True),
     click.option("--check", is_flag=True, help="Only run the preflight check, and change nothing."),
     click.option(
         "--ignore-check",

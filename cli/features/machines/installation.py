@@ -72,6 +72,8 @@ def stage() -> str:
 def install_files(settings: MachineSettings, release: str) -> None:
     """Store the settings, make a staged release the current one, and install the units."""
     save(settings)
+    if releases.current() not in ("", release):  # An earlier attempt had another release.
+        systemd.systemctl("stop", "holdfast-*.service")
     releases.switch(release)
     layout.COMMAND.parent.mkdir(parents=True, exist_ok=True)
     with atomic_files.staging(layout.COMMAND) as link:

@@ -64,7 +64,8 @@ def command(line: str, token_file: BinaryIO | None, control: bool, **flags: Any)
     """
     if bool(line) == bool(token_file):
         raise click.UsageError("give either TOKEN@HOST or --token-file")
-    installation.defer_to_current_release()
+    if not flags["release"]:
+        installation.defer_to_current_release()
     given, options = install_flags.given_settings(flags), install_flags.preflight_options(flags)
     if token_file:
         line = token_file.read(_FILE_BYTES_MAX).decode("utf-8-sig", errors="replace")

@@ -179,14 +179,18 @@ def _directories(root: Path) -> list[Path]:
 
 def _running(root: Path) -> Iterator[str]:
     """Yield the releases from which processes run."""
-    roots = {root, root.resolve()}
     for process in Path("/proc").glob("[0-9]*"):
-        paths = []
-        with contextlib.suppress(OSError):
-            # A virtual environment's executable is the system's Python, so only argv[0] names it.
-            paths.append(Path(os.fsdecode((process / "cmdline").read_bytes().partition(b"\0")[0])))
-            paths.append((process / "exe").readlink())
-        yield from (tree.name for path in paths for tree in path.parents if tree.parent in roots)
+        yield from of_process(process, root)
+
+
+def of_process(process: Path, root: Path = ROOT) -> set[str]:
+    """Return the names in `root` from which a process runs, given its directory in /proc."""
+    paths, roots = [], {root, root.resolve()}
+    with contextlib.suppress(OSError):
+        # A virtual environment's executable is the system's Python, so only argv[0] names it.
+        paths.append(Path(os.fsdecode((process / "cmdline").read_bytes().partition(b"\0")[0])))
+        paths.append((process / "exe").readlink())
+    return {tree.name for path in paths for tree in path.parents if tree.parent in roots}
 
 
 def _run(failure: str, *command: str | Path) -> None:

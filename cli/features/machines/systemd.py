@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 from pathlib import Path
 
@@ -48,5 +49,5 @@ def start(unit: str) -> None:
 def last_error(unit: str) -> str:
     """Return the latest error that a unit's program printed, or else where to look for one."""
     log = run("journalctl", f"--unit={unit}", "--output=cat", f"--lines={_LOG_LINES}")
-    errors = [line for line in log.splitlines() if line.lower().startswith("error: ")]
-    return errors[-1].partition(": ")[2] if errors else f"see `journalctl --unit {unit}`"
+    errors = re.findall(r"^(?:[eE]rror: |(?=[\w.]+Error: ))(.+)", log, re.MULTILINE)
+    return errors[-1] if errors else f"see `journalctl --unit {unit}`"
