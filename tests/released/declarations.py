@@ -117,7 +117,7 @@ def _constructor(node: ast.ClassDef) -> tuple[Parameter, ...] | None:
             kind = Parameter.KEYWORD_ONLY if is_keyword else Parameter.POSITIONAL_OR_KEYWORD
             default = ... if is_optional else Parameter.empty
             parameters.append(Parameter(ast.unparse(item.target), kind, default=default))
-    return tuple(parameters)
+    return tuple(sorted(parameters, key=lambda each: each.kind))  # Keyword-only fields come last.
 
 
 def _parameters(node: ast.arguments) -> tuple[Parameter, ...]:
