@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
 import re
 import shutil
 import subprocess
+import threading
 from pathlib import Path
 
 import pytest
 
 from holdfast.api import apt
+from tests.ansible.plugins import load
 from tests.bundle.test_debs import source
 from tests.tidy.source import ROOT
 
@@ -92,6 +95,24 @@ def test_the_programs_remove_nothing_and_add_no_kernel(machine: Path) -> None:
     with pytest.raises(apt.AptError, match="remove is disabled"):
         apt.satisfy(["busybox-static"])
     apt.satisfy(["containerd", "runc", "wireguard-tools"])
+    assert changes(machine) == ["Inst wireguard-tools"]
+
+
+def test_the_playbooks_remove_nothing_and_add_no_kernel(machine: Path) -> None:
+    release = load("modules/release.py")
+    with pytest.raises(release.InstallError, match="remove is disabled"):
+        release.install_packages(["containerd"], machine / "bundle")
+    release.install_packages(["wireguard-tools"], machine / "bundle")
+    assert changes(machine) == ["Inst wireguard-tools"]
+
+
+def test_the_playbooks_wait_for_the_lock_of_the_lists(machine: Path) -> None:
+    with (machine / "var/lib/apt/lists/lock").open("w") as lock:
+        fcntl.lockf(lock, fcntl.LOCK_EX)
+        unlock = threading.Timer(0.5, fcntl.lockf, (lock, fcntl.LOCK_UN))
+        unlock.start()
+        load("modules/release.py").install_packages(["wireguard-tools"], machine / "bundle")
+        unlock.join()
     assert changes(machine) == ["Inst wireguard-tools"]
 
 

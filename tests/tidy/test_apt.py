@@ -9,8 +9,8 @@ import pytest
 
 from tests.tidy.source import ROOT
 
-CALLERS = ("api/apt.py", "bundle/debs.py")
-"""The modules that run apt-get. The second only downloads, in a private directory."""
+CALLERS = ("api/apt.py", "ansible/plugins/modules/release.py", "bundle/debs.py")
+"""The modules that run apt-get. The last only downloads, in a private directory."""
 DISTRIBUTION_UPGRADE = "docs/guides/machines.md"
 """The guide to upgrading the operating system, which must replace packages and the kernel."""
 _COMMAND = re.compile(

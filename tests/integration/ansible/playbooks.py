@@ -16,6 +16,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.machines import packages
 from tests.machines.sets import Machines
 
 ROOT = Path(__file__).parents[3]
@@ -101,8 +102,8 @@ def run_playbook(
 
 
 def play(machines: Machines, playbook: str, *arguments: str) -> PlaybookResult:
-    """Run a playbook that must succeed."""
-    result = run_playbook(machines, playbook, *arguments)
+    """Run a playbook that must succeed, on machines that have the package's dependencies."""
+    result = run_playbook(machines, playbook, *arguments, package=packages.build())
     assert not result.broken, result.output
     return result
 

@@ -23,7 +23,6 @@ from tests.integration.ansible.playbooks import (
     assert_no_token_leaked,
     bundle,
     holdfast,
-    play,
     run_playbook,
 )
 from tests.machines import sets
@@ -116,7 +115,8 @@ def _check_lost_store(machines: sets.Machines) -> None:
     """A control node that has lost its data joins again, as a new member."""
     machines.run("control-2", "systemctl", "stop", "holdfast-control")
     machines.run("control-2", "rm", "-r", "/var/lib/holdfast/control")
-    play(machines, "site")
+    repaired = run_playbook(machines, "site")
+    assert not repaired.broken, repaired.output
     assert holdfast(machines, "member", "list").count("voter") == 2
     holdfast(machines, "member", "wait")
 

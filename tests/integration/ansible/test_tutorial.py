@@ -1,8 +1,8 @@
 """Run the commands of docs/tutorial.md on three booted machines.
 
-Only the machines' addresses are replaced. The machines have no internet access, so `group_vars`
-points the playbooks at a release archive (a bundle) built from this checkout, and a stand-in for
-the PostgreSQL image is imported.
+Only the machines' addresses are replaced. The machines have no internet access, so they build the
+package from local apt sources and a local Python index, and a stand-in for the PostgreSQL image is
+imported.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.integration.ansible.playbooks import PLAYBOOK_S, ROOT, bundle
-from tests.machines import sets
+from tests.integration.ansible.playbooks import PLAYBOOK_S, ROOT
+from tests.machines import packages, sets
 from tests.machines.light import public_images
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
@@ -46,8 +46,7 @@ def _prepare_clone(clone: Path, machines: sets.Machines) -> None:
     (clone / "cluster.yaml").write_text(inventory)
     login = yaml.safe_load(machines.inventory.read_text())["all"]["vars"]
     (clone / "group_vars").mkdir()
-    variables = {**login, "holdfast_bundle": str(bundle())}
-    (clone / "group_vars/all.yml").write_text(yaml.safe_dump(variables))
+    (clone / "group_vars/all.yml").write_text(yaml.safe_dump(login))
     (clone / "exported").touch()
 
 
@@ -70,8 +69,8 @@ def _run(script: str, clone: Path, machines: sets.Machines) -> str:
 
 def test_every_command_of_the_tutorial_works(tmp_path: Path) -> None:
     image = public_images.archive("postgres:18")
-    bundle()
     with sets.booted(control=3, same=True) as machines:
+        packages.offer_build_inputs(machines)
         _prepare_clone(tmp_path, machines)
         last_lines = []
         for block in _blocks("sh", machines):
