@@ -106,6 +106,13 @@ SUITES = (
         packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
     ),
     LongSuite(
+        "used-machines",
+        20,
+        "a machine with Docker, ufw and systemd-networkd, and a cluster going to Debian 13",
+        tests=("tests/integration/used_machines",),
+        packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
+    ),
+    LongSuite(
         "tutorial",
         10,
         "the commands of docs/tutorial.md, on three booted machines",
