@@ -72,8 +72,10 @@ def parse_manifest(data: bytes) -> ReleaseManifest:
             "packages": list(packages),
             "size_bytes": int(size_bytes),
             **others,
-        } if RELEASE_NAME.fullmatch(release) and isinstance(others.get("installer", 0), int):
-            needed, installer = tuple(map(str, packages)), others.get("installer", 0)
+        } if RELEASE_NAME.fullmatch(release) and isinstance(
+            installer := others.get("installer", 0), int
+        ):
+            needed = tuple(map(str, packages))
             return ReleaseManifest(
                 release, version, data_format, architecture, needed, size_bytes, installer
             )
