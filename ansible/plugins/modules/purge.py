@@ -161,7 +161,8 @@ def remove_files() -> None:
     if CONTAINERD_DROP_IN.exists():
         CONTAINERD_DROP_IN.unlink()
         run("systemctl", "daemon-reload")
-        run("systemctl", "try-restart", "containerd.service")
+        # A plain restart would also stop the units that require containerd, such as Docker's.
+        run("systemctl", "try-restart", "--job-mode=ignore-requirements", "containerd.service")
     for folder in FOLDERS:
         for point in mounts_below(folder, Path("/proc/self/mounts").read_text("utf-8")):
             run("umount", "--lazy", point)

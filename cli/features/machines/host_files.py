@@ -13,9 +13,8 @@ from pathlib import Path
 from holdfast.api import atomic_files, proxy_variables
 from holdfast.api.atomic_files import Durability
 from holdfast.api.errors import ApiError
-from holdfast.cli.features.machines import layout, purge, settings, systemd
+from holdfast.cli.features.machines import layout, purge, settings, system_services, systemd
 from holdfast.cli.features.machines.settings import MachineSettings
-from holdfast.cli.features.machines.system_services import CONTAINERD_UNIT
 
 PROXY = layout.SETTINGS_DIR / "proxy.env"
 """It may hold a password, so the units name this file instead of having the variables."""
@@ -70,4 +69,4 @@ def write(machine: MachineSettings) -> None:
             path.unlink()
     if machine.is_node and changes.keys() & {PROXY, purge.CONTAINERD_DROP_IN}:
         systemd.systemctl("daemon-reload")
-        systemd.systemctl("try-restart", CONTAINERD_UNIT)
+        system_services.restart_containerd()

@@ -52,8 +52,7 @@ def prepare_containerd() -> None:
 
 def is_containerd_prepared() -> bool:
     """Return whether `prepare_containerd` has nothing to do. It changes nothing."""
-    state = systemd.systemctl("show", "--property=ActiveState", "--value", CONTAINERD_UNIT)
-    if state.strip() != "active" or _RESTART_PENDING.exists() or _missing_links():
+    if systemd.state(CONTAINERD_UNIT) != "active" or _RESTART_PENDING.exists() or _missing_links():
         return False
     config = _read_config()
     return _wanted_config(config) == config

@@ -32,10 +32,10 @@
 
     # A restart is needed only when the command above has just pointed containerd's configuration at
     # the hosts directory. containerd reads later changes to the hosts files at each pull.
-    # Containers keep running during the restart.
+    # Containers keep running, also Docker's, whose unit a plain restart might stop.
     - name: Restart containerd
       when: "'restart containerd' in holdfast_hosts_files.stdout | default('')"
       throttle: 1
-      ansible.builtin.service:
-        name: containerd
-        state: restarted
+      ansible.builtin.command: # noqa: command-instead-of-module
+        argv: [systemctl, restart, --job-mode=ignore-requirements, containerd]
+      changed_when: true
