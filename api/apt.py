@@ -15,8 +15,6 @@ from pathlib import Path
 
 from holdfast.api import proxy_variables
 
-INSTALL_COMMAND = "apt-get install --no-remove --no-install-recommends"
-"""The command to advise. Without these options, apt may remove Docker or install a kernel."""
 LOCK_S = 300
 """How long to wait for dpkg's lock, which unattended upgrades may hold."""
 _APT_GET = (

@@ -11,6 +11,9 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
+INSTALL_COMMAND = "apt-get install --no-remove --no-install-recommends"
+"""The command to advise. Without these options, apt may remove Docker or install a kernel."""
+
 
 class OutsideProgram(NamedTuple):
     """A program or library of the operating system that Holdfast uses."""

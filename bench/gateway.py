@@ -44,7 +44,7 @@ from bench.gateway_from_zero import measure_from_zero
 from bench.gateway_objects import GATEWAY, Tree, host
 from bench.programs import cpu_s, enter_new_network_namespace, program, run_ip
 from bench.results import emit, python_speed
-from holdfast.api import apt, codec, gateway_files, installed_programs, kinds, kubeconfig
+from holdfast.api import codec, gateway_files, installed_programs, kinds, kubeconfig
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway.gateway import (
@@ -55,6 +55,7 @@ from holdfast.api.features.gateway.gateway import (
 )
 from holdfast.api.identity import for_gateway
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
+from holdfast.api.outside_programs import INSTALL_COMMAND
 from holdfast.api.tls import credentials, keys
 from holdfast.control.access.ca import open_ca
 from holdfast.gateway.haproxy.plane import stop
@@ -334,7 +335,7 @@ async def compare(folder: Path, routes: int, rounds: int, traefik_path: str) -> 
 @click.option("--traefik", envvar="TRAEFIK", default="traefik", help="Traefik's executable.")
 def main(routes: int, rounds: int, wakeups: int, traefik: str) -> None:
     if not (shutil.which("wrk") and shutil.which(installed_programs.find_haproxy())):
-        raise SystemExit(f"this benchmark needs HAProxy and wrk: {apt.INSTALL_COMMAND} haproxy wrk")
+        raise SystemExit(f"this benchmark needs HAProxy and wrk: {INSTALL_COMMAND} haproxy wrk")
     if not shutil.which(traefik):
         raise SystemExit(
             "this benchmark needs Traefik in PATH or in the variable TRAEFIK. To get it, run "

@@ -85,7 +85,7 @@ SUITES = (
             "tests/integration/ansible/test_maintenance.py",
             "tests/integration/ansible/test_takeover.py",
             "tests/integration/ansible/test_settings.py",
-            "tests/integration/ansible/test_refusals.py",
+            "tests/integration/ansible/test_removal.py",
             "tests/integration/ansible/test_federation.py",
             "tests/integration/ansible/test_restore.py",
         ),

@@ -20,7 +20,7 @@ from bench import results
 from bench.peers import control_planes, rows
 from bench.peers.rows import COMPARISONS, ROWS, Samples, Sizes
 from bench.programs import enter_new_network_namespace, run_ip
-from holdfast.api import apt
+from holdfast.api.outside_programs import INSTALL_COMMAND
 
 SYSTEMS = {"holdfast": control_planes.holdfast, "kubernetes": control_planes.kubernetes}
 
@@ -97,7 +97,7 @@ def table(samples: Mapping[str, Samples]) -> str:
 def main(words: Sequence[str]) -> None:
     systems, selected, sizes = parse(words)
     if {"get", "create"} & set(selected) and not shutil.which("wrk"):
-        raise SystemExit(f"the rows get and create need wrk: {apt.INSTALL_COMMAND} wrk")
+        raise SystemExit(f"the rows get and create need wrk: {INSTALL_COMMAND} wrk")
     if "kubernetes" in systems:
         control_planes.build_kubernetes()  # Go downloads modules, so this needs the network.
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # Stop the clusters, as on Ctrl-C.

@@ -14,7 +14,7 @@ from itertools import islice
 from typing import TYPE_CHECKING
 
 from holdfast.api.redaction import REDACTED, VALUE_BYTES_MAX, Redactor, redact_credentials
-from holdfast.control.access import references
+from holdfast.control.access.references import secret_names
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -66,7 +66,7 @@ def repeats(text: str, stored: str) -> bool:
 
 
 def _values(pod: core.Pod, view: ObjectView) -> Iterator[tuple[str, bytes]]:
-    for name in references.secret_names(pod):
+    for name in secret_names(pod):
         if entry := view.get("secrets", pod.metadata.namespace, name):
             data = entry.message.data
             yield from ((key, value[:VALUE_BYTES_MAX]) for key, value in data.items())

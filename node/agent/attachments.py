@@ -53,7 +53,7 @@ def parse_attachment(cached: Mapping[str, Any]) -> CniAttachment:
     )
     ports = set()
     for entry in (cached.get("capabilityArgs") or {}).get("portMappings") or ():
-        # Go reads JSON's keys in any case, and containerd capitalizes them.
+        # Go reads JSON's keys in any case, and a runtime may capitalize them.
         fields = {key.lower(): value for key, value in entry.items()}
         for family in map(ip_families.family_of, gateways):
             if not fields.get("hostip") or ip_families.family_of(fields["hostip"]) == family:

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.api import apt
+from holdfast.api.outside_programs import INSTALL_COMMAND
 from tests.ansible.plugins import load
 from tests.bundle.test_debs import source
 from tests.tidy.source import ROOT
@@ -82,7 +83,7 @@ def test_plain_apt_would_harm_this_machine(machine: Path) -> None:
     assert {"Remv docker-ce", "Remv busybox", "Inst linux-image-rt"} <= {*changes(machine)}
 
 
-@pytest.mark.parametrize("install", ["install_packages", f"apt-get update; {apt.INSTALL_COMMAND}"])
+@pytest.mark.parametrize("install", ["install_packages", f"apt-get update; {INSTALL_COMMAND}"])
 def test_scripts_and_advice_remove_nothing_and_add_no_kernel(machine: Path, install: str) -> None:
     for package in ("containerd", "busybox-static"):
         result = shell(machine, f"{install} {package}")

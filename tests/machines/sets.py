@@ -20,7 +20,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from holdfast.api import apt
+from holdfast.api.outside_programs import INSTALL_COMMAND
 from tests.machines import disks, images, inventories, loop_devices
 from tests.machines.boots import Boot
 from tests.machines.inventories import Member
@@ -300,7 +300,7 @@ def up(
     if os.geteuid():
         raise RuntimeError("only root can boot machines")
     if missing := [package for program, package in PACKAGES.items() if not shutil.which(program)]:
-        raise RuntimeError(f"missing packages: {apt.INSTALL_COMMAND} {' '.join(missing)}")
+        raise RuntimeError(f"missing packages: {INSTALL_COMMAND} {' '.join(missing)}")
     if not re.fullmatch(r"[\w/.+-]+", str(directory)):
         raise RuntimeError(f"{directory}: the path may contain only letters, digits and / . + - _")
     directory.mkdir(parents=True, exist_ok=True)

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from holdfast.api import apt, outside_programs
+from holdfast.api import outside_programs
 from holdfast.api.kernel_modules import how_to_get_vxlan
-from holdfast.api.outside_programs import InstalledProgram
+from holdfast.api.outside_programs import INSTALL_COMMAND, InstalledProgram
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.evaluators.versions import parse_version
 from holdfast.cli.checks.results import CheckResult, CheckStatus, failure, ok, problems_or, warning
@@ -126,7 +126,7 @@ def check_clock(fact: facts.ClockFact) -> list[CheckResult]:
         return [ok("synchronized with a time server")]
     if fact.single_machine:
         return [ok("not synchronized, but the whole cluster shares this clock")]
-    fix = f"`timedatectl set-ntp true`, or `{apt.INSTALL_COMMAND} chrony`"
+    fix = f"`timedatectl set-ntp true`, or `{INSTALL_COMMAND} chrony`"
     return [warning("this machine's clock is not synchronized", fix)]
 
 
@@ -179,7 +179,7 @@ def check_tools(fact: facts.ToolsFact) -> list[CheckResult]:
     if fact.missing_packages:
         missing, fix = (
             " ".join(fact.missing_packages),
-            f"`{apt.INSTALL_COMMAND} {' '.join(fact.missing_packages)}`",
+            f"`{INSTALL_COMMAND} {' '.join(fact.missing_packages)}`",
         )
         make_result = warning if fact.preflight else failure
         problems.append(make_result(f"not installed: {missing}", fix))

@@ -150,4 +150,4 @@ def _copy_registries(source: Path) -> None:
             shutil.copytree(hosts.parent, copy.parent, ignore=others, dirs_exist_ok=True)
             text = hosts.read_bytes().replace(os.fsencode(source), os.fsencode(target))
             atomic_files.write(copy, text, atomic_files.Durability.NEW, 0o644)
-    systemd.systemctl("restart", system_services.CONTAINERD_UNIT)
+    system_services.restart_containerd()

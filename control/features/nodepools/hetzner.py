@@ -8,7 +8,6 @@ from __future__ import annotations
 import json
 import signal
 import sys
-import time
 from collections.abc import Callable
 from typing import Any, TypeVar
 
@@ -23,8 +22,8 @@ from hcloud.placement_groups import PlacementGroup
 from hcloud.server_types import ServerType
 from hcloud.servers import BoundServer, ServerCreatePublicNetwork
 from hcloud.ssh_keys import SSHKey
+from urllib3 import Retry
 
-from holdfast.api.backoff import backoff_s
 from holdfast.api.features.nodepools.pools import POOL_LABEL
 
 OWNER_LABEL = "holdfast.dev/node-pool-uid"
@@ -59,11 +58,13 @@ def perform(request: dict[str, Any]) -> list[str]:
 
 def _retry(read: Callable[[], _Result], retries_max: int) -> _Result:
     """Repeat a failed read. The library repeats neither a 503 nor a dropped connection."""
-    for attempt in range(retries_max):
+    retries = Retry(retries_max, backoff_factor=RETRY_FIRST_S, backoff_max=RETRY_MAX_S)
+    while retries.total:
         try:
             return read()
         except _REQUEST_ERRORS:
-            time.sleep(backoff_s(attempt, RETRY_FIRST_S, RETRY_MAX_S))
+            retries = retries.increment()
+            retries.sleep()
     return read()
 
 
