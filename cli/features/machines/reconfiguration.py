@@ -86,7 +86,9 @@ def _checked_settings() -> MachineSettings:
     """Return the current settings. Raises ApiError if they lack something that the units have."""
     machine = current_settings()
     if not (installation.is_self_managing() and layout.SETTINGS.exists()):
-        unit_settings.check_nothing_lost(_unit_texts(), units.render(machine, releases.current()))
+        # Earlier playbooks could install the unit of a program that the release lacks.
+        rendered = units.render(machine) | units.render(machine, releases.current())
+        unit_settings.check_nothing_lost(_unit_texts(), rendered)
     elif machine.unknown:
         session.warn(f"{layout.SETTINGS} has unknown settings: {', '.join(machine.unknown)}")
     return machine
