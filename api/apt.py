@@ -6,17 +6,21 @@ environment, unless its own configuration names one.
 
 from __future__ import annotations
 
+import contextlib
+import fcntl
 import os
 import re
 import subprocess
 import tempfile
-from collections.abc import Mapping, Sequence
+import time
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from holdfast.api import proxy_variables
 
 LOCK_S = 300
 """How long to wait for dpkg's lock, which unattended upgrades may hold."""
+_FRONTEND_LOCK = Path("/var/lib/dpkg/lock-frontend")
 _APT_GET = (
     *("env", "DEBIAN_FRONTEND=noninteractive", "NEEDRESTART_SUSPEND=1"),
     *("apt-get", "--quiet", "--yes", f"--option=DPkg::Lock::Timeout={LOCK_S}"),
@@ -39,6 +43,21 @@ def satisfy(relations: Sequence[str], *, in_own_unit: bool = False) -> None:
     _apt_get(("update",), in_own_unit)  # If this fails, the existing lists may still do.
     if error := _apt_get((*_OPTIONS, "satisfy", "--", *relations), in_own_unit):
         raise AptError(error)
+
+
+@contextlib.contextmanager
+def excluded(wait_s: float = LOCK_S, lock: Path = _FRONTEND_LOCK) -> Iterator[None]:
+    """Wait until no packages are being installed, and keep it so in the block. Raises AptError."""
+    deadline = time.monotonic() + wait_s
+    with lock.open("a") as file:
+        while True:
+            with contextlib.suppress(BlockingIOError, PermissionError):
+                fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                break
+            if time.monotonic() >= deadline:
+                raise AptError(f"apt or dpkg was still running after {wait_s:g} s")
+            time.sleep(1)
+        yield
 
 
 def _apt_get(arguments: Sequence[str], in_own_unit: bool) -> str:

@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 import threading
 from pathlib import Path
 
@@ -115,6 +116,19 @@ def test_the_playbooks_wait_for_the_lock_of_the_lists(machine: Path) -> None:
         load("modules/release.py").install_packages(["wireguard-tools"], machine / "bundle")
         unlock.join()
     assert changes(machine) == ["Inst wireguard-tools"]
+
+
+def test_a_reboot_does_not_interrupt_an_installation(tmp_path: Path) -> None:
+    lock = tmp_path / "lock-frontend"
+    script = "import fcntl, sys; fcntl.lockf(f := open(sys.argv[1], 'w'), 2); print(); input()"
+    command = [sys.executable, "-uc", script, lock]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as dpkg:
+        dpkg.stdout.readline()
+        with pytest.raises(apt.AptError, match="still running"), apt.excluded(0, lock):
+            pytest.fail("the lock is held")
+        dpkg.stdin.write(b"\n")
+    with apt.excluded(0, lock):
+        assert dpkg.returncode == 0
 
 
 @pytest.mark.parametrize("in_own_unit", [False, True])

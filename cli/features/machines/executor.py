@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from holdfast.api import apt
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.machines.machines import REBOOT, MachineRequestPhase
 from holdfast.api.features.upgrades.upgrades import UpgradeTask
@@ -133,7 +134,8 @@ def reboot(_request: MachineRequest, attempt: ActionAttempt) -> str:
     if attempt.rebooted:
         return "the machine has rebooted"
     arguments = ["systemctl", "reboot"]
-    done = subprocess.run(arguments, capture_output=True, text=True, check=False)
+    with apt.excluded():  # An update of libc asks for the reboot before apt has finished.
+        done = subprocess.run(arguments, capture_output=True, text=True, check=False)
     if done.returncode > 0:  # A signal is the shutdown itself.
         raise ActionError("RebootRejected", f"systemctl reboot failed: {done.stderr.strip()}")
     time.sleep(SHUTDOWN_S)
