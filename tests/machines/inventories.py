@@ -119,6 +119,7 @@ def _ssh_config(directory: Path, lan: Lan, members: Sequence[Member]) -> str:
     ProxyCommand {dial} %h %p
     ProxyUseFdpass yes
     ServerAliveInterval 5
+    Ciphers ^aes128-gcm@openssh.com
 """
 
 
