@@ -59,10 +59,10 @@ def paused(cluster: InstalledCluster, name: str) -> Iterator[None]:
 
 @contextlib.contextmanager
 def pool(cluster: InstalledCluster) -> Iterator[None]:
-    """Give the pool disks. The machines cannot get Ceph, which `test_storage` has."""
     disks = (f"control-{number}=2Gi" for number in (1, 2, 3))
-    cluster.holdfast("storage", "enable", "--no-wait", *disks)
+    cluster.holdfast("storage", "enable", *disks)
     yield
+    cluster.holdfast("storage", "disable")
 
 
 @contextlib.contextmanager
@@ -102,7 +102,7 @@ def _state(cluster: InstalledCluster) -> object:
 
 
 def test_the_command_and_the_playbook_refuse_alike() -> None:
-    with sets.booted(3, 1, same=True, prepared=True) as machines:
+    with sets.booted(3, 1, same=True, prepared=True, storage=True) as machines:
         cluster = InstalledCluster(machines)
         play(machines, "site")
         for situation, name, reason, is_dead in REFUSALS:
