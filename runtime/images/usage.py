@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
-from holdfast.api import names
+from holdfast.api.names import image_repository
 from holdfast.runtime.images.builtin import DEMO, PAUSE
 from holdfast.runtime.interface import RuntimeContainer, RuntimeImage
 
@@ -24,8 +24,8 @@ def names_of(images: Iterable[RuntimeImage]) -> list[str]:
 
 def has_registry_digests(image: RuntimeImage) -> bool:
     """Return whether each tag's repository has a digest, which in containerd shows a pull."""
-    repositories = set(map(names.image_repository, image.digests))
-    return bool(image.tags) and repositories.issuperset(map(names.image_repository, image.tags))
+    repositories = set(map(image_repository, image.digests))
+    return bool(image.tags) and repositories.issuperset(map(image_repository, image.tags))
 
 
 def is_used(used: Collection[str], image: RuntimeImage) -> bool:
