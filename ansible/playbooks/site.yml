@@ -24,7 +24,7 @@
     - name: Build a bundle from this checkout
       when: holdfast_groups | holdfast.cluster.needs_checkout(hostvars)
       ansible.builtin.command:
-        argv: ["{{ playbook_dir }}/../../bin/bundle", --product-only]
+        argv: ["{{ playbook_dir | realpath }}/../../bin/bundle", --product-only]
       check_mode: false
       changed_when: false
       register: holdfast_packed
