@@ -78,7 +78,7 @@ SUITES = (
     ),
     LongSuite(
         "ansible",
-        20,
+        50,
         "the playbooks on booted machines: install, take over, rotate, remove, restore, federate",
         tests=(
             "tests/integration/ansible/test_site.py",

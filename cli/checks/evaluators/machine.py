@@ -238,7 +238,7 @@ def _runtime_problems(fact: facts.RuntimeFact) -> Iterator[CheckResult]:
         yield failure(f"{fact.name} on {fact.socket}: {problem}", f"see {fact.name}'s log")
     if fact.missing_cni_plugins:
         fix = f"link them there from /usr/lib/cni, or set {traits.named(fact.name).plugins_setting}"
-        if not fact.agent:  # Only a warning: Ansible runs this check before it links the plugins.
+        if not fact.agent:  # Only a warning, because `init` and `join` link the plugins.
             yield warning(fact.missing_cni_plugins, fix)
         elif OUR_NETWORK in fact.networks:
             yield failure(fact.missing_cni_plugins, fix)
