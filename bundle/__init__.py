@@ -7,7 +7,7 @@
 An offline bundle also has:
 
     holdfast.deb        the Debian package
-    debs/               an apt repository with HAProxy and all of the package's dependencies, for
+    debs/               an apt repository with HAProxy, restic and the package's dependencies, for
                         `deb [trusted=yes] file:DIR/debs ./`
 
 A product-only bundle has instead:

@@ -83,7 +83,7 @@ def _build_offline_bundle(
         package = deb.write(tree, manifest, folder, fast=True).rename(folder / archive.PACKAGE)
         say(f"fetching the dependencies from {distribution} for {architecture}")
         apt = debs.Apt(layers.CACHE / f"apt-{distribution}-{architecture}", architecture, texts)
-        chosen = apt.choose([str(package), "haproxy"])
+        chosen = apt.choose([str(package), "haproxy", "restic"])
         apt.fetch([each for each in chosen if each.name != "holdfast"], folder / "debs")
     return Manifest(manifest.release, distribution, architecture)
 

@@ -30,7 +30,7 @@
 - name: Check whether the release is installed
   holdfast.cluster.release: &release
     release: "{{ holdfast_release }}"
-    packages: "{{ ['haproxy'] if holdfast_is_gateway else [] }}"
+    packages: "{{ (['haproxy'] if holdfast_is_gateway else []) + ([] if holdfast_package else ['restic']) }}"
     http_proxy: "{{ holdfast_http_proxy or '' }}"
     no_proxy: "{{ holdfast_no_proxy }}"
     bundle: /var/cache/holdfast-bundle.tar
