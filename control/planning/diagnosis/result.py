@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, NamedTuple, Self
 
+from holdfast.api.recovery_steps import RecoveryStep, safest_first
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.control.store.commands import Key
 
@@ -88,6 +89,8 @@ class HealthProblem(str):
 
     Each topic is an alert of its own, and never hides another problem.
     """
+    steps: tuple[RecoveryStep, ...] = ()
+    """Alternative ways to end it, the safest first. If there are any, `step` shows the first."""
 
     def __new__(cls, reason: str, cause: str, *_args: object, **_fields: object) -> Self:  # noqa: ARG004
         """Create the string. The data class sets the fields."""
@@ -121,6 +124,10 @@ class HealthProblem(str):
         if self.step:
             message.step.text = self.step.text
             message.step.lines.extend(self.step.command.splitlines())
+        for step in self.steps:
+            message.steps.add(
+                text=step.sentence, lines=step.commands, machine=step.machine, erases=step.erases
+            )
         return message
 
 
@@ -155,13 +162,19 @@ class Diagnosis:
         command: str = "",
         *,
         state: ProblemState = ProblemState.LASTING,
+        steps: Sequence[RecoveryStep] = (),
         **fields: Any,
     ) -> None:
         """Record a problem, and what to do about it. `fields` are those of `HealthProblem`."""
-        step = DiagnosisHint(hint, command) if hint else None
-        self.problems.append(HealthProblem(reason, cause, state, step=step, **fields))
-        if step:
-            self.suggest(*step)
+        ordered = safest_first(steps)
+        hints = [DiagnosisHint(step.sentence, "\n".join(step.commands)) for step in ordered]
+        hints += [DiagnosisHint(hint, command)] if hint else []
+        first = hints[0] if hints else None
+        self.problems.append(
+            HealthProblem(reason, cause, state, step=first, steps=ordered, **fields)
+        )
+        for item in hints:
+            self.suggest(*item)
 
     def note(self, reason: str, cause: str, hint: str = "", command: str = "") -> None:
         """Record a notice, which does not affect the object's state."""

@@ -1,0 +1,45 @@
+"""Advice as data: the exact commands that end a problem, where to run them, and what they erase.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class RecoveryStep:
+    """One way to end a problem, or to get closer to that. A test must run its commands (I17)."""
+
+    text: str
+    """What it does, as an instruction, such as "open the port"."""
+    commands: tuple[str, ...]
+    """Shell commands without placeholders, to be run in order. Build each with `shell_line`."""
+    machine: str = ""
+    """The machine on which root must run them, or "" if they only need access to the API."""
+    erases: str = ""
+    """What is lost for good, such as "the snapshot shop/monday", or "" if nothing is."""
+
+    @property
+    def sentence(self) -> str:
+        """The text together with the machine and the loss, for a reader."""
+        place = f"as root on {self.machine}, " if self.machine else ""
+        return place + self.text + (f", which erases {self.erases}" if self.erases else "")
+
+
+def shell_line(*words: str) -> str:
+    """Return a command in which a shell takes each word literally."""
+    return shlex.join(words)
+
+
+def repair_step(machine: str, text: str = "find and repair the damage") -> RecoveryStep:
+    """Return the step that runs `holdfast repair` on a machine."""
+    return RecoveryStep(text, ("holdfast repair",), machine)
+
+
+def safest_first(steps: Iterable[RecoveryStep]) -> tuple[RecoveryStep, ...]:
+    """Return the steps that erase nothing, and then the others, each in the given order."""
+    return tuple(sorted(steps, key=lambda step: bool(step.erases)))
