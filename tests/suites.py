@@ -113,6 +113,13 @@ SUITES = (
         packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
     ),
     LongSuite(
+        "drills",
+        90,
+        "operators' accidents on booted machines, cured with the commands that Holdfast prints",
+        tests=("tests/integration/drills",),
+        packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
+    ),
+    LongSuite(
         "tutorial",
         10,
         "the commands of docs/tutorial.md, on three booted machines",

@@ -43,6 +43,16 @@ class Disk:
             "mkfs.ext4", "-q", "-E", "lazy_itable_init,lazy_journal_init,nodiscard", str(self._file)
         )
 
+    def copy_to(self, other: Disk) -> None:
+        """Replace a detached disk with a snapshot of this one, which may be in use."""
+        other._file.parent.mkdir(parents=True, exist_ok=True)
+        if _is_mounted(self._mount):
+            _run("fsfreeze", "--freeze", str(self._mount))
+        try:
+            _run("cp", "--sparse=always", str(self._file), str(other._file))
+        finally:
+            self.thaw()
+
     def attach(self) -> None:
         """Mount the disk and the machine's root."""
         for path in (self._mount, self.root):

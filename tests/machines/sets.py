@@ -16,7 +16,7 @@ import os
 import re
 import shutil
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -25,6 +25,7 @@ from tests.machines import disks, images, inventories, loop_devices
 from tests.machines.boots import Boot
 from tests.machines.inventories import Member
 from tests.machines.lans import Lan
+from tests.machines.light.waiting import until
 
 MEMBERS_MAX = 100
 COMMAND_S = 120.0
@@ -41,6 +42,7 @@ PRIORITY_WEIGHT = 100
 STORAGE_LOOP_DEVICES = 8
 _DEVICES = "etc/tmpfiles.d/devices.conf"
 """The device files that a machine creates at each boot."""
+_SAVED = "saved"
 _FUSE = "c /dev/fuse 0666 - - - 10:229\n"
 
 
@@ -106,6 +108,57 @@ class Machines:
             self._boot(new)
             inventories.write(self.directory, self.lan, [*old, *new])
         return [member.name for member in new]
+
+    def clone(self, name: str) -> str:
+        """Boot a copy of a running machine's disk at a new address, and return the copy's name."""
+        with self._locked():
+            (copy,) = self._new_members(self.members, 0, 1, colocated=False)
+            self._write([*self.members, copy])
+            self._disk(name).copy_to(self._disk(copy.name))
+        self.power_on(copy.name)
+        return copy.name
+
+    def change_address(self, name: str, address: str) -> None:
+        """Give a running machine another address in its subnet, as a DHCP server may."""
+        with self._locked():
+            members = {member.name: member for member in self.members}
+            for verb, changed in (("delete", members[name].address), ("add", address)):
+                self.lan.namespace(name).ip("address", verb, f"{changed}/24", "dev", "eth0")
+            hosts = self.directory / "known_hosts"
+            hosts.write_text(hosts.read_text().replace(f"{members[name].address} ", f"{address} "))
+            members[name] = dataclasses.replace(members[name], address=address)
+            self._write([*members.values()])
+            inventories.write(self.directory, self.lan, self.members)
+
+    def save(self) -> None:
+        """Shut all machines down, and keep their disks and addresses for `restore`."""
+        for member in reversed(self.members):
+            subprocess.run([*self.entering(member.name), "systemctl", "poweroff"], check=False)
+        until(lambda: not any(self.on(member.name) for member in self.members), "shutdown", 300, 1)
+        for member in self.members:
+            self._clear(member.name)
+            self._disk(member.name).copy_to(self._saved_disk(member.name))
+        for name in ("known_hosts", self._file.name):
+            shutil.copy(self.directory / name, self.directory / _SAVED)
+
+    @property
+    def is_saved(self) -> bool:
+        return (self.directory / _SAVED / self._file.name).exists()
+
+    def restore(self, edit: Callable[[Path], None] = lambda _: None) -> None:
+        """Boot the machines as they were at `save`. `edit` gets the root of each before that."""
+        self.power_off(*(member.name for member in self.members))
+        for folder in self._machines_dir.iterdir():
+            shutil.rmtree(folder)
+        for name in ("known_hosts", self._file.name):
+            shutil.copy(self.directory / _SAVED / name, self.directory)
+        inventories.write(self.directory, self.lan, self.members)
+        for member in self.members:
+            self._saved_disk(member.name).copy_to(disk := self._disk(member.name))
+            disk.attach()
+            edit(disk.root)
+            disk.sync()
+        self._boot(self.members)
 
     def add_loop_devices(self, name: str, count: int) -> None:
         """Give a running machine `count` loop devices, which last until it loses power."""
@@ -212,6 +265,9 @@ class Machines:
 
     def _disk(self, name: str) -> disks.Disk:
         return disks.Disk(self._machines_dir / name, self.image)
+
+    def _saved_disk(self, name: str) -> disks.Disk:
+        return disks.Disk(self.directory / _SAVED / name, self.image)
 
     def _loop_record(self, name: str) -> Path:
         return self._machines_dir / name / "loop-devices"

@@ -23,7 +23,11 @@ class InstalledCluster:
 
     def __init__(self, machines: Machines) -> None:
         self.machines = machines
-        self.addresses = {member.name: member.address for member in machines.members}
+        self.refresh()
+
+    def refresh(self) -> None:
+        """Read the machines' names and addresses again, after they have changed."""
+        self.addresses = {member.name: member.address for member in self.machines.members}
         self.names = list(self.addresses)
 
     def attempt(

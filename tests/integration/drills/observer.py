@@ -1,0 +1,134 @@
+"""The independent client of the drills, which decides whether a cluster works by using it.
+
+It reads no health that Holdfast reports, and shares no code with Holdfast's own probes.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import http.client
+import json
+import ssl
+import time
+from collections.abc import Callable, Collection
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from typing import Any
+
+import yaml
+
+from tests.integration.lifecycle.applications import ApplicationUsers
+from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
+
+POD_S = 25.0
+_DEFAULT = "/api/v1/namespaces/default"
+_FAILURES = (OSError, http.client.HTTPException, AssertionError)
+_FROM_DATABASE = "copy (select where false) to program 'timeout 5 bash -c \"</dev/tcp/web/80\"'"
+"""Has a pod that ran before the accident resolve a Service and connect to it, without the API."""
+
+
+class ClusterObserver:
+    """Uses the site, the database, the API and new pods."""
+
+    def __init__(self, cluster: InstalledCluster) -> None:
+        self.cluster = cluster
+        self.nodes: Collection[str] = list(cluster.names)
+        """The nodes on which a new pod must run."""
+        self.rows: set[int] = set()
+        """The acknowledged rows. Reduce it to the backed-up ones where data is destroyed."""
+        self.checks: dict[str, Callable[[], object]] = {}
+        """What else must work, by name. Each raises AssertionError or OSError if it does not."""
+        self.log_in()
+
+    @property
+    def users(self) -> ApplicationUsers:
+        return ApplicationUsers(self.cluster)
+
+    def log_in(self) -> None:
+        """Take the administrator's credentials from the first machine."""
+        config = yaml.safe_load(
+            self.cluster.run(FIRST, "cat", "/var/lib/holdfast/admin.kubeconfig")
+        )
+        ca = base64.b64decode(config["clusters"][0]["cluster"]["certificate-authority-data"])
+        user, file = config["users"][0]["user"], self.cluster.machines.directory / "admin.pem"
+        parts = (base64.b64decode(user[f"client-{part}-data"]) for part in ("certificate", "key"))
+        file.touch(0o600)
+        file.write_bytes(b"".join(parts))
+        self._tls = ssl.create_default_context(cadata=ca.decode())
+        self._tls.load_cert_chain(file)
+
+    def request(self, method: str, path: str, body: object = None, on: str = FIRST) -> Any:
+        """Send a REST request that must succeed to a control node, and return the reply."""
+        address = self.cluster.addresses[on]
+        client = http.client.HTTPSConnection(address, 6443, timeout=10, context=self._tls)
+        with contextlib.closing(client), self.cluster.machines.lan.namespace("lan").entered():
+            headers = {"Content-Type": "application/json"}
+            client.request(method, path, json.dumps(body) if body else None, headers)
+            response = client.getresponse()
+            data = response.read()
+        assert response.status < 300, f"{method} {path}: {response.status} {data[:300]!r}"
+        return json.loads(data)
+
+    def symptoms(self) -> list[str]:
+        """Try everything once, and return what does not work."""
+        users = self.users
+        checks = {
+            "the database": self.write_row,
+            "DNS and Services in the database's pod": partial(users.query, _FROM_DATABASE),
+            **self.checks,
+        }
+        for name, address in self.cluster.addresses.items():
+            if name.startswith("control"):
+                checks[f"the site on {name}"] = partial(users.fetch, [address])
+                checks[f"the API on {name}"] = partial(self._write_object, name)
+        pods = {f"a new pod on {node}": partial(self._run_pod, node) for node in self.nodes}
+        return _failures(checks) or _failures(pods)
+
+    def write_row(self) -> None:
+        """Insert a row, and remember it once the database has acknowledged it."""
+        self.users.query(f"insert into rows values ({(row := time.time_ns())})")
+        self.rows.add(row)
+
+    def check_rows(self) -> None:
+        """Assert that the database has all of `rows`."""
+        assert not self.rows - self.users.stored_rows(), "acknowledged rows were lost"
+
+    def _write_object(self, machine: str) -> None:
+        body = {"metadata": {"generateName": "observer-"}}
+        name = self.request("POST", f"{_DEFAULT}/configmaps", body, machine)["metadata"]["name"]
+        self.request("DELETE", f"{_DEFAULT}/configmaps/{name}", on=machine)
+
+    def _run_pod(self, node: str) -> None:
+        fetch = ["timeout", "10", "wget", "-qO/dev/null", "http://web.default.svc.cluster.local"]
+        spec = {
+            "nodeSelector": {"kubernetes.io/hostname": node},
+            "restartPolicy": "Never",
+            "containers": [
+                {"name": "main", "image": "localhost/holdfast-demo:1", "command": fetch}
+            ],
+        }
+        body = {"metadata": {"generateName": "observer-"}, "spec": spec}
+        pod, deadline = self.request("POST", f"{_DEFAULT}/pods", body), time.monotonic() + POD_S
+        path = f"{_DEFAULT}/pods/{pod['metadata']['name']}"
+        try:
+            while pod["status"]["phase"] in ("Pending", "Running") and time.monotonic() < deadline:
+                time.sleep(0.3)
+                pod = self.request("GET", path)
+        finally:
+            self.request("DELETE", f"{path}?gracePeriodSeconds=0")
+        status = pod["status"]
+        states = [container["state"] for container in status.get("containerStatuses", ())]
+        assert status["phase"] == "Succeeded", states or status
+
+
+def _failures(checks: dict[str, Callable[[], object]]) -> list[str]:
+    def attempt(name: str) -> str:
+        try:
+            checks[name]()
+        except _FAILURES as error:
+            return f"{name}: {error!s:.400}"
+        return ""
+
+    with ThreadPoolExecutor(16) as pool:
+        return list(filter(None, pool.map(attempt, checks)))
