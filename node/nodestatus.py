@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects.node_network import NETPROXY_DOWN
 from holdfast.api.objects.pods import ephemeral, features, resize
 
 FEATURES = (*features.DECLARED, ephemeral.FEATURE, resize.FEATURE)
@@ -34,7 +35,8 @@ NETWORK_UNAVAILABLE = "NetworkUnavailable"
 """The type of the condition that is True if netproxy could not set up the node's network.
 
 It is written only on nodes where netproxy runs, because other network plugins write it themselves.
-In `NodeHealth.problems`, an empty message for it means that the condition is False.
+In `NodeHealth.problems`, an empty message for it means that the condition is False, and the key
+NETPROXY_DOWN beside it selects that reason.
 """
 
 
@@ -164,6 +166,7 @@ def build_status(node_info: NodeDescription, health: NodeHealth, now: float) -> 
         _condition(node_status, health, kind, reason, message, now)
     if (network_problem := health.problems.get(NETWORK_UNAVAILABLE)) is not None:
         reason = "NetworkSetupFailed" if network_problem else "NetproxyIsUp"
+        reason = NETPROXY_DOWN if NETPROXY_DOWN in health.problems else reason
         message = network_problem or "netproxy reports no problems"
         _condition(node_status, health, NETWORK_UNAVAILABLE, reason, message, now)
     if health.not_ready_message:

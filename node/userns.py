@@ -37,13 +37,22 @@ def first_host_id(pod: core.Pod, pods: Path) -> int:
     """Return the first host ID of a pod's range, and allocate the range if it has none yet.
 
     Return 0 if the pod uses host users. `pods` is the directory of all pods. Call this from one
-    thread only. Raises OSError or ValueError.
+    thread only. Raises OSError.
     """
     if pod.spec.hostUsers or not pod.spec.HasField("hostUsers"):
         return 0
     file = pods / pod.metadata.uid / FILE
-    if not file.exists():
-        first = first_free_range({int(path.read_text()) for path in pods.glob(f"*/{FILE}")})
+    if not (first := _read(file)):
+        first = first_free_range(set(map(_read, pods.glob(f"*/{FILE}"))))
         file.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
         atomic_files.write(file, b"%d" % first, Durability.NONE, ORDINARY_MODE)
-    return int(file.read_text())
+    return first
+
+
+def _read(file: Path) -> int:
+    """Return the ID in a file, or 0 if the file is missing or damaged."""
+    try:
+        first = int(file.read_text())
+    except (FileNotFoundError, ValueError):
+        return 0
+    return 0 if first % USERNS_LENGTH else first

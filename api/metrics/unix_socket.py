@@ -21,6 +21,8 @@ NAME = "metrics.sock"
 TEXT_BYTES_MAX = 64 << 10
 READ_TIMEOUT_S = 3.0
 DIRECTORY_POLL_S = 1.0
+PRESENCE_POLL_S = 10.0
+"""How often a server checks that nobody has deleted its socket."""
 _END = b"# End of a program's metrics.\n"
 
 log = structlog.get_logger()
@@ -45,22 +47,32 @@ async def listen(
 ) -> None:
     """Serve a socket for the node agent until cancelled.
 
-    This waits for the socket's directory to exist. After any other failure, it logs and returns.
+    This waits for the socket's directory to exist, and creates the socket again if it is deleted.
+    After any other failure, it logs and returns.
     """
-    while not path.parent.is_dir():  # noqa: ASYNC110
-        await asyncio.sleep(DIRECTORY_POLL_S)
-    try:
-        _remove(path)
-        server = await asyncio.start_unix_server(respond, str(path))
-    except OSError as error:
-        log.warning("socket is not served", socket=str(path), why=str(error))
-        return
-    try:
-        await asyncio.Future()
-    finally:
-        server.close()
-        with contextlib.suppress(OSError):
+    while True:
+        while not path.parent.is_dir():  # noqa: ASYNC110
+            await asyncio.sleep(DIRECTORY_POLL_S)
+        try:
             _remove(path)
+            server = await asyncio.start_unix_server(respond, str(path))
+        except OSError as error:
+            log.warning("socket is not served", socket=str(path), why=str(error))
+            return
+        try:
+            await wait_until_deleted(path)
+        finally:
+            server.close()
+            with contextlib.suppress(OSError):
+                _remove(path)
+
+
+async def wait_until_deleted(path: Path) -> None:
+    """Return once there is no socket at a path, so that its server must create it again."""
+    with contextlib.suppress(OSError):
+        await asyncio.sleep(PRESENCE_POLL_S)
+        while path.is_socket():  # noqa: ASYNC110, ASYNC240
+            await asyncio.sleep(PRESENCE_POLL_S)
 
 
 def _remove(path: Path) -> None:

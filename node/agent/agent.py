@@ -22,13 +22,15 @@ import structlog
 from holdfast.api import podstop
 from holdfast.api.client import Client, Event, EventType, Reflector
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.errors import ApiError
+from holdfast.api.objects.conditions import condition
+from holdfast.api.objects.node_network import NETPROXY_DOWN
 from holdfast.api.rpc.v1.sessions_pb2 import PolicyCheck, PolicyCheckResult, RefreshCredentials
 from holdfast.api.rpc.v1.usage_pb2 import Followed, NodeUsage
 from holdfast.node import admission, checkpoints, directories, host
 from holdfast.node.agent import allocatable, reclaim, shutdown
 from holdfast.node.agent.cni import CniConfigurator, PodNetwork
 from holdfast.node.agent.executor import InstructionExecutor
+from holdfast.node.agent.housekeeping import NodeHousekeeper
 from holdfast.node.agent.image_maintenance import ImageMaintenance, create_collector
 from holdfast.node.agent.network_repair import PodNetworkRepairer
 from holdfast.node.agent.observability import AgentObservability
@@ -65,8 +67,7 @@ from holdfast.node.uplink.session import SessionHooks
 from holdfast.node.uplink.writer import StatusWriter
 from holdfast.node.volumedata.context import VolumeContext
 from holdfast.node.volumedata.executor import VolumeTaskExecutor
-from holdfast.node.volumemanager import mounter, pvc
-from holdfast.node.volumes.files import VolumeError
+from holdfast.node.volumemanager import pvc
 from holdfast.runtime.interface import ContainerRuntimeError
 from holdfast.runtime.runtime_config import RuntimeConfig
 
@@ -149,6 +150,8 @@ class NodeAgent:
         )
         self._proxies = self._proxy_listener(proxies)
         self._network_problems: str | None = None  # None until a proxy has connected.
+        self._had_proxy = False  # Whether the Node shows that a proxy has run on it.
+        self._housekeeper = NodeHousekeeper(deps, self.pods, self._network, images)
         self._proxy_revision = 0
         self.renewal = CertificateRenewal()
         self.uplink: Uplink | None = None
@@ -267,9 +270,13 @@ class NodeAgent:
                 group.create_task(self._devices.run())
                 group.create_task(self._records.run())
                 group.create_task(self._parts.volume_tasks.run())
-                group.create_task(self._run_periodically(REFRESH_EVERY_S, self._refresh_volumes))
+                keeper = self._housekeeper
+                group.create_task(self._run_periodically(REFRESH_EVERY_S, keeper.refresh_volumes))
                 group.create_task(self._run_periodically(image_gc.EVERY_S, self._collect_images))
-                group.create_task(self._run_periodically(HEALTH_EVERY_S, self._report_images))
+                for call in (self._report_images, self._check_proxy, keeper.restore_files):
+                    group.create_task(self._run_periodically(HEALTH_EVERY_S, call))
+                await self.milestones.inventory_taken.wait()
+                await self._run_periodically(HEALTH_EVERY_S, keeper.restore_image)
         finally:
             self._timers.stop()
             await self._parts.on_stop.aclose()
@@ -470,7 +477,9 @@ class NodeAgent:
     def _update_conditions(self) -> None:
         if self.uplink is not None:
             problems = dict(self._pressure_conditions)
-            if self._network_problems is not None:
+            if self._proxies.is_absent:
+                problems[NETWORK_UNAVAILABLE] = problems[NETPROXY_DOWN] = "netproxy is not running"
+            elif self._network_problems is not None:
                 problems[NETWORK_UNAVAILABLE] = self._network_problems
             self.uplink.set_conditions(
                 self._shutdown_reason or self._runtime_error or self._not_ready_message, problems
@@ -493,10 +502,12 @@ class NodeAgent:
         No event reports it, so poll often while it is not ready.
         """
         while True:
+            self._housekeeper.restore_cni_configuration()
             # The PLEG reports a runtime that is down.
             with contextlib.suppress(ContainerRuntimeError):
                 message = host.not_ready_message(await self._deps.runtime.conditions())
                 runtime_config = await self._deps.runtime.setup()
+                self._housekeeper.sandbox_image = runtime_config.sandbox_image
                 self._network.detect_optional_plugins(runtime_config)
                 message = message or self._network.missing_plugins(runtime_config)
                 if message != self._not_ready_message:
@@ -545,15 +556,10 @@ class NodeAgent:
                 self._deps, machines, self._image_gc, self._runtime_config.sandbox_image
             )
 
-    async def _refresh_volumes(self) -> None:
-        for machine in list(self.pods.machines.values()):
-            if machine.lifecycle is not PodLifecycle.LIVE or not machine.volumes_ready:
-                continue
-            directory = self._deps.node_context.pod_directory(machine.uid)
-            try:
-                await mounter.refresh(machine.pod, directory, self._deps.volume_sources)
-            except (VolumeError, ApiError, OSError) as error:
-                log.warning("volumes not refreshed", pod=machine.pod.metadata.name, why=str(error))
+    async def _check_proxy(self) -> None:
+        if self._network.is_enabled and (self._had_proxy or self._network_problems is not None):
+            self._proxies.check_presence()
+            self._update_conditions()
 
     async def _remove_volume(self, volume: core.PersistentVolume) -> None:
         data = self._deps.node_context.data
@@ -583,5 +589,6 @@ class NodeAgent:
         for event in batch:
             if event.type is not EventType.DELETED:
                 self.executor.encryption.set_node(event.object, self._network.is_enabled)
-                spec = event.object.spec
+                spec, conditions = event.object.spec, event.object.status.conditions
+                self._had_proxy = condition(conditions, NETWORK_UNAVAILABLE) is not None
                 self._network.set_pod_cidr(",".join(spec.podCIDRs) or spec.podCIDR)

@@ -13,6 +13,7 @@ import fcntl
 import json
 import subprocess
 from dataclasses import dataclass
+from ipaddress import ip_address, ip_interface, ip_network
 from pathlib import Path
 
 import structlog
@@ -34,6 +35,7 @@ CIDR.
 BRIDGE_CHARACTERS_MAX = 15
 MTU = 1500
 """The fallback when the host has no network interface whose MTU could be used."""
+_COMMAND_S = 10.0
 _EVERYWHERE = {ip_families.IPV4: "0.0.0.0/0", ip_families.IPV6: "::/0"}
 
 log = structlog.get_logger()
@@ -66,6 +68,8 @@ class CniConfigurator:
         self._directory: Path | None = None
         self._has_bandwidth = False
         self._ipv6_problem = ""
+        self._text = ""  # The configuration, once all of its parts are known.
+        self._is_bridge_current = False  # Whether the bridge has no address of an earlier CIDR.
 
     @property
     def is_enabled(self) -> bool:
@@ -74,8 +78,12 @@ class CniConfigurator:
 
     def set_pod_cidr(self, pod_cidr: str) -> None:
         """Set this node's pod CIDRs, separated by a comma, or "" until they are allocated."""
+        self._is_bridge_current &= pod_cidr == self._pod_cidr
         self._pod_cidr = pod_cidr
-        self._configure()
+        try:
+            self._configure()
+        except OSError as error:  # `restore_file` tries again.
+            log.warning("pod network was not configured", why=str(error))
 
     def set_conf_dir(self, directory: Path) -> None:
         """Set the runtime's CNI directory, which is used unless the settings name another."""
@@ -101,12 +109,43 @@ class CniConfigurator:
         self._ipv6_problem = _prepare_ipv6() if ":" in self._pod_cidr else ""
         if self._ipv6_problem:
             return
-        text = render_conflist(
+        self._text = render_conflist(
             self._pod_cidr, plan.bridge, plan.state, plan.mtu, limits_bandwidth=self._has_bandwidth
         )
-        directory = plan.directory or self._directory
-        if write(directory, text):
+        self.restore_file()
+
+    def restore_file(self) -> None:
+        """Write the configuration if it is missing or differs. Raises OSError."""
+        directory = (self._plan.directory or self._directory) if self._plan else None
+        if directory and self._text and write(directory, self._text):
             log.info("pod network configured", pod_cidr=self._pod_cidr, directory=str(directory))
+
+    def keep_address(self, address: str, sandbox_id: str) -> bool:
+        """Restore a running sandbox's reservation, without which another could get its address.
+
+        Return False if the address is from a pod CIDR that the node has lost. Raises OSError.
+        """
+        if self._plan is None or not self._pod_cidr:
+            return True
+        path = self._plan.state / NETWORK / address
+        is_reserved = path.exists() and path.stat().st_size > 0
+        if not any(ip_address(address) in ip_network(cidr) for cidr in self._pod_cidr.split(",")):
+            self._is_bridge_current &= not is_reserved
+            return not is_reserved  # Without a reservation, it is from another CNI network.
+        if not is_reserved:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            atomic_files.write(path, f"{sandbox_id}\r\neth0".encode(), Durability.NONE)
+        return True
+
+    async def remove_former_gateways(self) -> None:
+        """Remove the bridge's addresses of earlier pod CIDRs, with which no sandbox can start.
+
+        Raises OSError or SubprocessError.
+        """
+        if self._plan is not None and (pod_cidr := self._pod_cidr) and not self._is_bridge_current:
+            removed = await asyncio.to_thread(_remove_gateways, self._plan.bridge, pod_cidr)
+            # A sandbox that is starting or stopping can bring one back, so look once more.
+            self._is_bridge_current = not removed and pod_cidr == self._pod_cidr
 
     def missing_plugins(self, setup: RuntimeConfig) -> str:
         """Return why the runtime cannot run this configuration, or "" if it can."""
@@ -120,6 +159,21 @@ class CniConfigurator:
             removed = await asyncio.to_thread(remove_corrupt_state, self._plan.state)
             if removed:
                 log.warning("removed corrupt CNI state files", files=removed)
+
+
+def _remove_gateways(bridge: str, pod_cidr: str) -> int:
+    """Remove the first address of every other subnet from the bridge, and return their number."""
+    networks, removed = [ip_network(cidr) for cidr in pod_cidr.split(",")], 0
+    command = ["ip", "-oneline", "address", "show", "dev", bridge, "scope", "global"]
+    shown = subprocess.run(command, capture_output=True, timeout=_COMMAND_S, check=False)
+    for line in shown.stdout.decode().splitlines():
+        gateway = ip_interface(line.split()[3])
+        is_other = any(n.version == gateway.version and n != gateway.network for n in networks)
+        if is_other and int(gateway.ip) == int(gateway.network.network_address) + 1:
+            command = ["ip", "address", "delete", str(gateway), "dev", bridge]
+            subprocess.run(command, capture_output=True, timeout=_COMMAND_S, check=True)
+            removed += 1
+    return removed
 
 
 def _prepare_ipv6() -> str:
@@ -198,7 +252,7 @@ def uplink_mtu(address: str) -> int:
 def write(directory: Path, text: str) -> bool:
     """Write the configuration into `directory`, and return whether it changed."""
     path = directory / FILE_NAME
-    if path.exists() and path.read_text("utf-8") == text:
+    if path.exists() and path.read_bytes() == text.encode():
         return False
     directory.mkdir(parents=True, exist_ok=True)
     atomic_files.write(path, text.encode(), Durability.OLD_OR_NEW, ORDINARY_MODE)

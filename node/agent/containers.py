@@ -242,8 +242,15 @@ def _prepare(
     (deps.node_context.log_directory(pod) / name).mkdir(parents=True, exist_ok=True)
     directory = deps.node_context.pod_directory(pod.metadata.uid)
     directory.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
-    hosts = directory / "etc-hosts"
-    if not hosts.exists():
+    ensure_hosts_file(deps, pod, ips)
+    termination_log.prepare(mounts.termination_file(directory, name, instruction.attempt))
+    subpaths.bind(sub_paths)
+
+
+def ensure_hosts_file(deps: NodeDependencies, pod: core.Pod, ips: tuple[str, ...]) -> None:
+    """Write a missing or empty hosts file in place, because it may be mounted. Raises OSError."""
+    hosts = deps.node_context.pod_directory(pod.metadata.uid) / "etc-hosts"
+    if not hosts.exists() or not hosts.stat().st_size:
         host_file_text = ""
         if pod.spec.hostNetwork:
             host_file_text = HOST_ETC_HOSTS.read_text("utf-8", errors="surrogateescape")
@@ -253,8 +260,6 @@ def _prepare(
         hosts.write_text(text, "utf-8", errors="surrogateescape")
         # Every user in the container must be able to read it, whatever the agent's umask.
         hosts.chmod(0o644)
-    termination_log.prepare(mounts.termination_file(directory, name, instruction.attempt))
-    subpaths.bind(sub_paths)
 
 
 async def _remove_earlier_attempts(runtime: Runtime, uid: str, name: str, attempt: int) -> None:

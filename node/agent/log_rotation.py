@@ -57,6 +57,10 @@ async def rotate_all(
                 if await asyncio.to_thread(_rename, path, archive):
                     await runtime.reopen_log(record.id)
                     count += 1
+                elif record.stage is ContainerStage.RUNNING and not path.exists():
+                    # The runtime would go on writing to the deleted file.
+                    path.parent.mkdir(parents=True, exist_ok=True)
+                    await runtime.reopen_log(record.id)
                 if record.restarts > 1:
                     await asyncio.to_thread(drop_old_runs, path.parent, record.restarts, archive)
             except (OSError, ContainerRuntimeError) as error:

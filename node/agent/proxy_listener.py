@@ -16,6 +16,11 @@ from pathlib import Path
 
 import structlog
 
+from holdfast.api.metrics import unix_socket
+
+ABSENT_CHECKS = 4
+"""At how many checks in a row a proxy must be missing. A restart or a boot takes less time."""
+
 log = structlog.get_logger()
 
 
@@ -43,6 +48,19 @@ class ProxyListener:
         self._socket = socket
         self._on_applied = applied
         self._applied: dict[asyncio.StreamWriter, int] = {}  # 0 until the proxy's first report.
+        self._absent_checks = 0
+
+    @property
+    def is_absent(self) -> bool:
+        """Whether no proxy has been connected during the last checks."""
+        return self._absent_checks >= ABSENT_CHECKS
+
+    def check_presence(self) -> None:
+        """Note whether a proxy is connected. Call it at regular intervals if one is expected."""
+        if self._applied:  # One that crashes at every start is rarely connected at a check.
+            self._absent_checks = 0
+        elif self._socket.is_socket():
+            self._absent_checks += 1
 
     async def listen(self) -> None:
         """Serve until cancelled.
@@ -51,13 +69,7 @@ class ProxyListener:
         not wait for the proxies on this host.
         """
         try:
-            self._socket.unlink(missing_ok=True)
-            server = await asyncio.start_unix_server(self._serve_proxy, str(self._socket))
-        except OSError as error:
-            log.warning("cannot listen for proxy reports", why=str(error))
-            return
-        try:
-            await server.serve_forever()
+            await unix_socket.listen(self._socket, self._serve_proxy)
         finally:
             for proxy in list(self._applied):
                 proxy.close()

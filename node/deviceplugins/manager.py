@@ -22,6 +22,7 @@ from holdfast.api.concurrency import TaskSet, cancel_and_wait
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.deviceplugin.v1beta1 import deviceplugin_pb2 as wire
 from holdfast.api.deviceplugin.v1beta1 import deviceplugin_pb2_grpc as calls
+from holdfast.api.metrics import unix_socket
 from holdfast.api.objects.pods.resources import is_extended
 from holdfast.api.tls.credentials import write_private
 from holdfast.api.transport.channel import GrpcChannel
@@ -97,18 +98,21 @@ class DeviceManager:
 
     async def run(self) -> None:
         """Serve plugins until cancelled."""
-        async with contextlib.AsyncExitStack() as stack:
-            for directory in self._directories:
-                try:
-                    await stack.enter_async_context(self._serve_registration(directory))
-                except (OSError, RuntimeError) as error:
-                    log.warning(
-                        "cannot serve device plugins", directory=str(directory), why=str(error)
-                    )
-            try:
+        try:
+            async with asyncio.TaskGroup() as group:
+                for directory in dict.fromkeys(self._directories):
+                    group.create_task(self._serve_forever(directory))
                 await asyncio.Event().wait()
-            finally:
-                await cancel_and_wait(*self._watch_tasks)
+        finally:
+            await cancel_and_wait(*self._watch_tasks)
+
+    async def _serve_forever(self, directory: Path) -> None:
+        try:
+            while True:
+                async with self._serve_registration(directory):
+                    await unix_socket.wait_until_deleted(directory / SOCKET)
+        except (OSError, RuntimeError) as error:
+            log.warning("cannot serve device plugins", directory=str(directory), why=str(error))
 
     @contextlib.asynccontextmanager
     async def _serve_registration(self, directory: Path) -> AsyncIterator[None]:
@@ -288,5 +292,5 @@ def _prepare_directory(directory: Path) -> None:
         if probe.connect_ex(str(directory / SOCKET)) == 0:
             raise OSError("another agent serves device plugins there")
     for path in directory.iterdir():
-        if path.is_socket():
+        if path.is_socket() or path.name == SOCKET:
             path.unlink(missing_ok=True)

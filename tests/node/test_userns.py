@@ -37,3 +37,10 @@ def test_host_users_pods_get_no_id_range(tmp_path, spec):
 def test_runtime_without_user_namespaces_is_an_error():
     with pytest.raises(ContainerConfigError, match="no user namespaces"):
         builder.build_sandbox_spec(pod("a", hostUsers=False), 0, PLACE, 65536)
+
+
+def test_a_damaged_record_keeps_no_pod_from_starting(tmp_path):
+    userns.first_host_id(pod("a", hostUsers=False), tmp_path)
+    (tmp_path / "a" / userns.FILE).write_text("")
+    ranges = {userns.first_host_id(pod(uid, hostUsers=False), tmp_path) for uid in "ba"}
+    assert ranges == {65536, 131072}

@@ -10,7 +10,11 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import readiness, requests, taints
+from holdfast.api.objects import readiness, requests, taints, unreachable
+from holdfast.api.objects.node_network import NETPROXY_DOWN
+from holdfast.api.objects.storage import claims
+from holdfast.api.phrases import join_first
+from holdfast.api.recovery_steps import RecoveryStep, repair_step, shell_line
 from holdfast.control.cache.indexes import NODE
 from holdfast.control.planning.candidates import SYSTEM_TAINT_PREFIXES
 from holdfast.control.planning.diagnosis import generic
@@ -30,6 +34,7 @@ FULL = 0.95
 """The fraction of an allocatable resource that pods must request for the node to count as full."""
 JOINING_S = 60.0
 """How long a new node may take to become ready."""
+_CLAIMS_SHOWN_MAX = 5
 _CONDITION_HINTS = {
     "DiskPressure": "free some space on its disk, or make the disk larger",
     "MemoryPressure": "give its pods memory requests and limits, or add memory",
@@ -105,6 +110,7 @@ def check_conditions(context: DiagnosisContext, node: core.Node) -> Diagnosis:
     for condition in node.status.conditions:
         if condition.type != "Ready" and condition.status == "True":
             is_known = condition.type.endswith(("Pressure", "Unavailable"))
+            start = repair_step(node.metadata.name, "start netproxy")
             diagnosis.report(
                 reason_code(condition.type, "NodeCondition"),
                 f"it reports {condition.type}{detail_suffix(condition.message)}",
@@ -113,6 +119,7 @@ def check_conditions(context: DiagnosisContext, node: core.Node) -> Diagnosis:
                 since=condition.lastTransitionTime.seconds,
                 detail=f"{condition.type}: {condition.message}",
                 blocks=False,
+                steps=[start] if condition.reason == NETPROXY_DOWN else [],
             )
     return diagnosis
 
@@ -123,6 +130,7 @@ def _check_readiness(context: DiagnosisContext, node: core.Node, diagnosis: Diag
     agent_hint = (
         "check that the machine is up, that `holdfast node` runs and reaches a control node"
     )
+    steps = [repair_step(node.metadata.name)]
     if ready is None:
         diagnosis.report(
             "NotReady",
@@ -130,21 +138,38 @@ def _check_readiness(context: DiagnosisContext, node: core.Node, diagnosis: Diag
             agent_hint,
             since=created_at,
             detail="it has not reported its status",
+            steps=steps,
         )
     elif ready.status != "True":
         age = context.ago(ready.lastTransitionTime.seconds)
         if ready.status == "Unknown":
             text = f"its agent does not answer; it was marked as not ready {age}"
-            diagnosis.report("Unreachable", text + detail_suffix(ready.message), agent_hint)
+            is_long = context.now >= ready.lastTransitionTime.seconds + unreachable.TOLERATION_S
+            if is_long and unreachable.is_down(node):
+                steps.append(_removal_step(context, node.metadata.name))
+            text += detail_suffix(ready.message)
+            diagnosis.report("Unreachable", text, agent_hint, steps=steps)
         else:
             hint = "run `holdfast check` on that machine"
-            diagnosis.report(
-                "NotReady", f"it became not ready {age}{detail_suffix(ready.message)}", hint
-            )
+            text = f"it became not ready {age}{detail_suffix(ready.message)}"
+            diagnosis.report("NotReady", text, hint, steps=steps)
         detail = ready.message or ready.reason or f"its Ready condition is {ready.status}"
         diagnosis.update(since=ready.lastTransitionTime.seconds, detail=detail)
     if diagnosis.problems and context.now < created_at + JOINING_S:
         diagnosis.update("NotReady", state=ProblemState.IN_PROGRESS, label="Joining")
+
+
+def _removal_step(context: DiagnosisContext, name: str) -> RecoveryStep:
+    """Return the step that gives a machine up, together with the volumes on it."""
+    volumes = (each.message for each in context.by_index(claims.VOLUMES, NODE, name))
+    references = (volume.spec.claimRef for volume in volumes if claims.is_builtin(volume))
+    held = join_first(sorted(f"{r.namespace}/{r.name}" for r in references), _CLAIMS_SHOWN_MAX)
+    command = shell_line("holdfast", "leave", "--dead", name)
+    return RecoveryStep(
+        "if the machine is gone for good, remove it",
+        (f"{command} --delete-data" if held else command,),
+        erases=f"the data of the claims {held}" if held else f"the Node {name}",
+    )
 
 
 def _check_usage(context: DiagnosisContext, node: core.Node, diagnosis: Diagnosis) -> None:
