@@ -18,8 +18,8 @@ from holdfast.api.client import Client, EventType
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.csi.v1 import csi_pb2 as wire
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.messages import remove_where
-from holdfast.api.objects.storage import csi
+from holdfast.api.messages import copy_of, remove_where
+from holdfast.api.objects.storage import csi, replicated
 from holdfast.api.storage.v1 import storage_pb2 as storage
 from holdfast.node.csi import layout, records
 from holdfast.node.csi.records import CsiVolumeRecord
@@ -178,7 +178,7 @@ class CsiPublisher:
             and not driver_applies_fs_group
             and _needs_fs_group(volume, csi_driver)
         ):
-            security_context = pod.spec.securityContext
+            security_context = fs_group_context(pod, volume)
             await asyncio.to_thread(
                 ownership.apply_fs_group, records.target(folder), security_context
             )
@@ -319,6 +319,17 @@ def _remove_staging(staging_path: Path) -> None:
     for path in (staging_path, staging_path.parent):
         if path.is_dir():
             path.rmdir()
+
+
+def fs_group_context(pod: core.Pod, volume: core.PersistentVolume) -> core.PodSecurityContext:
+    """Return the pod's security context with the volume's default for fsGroupChangePolicy.
+
+    In a shared volume, each file costs requests to the file server, and other pods are using it.
+    """
+    context = copy_of(pod.spec.securityContext)
+    if replicated.is_shared(volume) and not context.fsGroupChangePolicy:
+        context.fsGroupChangePolicy = "OnRootMismatch"
+    return context
 
 
 def _needs_fs_group(volume: core.PersistentVolume, csi_driver: storage.CSIDriver | None) -> bool:

@@ -12,12 +12,9 @@ from pathlib import Path
 
 from holdfast.storaged import commands
 from holdfast.storaged.commands import EngineError, ignoring
+from holdfast.storaged.csi import mkfs
 from holdfast.storaged.csi.requests import FILE_SYSTEM_BYTES_MIN
 
-_FORMAT_FLAGS = {
-    "xfs": ("-f", "-K", "-s", "size=4096"),
-    "ext4": ("-F", "-m0", "-b4096", "-Enodiscard,lazy_journal_init=1"),
-}
 _MOUNT_OPTIONS = {"xfs": "nouuid", "ext4": "errors=remount-ro"}
 """A clone has the UUID of its source."""
 _REPAIRED, _NOTHING_FOUND = 1, 2
@@ -30,12 +27,19 @@ async def create(device: Path, fs_type: str, scratch: Path) -> None:
     """Create a file system whose root is like that of a local volume: empty, with mode 0777."""
     size = int(await _run("blockdev", "--getsize64", device))
     fs_type = fs_type or ("xfs" if size >= FILE_SYSTEM_BYTES_MIN["xfs"] else "ext4")
-    await _run(f"mkfs.{fs_type}", "-q", *_FORMAT_FLAGS[fs_type], device)
+    await _run(f"mkfs.{fs_type}", "-q", *await _format_flags(fs_type), device)
     await _run("mount", "-t", fs_type, device, scratch)
     await _run("rm", "--dir", "--force", scratch / "lost+found")
     await _run("chmod", "0777", scratch)
     await _run("sync", "--file-system", scratch)
     await commands.unmount(scratch)
+
+
+async def _format_flags(fs_type: str) -> tuple[str, ...]:
+    if fs_type == "ext4":
+        return mkfs.EXT4_FLAGS
+    # Without a device, it prints its usage as an error.
+    return mkfs.xfs_flags(await _run("sh", "-c", "mkfs.xfs 2>&1; test $? = 1"))
 
 
 async def mount(device: Path, target: Path, options: Sequence[str]) -> None:

@@ -10,7 +10,9 @@ from __future__ import annotations
 
 import re
 
-BLOCK, SHARED = "block-", "shared-"
+from holdfast.api.objects.storage.replicated import SHARED_PREFIX
+
+BLOCK, SHARED = "block-", SHARED_PREFIX
 _NAME = re.compile("[a-z0-9][a-z0-9-]{0,99}")
 _VOLUME = re.compile(f"({BLOCK}|{SHARED}){_NAME.pattern}(_[0-9a-f]+)?")
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
+import re
 import shutil
 import stat
 from pathlib import Path
@@ -24,6 +25,14 @@ FREE_SHARE_MIN = 0.15
 _GIB = 1 << 30
 _LABEL_COPIES = (_GIB, 10 * _GIB, 100 * _GIB, 1000 * _GIB)
 """Where newer versions of Ceph repeat the label."""
+GROWTH_BYTES_MIN = 64 << 20
+"""A smaller gain is not worth a restart of the disk's server."""
+_LABEL_BYTES = 4096
+_MANAGED_SIZE = re.compile(rb"\x08\0\0\0bfm_size(.)\0\0\0(\d+)", re.DOTALL)
+"""The label's entry for the space that BlueStore allocates from. Each string follows its length.
+
+The label also has a field for the size, but Ceph does not update that when it expands a disk.
+"""
 
 
 class DiskRejectedError(Exception):
@@ -43,6 +52,19 @@ def has_label(path: Path, uid: str) -> bool:
             os.close(descriptor)
     except OSError:
         return False
+
+
+def growth_bytes(path: Path) -> int:
+    """Return the space of a disk that BlueStore does not manage, or 0 if unknown. It blocks."""
+    try:
+        with path.open("rb", buffering=0) as disk:
+            os.posix_fadvise(disk.fileno(), 0, END_BYTES, os.POSIX_FADV_DONTNEED)
+            os.posix_fadvise(disk.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
+            entry, size = _MANAGED_SIZE.search(disk.read(_LABEL_BYTES)), disk.seek(0, os.SEEK_END)
+    except OSError:
+        return 0
+    growth = size - int(entry[2][: ord(entry[1])]) if entry else 0
+    return growth if growth >= GROWTH_BYTES_MIN else 0
 
 
 def find(uid: str, *likely: Path) -> Path | None:

@@ -2,6 +2,9 @@
 
 A disk is served only after the leader has recorded that it is formatted, and from then on it is
 never formatted again. A disk that has lost its data is reported, and left as it is (I12).
+
+A server that starts on an enlarged disk counts the new space as used. The disk is therefore
+expanded first, which is possible only while its server is stopped.
 """
 
 from __future__ import annotations
@@ -45,15 +48,20 @@ class LocalDisk:
         """A second node of the device. Its owner is the server's user, which udev would undo."""
         self._preparing = preparing
         """Shared by the node's disks, because two paths can name one device."""
+        self._growth_bytes = 0
+        self._growth_error = ""
+        """A failed expansion is repeated only for another size, or by the daemon's next run."""
 
-    async def sync(self, wanted: PoolDiskStatus, assignment: StorageAssignment) -> PoolDiskStatus:
-        """Take the next step, and return what to report."""
+    async def sync(
+        self, wanted: PoolDiskStatus, assignment: StorageAssignment, *, may_restart: bool = False
+    ) -> PoolDiskStatus:
+        """Take the next step, and return what to report. `may_restart` is its turn to grow."""
         try:
             if wanted.state == PoolDiskState.RELEASED:
                 await self.erase()
                 state, message = PoolDiskState.RELEASED, ""
             elif wanted.formatted:
-                state, message = await self._serve(wanted.disk, assignment)
+                state, message = await self._serve(wanted.disk, assignment, may_restart)
             else:
                 state, message = PoolDiskState.PREPARING, ""
                 if not (wanted.removing or self._server.has("formatted")):
@@ -63,7 +71,10 @@ class LocalDisk:
             state = PoolDiskState.DOWN if wanted.formatted else PoolDiskState.REJECTED
             message = str(error)
         formatted = self._server.has("formatted")
-        return PoolDiskStatus(uid=self._uid, state=state, message=message, formatted=formatted)
+        status = PoolDiskStatus(uid=self._uid, state=state, message=message, formatted=formatted)
+        if state == PoolDiskState.UP:
+            status.growthBytes, status.growthError = self._growth_bytes, self._growth_error
+        return status
 
     async def erase(self) -> None:
         """Stop the server, and give up the device or the file."""
@@ -101,7 +112,7 @@ class LocalDisk:
         await self._server.format(str(number), *flags, "--bluestore-block-size", "0")
 
     async def _serve(
-        self, disk: PoolDisk, assignment: StorageAssignment
+        self, disk: PoolDisk, assignment: StorageAssignment, may_restart: bool
     ) -> tuple[PoolDiskState, str]:
         server = self._server
         server.configure(assignment)
@@ -124,6 +135,7 @@ class LocalDisk:
             server.write("formatted", b"")
         if server.process.is_flapping():
             return PoolDiskState.DOWN, "its server keeps failing, and is stopped for 15 minutes"
+        await self._grow(may_restart)
         failure = await server.keep_running(
             str(number),
             assignment.address,
@@ -134,6 +146,25 @@ class LocalDisk:
         is_up = server.process.has_run_for(config.SILENCE_S)
         state = PoolDiskState.UP if is_up else PoolDiskState.DOWN
         return state, failure and f"its server keeps exiting: {failure}"
+
+    async def _grow(self, may_restart: bool) -> None:
+        """Expand an enlarged disk, if its server is stopped or may be."""
+        growth = await asyncio.to_thread(devices.growth_bytes, self._block)
+        if growth != self._growth_bytes:
+            self._growth_bytes, self._growth_error = growth, ""
+        is_needed = self._server.process.is_running() and not may_restart
+        if not growth or self._growth_error or is_needed:
+            return
+        log.info("expanding a disk", uid=self._uid, growth_bytes=growth)
+        await self._server.process.stop()
+        why = "Ceph has left its size unchanged"
+        try:
+            flags = ("--path", f"{config.HERE}/data", "--no-mon-config", "--conf=ceph.conf")
+            await self._server.run_tool("ceph-bluestore-tool", "bluefs-bdev-expand", *flags)
+        except (EngineError, OSError) as error:
+            log.warning("the expansion of a disk failed", uid=self._uid, why=(why := str(error)))
+        self._growth_bytes = await asyncio.to_thread(devices.growth_bytes, self._block)
+        self._growth_error = why if self._growth_bytes == growth else ""
 
     async def _has_label(self) -> bool:
         for _ in range(_READS_MAX):

@@ -19,6 +19,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.features.storagepool import keys
 from holdfast.api.features.storagepool.pools import PoolDiskState
 from holdfast.api.rpc.v1.storage_reports_pb2 import (
+    PoolMeasurement,
     PoolObservation,
     StorageAssignment,
     StorageReport,
@@ -29,7 +30,7 @@ from holdfast.storaged import packages
 from holdfast.storaged.ceph import config
 from holdfast.storaged.ceph.user import CephUser
 from holdfast.storaged.commands import EngineError
-from holdfast.storaged.pool import operator, state
+from holdfast.storaged.pool import operator, state, usage, versions
 from holdfast.storaged.pool.disks import LocalDisk
 from holdfast.storaged.pool.monitors import LocalMonitor
 from holdfast.storaged.processes import DetachedProcess
@@ -38,6 +39,7 @@ SYNC_S = 1.0
 OBSERVE_S = 2.0
 OBSERVATION_AGE_S_MAX = 6.0
 INSTALL_RETRY_S = 30.0
+VERSIONS_S = 10.0
 
 log = structlog.get_logger()
 
@@ -60,6 +62,10 @@ class PoolMember:
         self._disks: dict[str, PoolDiskStatus | None] = {}
         self._observation: tuple[float, PoolObservation] | None = None
         self._operates_until = 0.0
+        self._growing_disk, self._grows_until = "", 0.0
+        self._measurement_id = 0
+        self._measurement: PoolMeasurement | None = None
+        self._installed_version = self._running_version = ""
         self._monitors: dict[str, LocalMonitor] = {}
         self._preparing = asyncio.Lock()
         self._installed_roles: dict[str, bool] = {}
@@ -81,6 +87,11 @@ class PoolMember:
         """Save an assignment and follow it. Raises OSError."""
         self._operates_until = time.monotonic() + OBSERVATION_AGE_S_MAX * assignment.operates
         assignment.operates = False
+        self._growing_disk, assignment.growing_disk = assignment.growing_disk, ""
+        self._grows_until = time.monotonic() + 2 * SYNC_S
+        self._measurement_id, assignment.measurement_id = assignment.measurement_id, 0
+        if self._measurement and self._measurement.id != self._measurement_id:
+            self._measurement = None
         named = {disk.uid for disk in assignment.disks}
         for uid, disk in self._own_disks().items():
             # A leader that was restored from an older backup does not know the newer disks.
@@ -105,6 +116,9 @@ class PoolMember:
             problem=next(filter(None, self._problems.values()), ""),
             disks=filter(None, self._disks.values()),
             observation=observation if is_recent else None,
+            installed_version=self._installed_version,
+            running_version=self._running_version,
+            measurement=self._measurement,
         )
 
     def set_problem(self, subject: str, problem: str) -> None:
@@ -119,6 +133,8 @@ class PoolMember:
             group.create_task(self._install(needs_fuse=needs_fuse))
             group.create_task(self._keep_monitor())
             group.create_task(self._operate())
+            group.create_task(self._watch_versions())
+            group.create_task(self._measure())
             while True:
                 if self._installed_roles.get("has_disks"):
                     for uid in self._own_disks().keys() - self._disks.keys():
@@ -153,15 +169,36 @@ class PoolMember:
                     self.set_problem("packages", error.message)
                     await asyncio.sleep(INSTALL_RETRY_S)
                     continue
+                # The leader needs the version with the first report of a disk.
+                await self._read_versions()
                 self._installed_roles = roles
                 self.installed.set()
             self.set_problem("packages", "")
             await asyncio.sleep(SYNC_S)
 
+    async def _watch_versions(self) -> None:
+        await self.installed.wait()
+        while True:
+            await asyncio.sleep(VERSIONS_S)
+            await self._read_versions()
+
+    async def _read_versions(self) -> None:
+        servers = [*self._disks_dir.glob("*"), *self._monitors_dir.glob("*/*")]
+        self._installed_version = await asyncio.to_thread(versions.installed)
+        self._running_version = await asyncio.to_thread(versions.oldest_running, servers)
+
+    async def _measure(self) -> None:
+        while True:
+            await asyncio.sleep(SYNC_S)
+            if self._measurement_id and self._measurement is None:
+                self._measurement = await usage.measure(self.admin, self._measurement_id)
+                self.changed.set()
+
     async def _keep_disk(self, uid: str) -> None:
         disk = LocalDisk(self._disks_dir / uid, self._preparing)
         while wanted := self._own_disks().get(uid):
-            status = await disk.sync(wanted, self.assignment)
+            has_turn = uid == self._growing_disk and time.monotonic() < self._grows_until
+            status = await disk.sync(wanted, self.assignment, may_restart=has_turn)
             if status != self._disks[uid]:
                 log.info("disk", name=wanted.disk.name, state=status.state, why=status.message)
                 self._disks[uid] = status

@@ -13,7 +13,7 @@ import structlog
 
 from holdfast.storaged.commands import EngineError
 from holdfast.storaged.pool import steps
-from holdfast.storaged.pool.state import CephState
+from holdfast.storaged.pool.state import SLOW_PING, CephState
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment
@@ -27,9 +27,8 @@ log = structlog.get_logger()
 
 async def observe(admin: CephUser, assignment: StorageAssignment) -> CephState:
     """Return the pool's state. Raises EngineError if the monitors have no quorum."""
-    state = CephState(
-        *[await admin.query(name) for name in ("status", "mon dump", "osd dump", "df")]
-    )
+    status, monitors, osds = [await admin.query(n) for n in ("status", "mon dump", "osd dump")]
+    state = CephState(status, monitors, osds, await admin.query("df", detail="detail"))
     if state.status["mgrmap"]["available"]:
         with contextlib.suppress(EngineError, TimeoutError):
             async with asyncio.timeout(MANAGER_S):
@@ -53,6 +52,8 @@ async def _ask_manager(admin: CephUser, assignment: StorageAssignment, state: Ce
             if numbers and (is_moving or not state.is_clean):
                 await admin.send("osd ok-to-stop", ids=numbers)
             state.ok_to_stop.add(node)
+    if SLOW_PING in state.status["health"]["checks"]:
+        state.osd_stats = (await admin.query("pg dump", dumpcontents=["osds"]))["osd_stats"]
 
 
 async def act(admin: CephUser, assignment: StorageAssignment, state: CephState) -> None:

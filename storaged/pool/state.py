@@ -8,7 +8,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -18,12 +18,17 @@ from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDataStatus
 from holdfast.storaged.ceph import config
 
 WARNINGS_MAX = 10
+SLOW_PING = "OSD_SLOW_PING_TIME_BACK"
+"""Ceph has the same check for the front network, which is the same network here."""
+SLOW_PING_MS = 50 * config.SILENCE_S
+"""The threshold of that check, which is a twentieth of the heartbeats' grace period."""
 _EXPRESSED = (
     *("MON_DOWN", "MGR_DOWN", "OSD_DOWN", "OSD_HOST_DOWN", "OSD_ROOT_DOWN", "OSD_FLAGS"),
-    *("OSD_FULL", "OSD_NEARFULL", "OSD_BACKFILLFULL", "OSD_OUT_OF_ORDER_FULL", "OSD_SLOW_PING"),
+    *("OSD_FULL", "OSD_NEARFULL", "OSD_BACKFILLFULL", "OSD_OUT_OF_ORDER_FULL"),
     *("PG_AVAILABILITY", "PG_DEGRADED", "PG_BACKFILL_FULL", "PG_RECOVERY_FULL", "POOL_"),
     *("FS_DEGRADED", "FS_WITH_FAILED_MDS", "MDS_ALL_DOWN", "MDS_UP_LESS", "MDS_INSUFFICIENT"),
     *("TOO_FEW_", "MANY_OBJECTS_PER_PG", "OBJECT_MISPLACED", "SMALLER_PGP_NUM"),
+    *("OSD_SLOW_PING_TIME_FRONT", "OSD_UPGRADE_FINISHED"),
 )
 """Prefixes of the health checks that other fields express, or that only echo our own steps."""
 
@@ -42,6 +47,8 @@ class CephState:
     """The OSDs that are being removed, and that no data needs any more."""
     ok_to_stop: set[str] = field(default_factory=set)
     """The nodes without whose OSDs all data stays available."""
+    osd_stats: Sequence[Any] = ()
+    """The rows of `pg dump osds`, which are read only while Ceph warns of slow heartbeats."""
 
     @property
     def osds(self) -> dict[str, Any]:
@@ -91,9 +98,11 @@ def _data(state: CephState) -> PoolDataStatus | None:
     if len(up) >= COPIES - 1 and state.percent(lambda flags: "unknown" in flags) == 100:
         return None  # A new manager has yet to hear from the OSDs.
     space, is_stuck = _space(state), "PG_AVAILABILITY" in state.status["health"]["checks"]
+    # Ceph's `max_avail` divides by the copies that exist, so it rises when a disk fails.
+    available = usage[config.BLOCK_POOL]["avail_raw"] // COPIES
     data = PoolDataStatus(
         usedBytes=sum(pool["stored"] for pool in usage.values()),
-        availableBytes=0 if space is PoolSpace.FULL else usage[config.BLOCK_POOL]["max_avail"],
+        availableBytes=0 if space is PoolSpace.FULL else available,
         space=space,
         degradedPercent=state.percent(_lacks_copies),
         unavailablePercent=state.percent(
@@ -109,10 +118,26 @@ def _data(state: CephState) -> PoolDataStatus | None:
         ),
     )
     for code, check in sorted(state.status["health"]["checks"].items()):
-        if not (code.startswith(_EXPRESSED) or check["muted"]):
+        is_over = code == SLOW_PING and not _has_slow_link(state)
+        if not (code.startswith(_EXPRESSED) or check["muted"] or is_over):
             data.warnings.add(code=code, message=check["summary"]["message"])
     del data.warnings[WARNINGS_MAX:]
     return data
+
+
+def _has_slow_link(state: CephState) -> bool:
+    """Return whether all heartbeats of the last minute between two running disks were slow.
+
+    Ceph warns by averages over up to 15 minutes, and so for long after a machine has paused once.
+    """
+    up = {osd["osd"] for osd in state.osd_map["osds"] if osd["up"]}
+    return any(
+        interface["min"]["1min"] >= SLOW_PING_MS
+        for row in state.osd_stats
+        for peer in row.get("network_ping_times", ())
+        if {row["osd"], peer["osd"]} <= up
+        for interface in peer["interfaces"]
+    )
 
 
 def _space(state: CephState) -> PoolSpace:

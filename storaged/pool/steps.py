@@ -56,7 +56,9 @@ def next_commands(state: CephState, assignment: StorageAssignment) -> Iterator[C
             secrets = {"cephx_secret": keys.derive(assignment.root_secret, disk.uid)}
             yield CephCommand("osd new", {"uuid": disk.uid}, json.dumps(secrets).encode())
     yield from _pools(state, sum(disk.formatted and not disk.removing for disk in assignment.disks))
-    if "OSD_UPGRADE_FINISHED" in state.status["health"]["checks"]:
+    # Ceph considers only the disks that are up. One with the older release could never return.
+    are_all_up = all(osd["up"] or not osd["up_from"] for osd in osds.values())
+    if are_all_up and "OSD_UPGRADE_FINISHED" in state.status["health"]["checks"]:
         release = state.monitor_map["min_mon_release_name"]
         yield CephCommand("osd require-osd-release", {"release": release})
     yield from _monitors(state, assignment)

@@ -41,7 +41,7 @@ def settled(groups=None, flags="hashpspool"):
                 {"osd": n, "uuid": f"u{n}", "up": 1, "up_from": 5, "state": []} for n in range(3)
             ],
         },
-        pool_usage={"pools": [{"name": "block", "stats": {"stored": 7, "max_avail": 9}}]},
+        pool_usage={"pools": [{"name": "block", "stats": {"stored": 7, "avail_raw": 27}}]},
         osd_usage={n: {"crush_weight": 1.0, "kb": 1 << 30, "kb_used": 1} for n in range(3)},
     )
 

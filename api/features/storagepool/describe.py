@@ -12,6 +12,7 @@ from holdfast.api.describe.layout import DescribeTable, Fields
 from holdfast.api.features.backups.backups import size_text
 from holdfast.api.features.storagepool import disks, pools, progress
 from holdfast.api.kinds import cells
+from holdfast.api.phrases import join_first
 
 if TYPE_CHECKING:
     from holdfast.api.describe.hooks import Describers
@@ -31,6 +32,17 @@ def space_text(pool: StoragePool) -> str:
     return text + _SPACE.get(data.space, "") if data.space else cells.UNKNOWN
 
 
+def versions_text(pool: StoragePool) -> str:
+    """Return the version of Ceph that the nodes run, and their names if they differ."""
+    nodes: dict[str, list[str]] = {}
+    for node in pool.status.nodes:
+        if node.runningVersion:
+            nodes.setdefault(node.runningVersion, []).append(node.name)
+    if len(nodes) <= 1:
+        return next(iter(nodes), cells.UNKNOWN)
+    return "; ".join(f"{v} on {join_first(nodes[v], disks.NAMED_MAX)}" for v in sorted(nodes))
+
+
 def state_fields(pool: StoragePool, now: float) -> Fields:
     """Describe the pool's data, monitors and disks."""
     status = pool.status
@@ -45,6 +57,7 @@ def state_fields(pool: StoragePool, now: float) -> Fields:
         ("Space", space_text(pool)),
         ("Reserve", f"{pool.spec.reservePercent}% of each disk"),
         ("Monitors", ", ".join(monitors) or cells.NONE),
+        ("Ceph", versions_text(pool)),
         ("Disks", DescribeTable(header, [_row(item, now) for item in status.disks])),
     ]
 

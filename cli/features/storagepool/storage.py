@@ -15,6 +15,7 @@ from holdfast.api.features.storagepool import describe, disks, pools, rules
 from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDisk, StoragePool
 from holdfast.cli import session
 from holdfast.cli.checks.objects import read_problems
+from holdfast.cli.features.storagepool import usage
 from holdfast.cli.features.storagepool.changes import PoolChange
 from holdfast.cli.features.storagepool.checks import step_text
 from holdfast.cli.session import ClusterTarget
@@ -39,6 +40,9 @@ def command() -> None:
     A DISK is an empty block device, as in node-1=/dev/sdb, or the size of a new file in the node's
     directory, as in node-1=50Gi. A device that holds anything is never taken.
     """
+
+
+command.add_command(usage.command)
 
 
 @command.command()

@@ -17,6 +17,7 @@ from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.phrases import format_count
 from holdfast.control.features.network.admission import set_annotation
 from holdfast.control.features.network.nodes import is_behind_nat
+from holdfast.control.features.storagepool import snapshot_limits
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
@@ -125,7 +126,7 @@ def _protect_node(old: Node, context: RequestContext) -> None:
 
 
 def register(admission: AdmissionRegistry) -> None:
-    """Add the strategy, and the plugins for Secrets and Nodes."""
+    """Add the strategy, and the plugins for Secrets, Nodes and VolumeSnapshots."""
     admission.add_strategies({pools.RESOURCE: StoragePoolStrategy()})
     secrets = AdmissionPlugin(validate=_validate_secret, check_delete=_protect_secret)
     nodes = AdmissionPlugin(
@@ -135,3 +136,4 @@ def register(admission: AdmissionRegistry) -> None:
     )
     admission.add_plugin(["secrets"], secrets)
     admission.add_plugin(["nodes"], nodes)
+    admission.add_plugin([snapshots.SNAPSHOTS], AdmissionPlugin(validate=snapshot_limits.validate))

@@ -9,8 +9,10 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.features.storagepool import keys, pools
+from holdfast.api.features.machines import machines
+from holdfast.api.features.storagepool import disruption, keys, pools
 from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase, PoolSpace
+from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.storage import claims, csi, replicated
 from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment
 from holdfast.control.cache.indexes import CLAIM
@@ -71,21 +73,51 @@ def needs_reserve(view: ClusterView, pool: StoragePool, *, has_it: bool) -> bool
     """Return whether a full pool must give up half of its reserve so that a deletion can finish.
 
     A pod cannot stop while its writes wait, and its claim is deleted only after it has stopped.
+    Deleting a snapshot is itself a write.
     """
     if not has_it and pool.status.data.space != PoolSpace.FULL:
         return False
-    for entry in view.list(claims.VOLUMES):
-        spec = entry.message.spec
-        if (
-            replicated.is_replicated(entry.message)
-            and spec.persistentVolumeReclaimPolicy == "Delete"
-        ):
-            claim = view.get(claims.CLAIMS, spec.claimRef.namespace, spec.claimRef.name)
-            pods = view.by_index("pods", CLAIM, f"{spec.claimRef.namespace}/{spec.claimRef.name}")
-            is_leaving = claim and claim.is_deleting and all(pod.is_deleting for pod in pods)
-            if entry.message.status.phase == "Released" or is_leaving:
-                return True
-    return False
+    volumes = (e.message for e in view.list(claims.VOLUMES) if replicated.is_replicated(e.message))
+    deleted = (e.message for e in view.list(snapshots.CONTENTS) if e.is_deleting)
+    return any(_is_leaving(view, volume) for volume in volumes) or any(
+        _is_released(view, snapshots.read_content(content)) for content in deleted
+    )
+
+
+def _is_leaving(view: ClusterView, volume: core.PersistentVolume) -> bool:
+    namespace, name = volume.spec.claimRef.namespace, volume.spec.claimRef.name
+    claim, owner = view.get(claims.CLAIMS, namespace, name), view.get("namespaces", "", namespace)
+    if claim and owner and owner.is_deleting:
+        return True  # A namespace deletes no claim or snapshot until all its pods are gone.
+    pods = view.by_index("pods", CLAIM, f"{namespace}/{name}")
+    is_deleted = claim is not None and claim.is_deleting and all(pod.is_deleting for pod in pods)
+    deletes_data = volume.spec.persistentVolumeReclaimPolicy == "Delete"
+    return deletes_data and (volume.status.phase == "Released" or is_deleted)
+
+
+def _is_released(view: ClusterView, content: snapshots.SnapshotContentInfo) -> bool:
+    """Return whether the data of a deleted content is to be deleted now."""
+    snapshot = view.get(snapshots.SNAPSHOTS, content.snapshot_namespace, content.snapshot_name)
+    is_kept = (
+        snapshot and not snapshot.is_deleting and content.is_bound_to(snapshot.message.metadata)
+    )
+    return content.driver == replicated.DRIVER and content.deletes_data and not is_kept
+
+
+def growing_disk(view: ClusterView, pool: StoragePool) -> str:
+    """Return the UID of the enlarged disk whose server may restart now, or "".
+
+    It is always the first one that waits, so that two never get their turns at once.
+    """
+    waiting = (i for i in pool.status.disks if i.growthBytes and not (i.growthError or i.removing))
+    if (first := next(waiting, None)) is None:
+        return ""
+    names = disruption.members(pool)
+    found = (view.get(machines.RESOURCE, "", name) for name in names)
+    if any(entry and machines.is_rebooting(entry.message) for entry in found):
+        return ""
+    nodes = (node.message for name in names if (node := view.get("nodes", "", name)))
+    return "" if disruption.stop_obstacle(pool, first.disk.node, nodes) else first.uid
 
 
 def find_attachment(view: ClusterView, volume_id: str, node: str) -> VolumeAttachment | None:

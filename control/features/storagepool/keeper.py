@@ -13,13 +13,19 @@ from holdfast.api import identity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.storagepool import keys, pools
-from holdfast.api.features.storagepool.pools import PoolPhase
+from holdfast.api.features.storagepool.pools import PoolPhase, PoolSpace
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import events, owners
-from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment, StorageReport, VolumeKey
+from holdfast.api.rpc.v1.storage_reports_pb2 import (
+    PoolUsageReply,
+    StorageAssignment,
+    StorageReport,
+    VolumeKey,
+)
 from holdfast.control.controllers import updates
-from holdfast.control.features.storagepool import assignments, classes, status
+from holdfast.control.features.storagepool import assignments, classes, status, usage
 from holdfast.control.features.storagepool.reports import StorageReports
+from holdfast.control.features.storagepool.snapshot_limits import SnapshotGate
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -50,6 +56,8 @@ class PoolKeeper:
         self._owner_id = manager.engine.status().cluster_id
         self._monotonic = asyncio.get_running_loop().time
         self.reports = StorageReports(self._monotonic())
+        self.meter = usage.PoolUsageMeter(int(manager.clock() * 1e6))
+        self.snapshot_gate = SnapshotGate()
         self._uses_reserve = False
         self._last_errors: list[str] = []
 
@@ -67,12 +75,37 @@ class PoolKeeper:
             report.ClearField("observation")
         self.reports.add(name, report, interval_s, self._monotonic())
         osd_ids = dict(self.reports.observation.osd_ids) if self.reports.observation else {}
+        for disk in pool.status.disks:
+            # A node formats a disk once it has the number, and reports disks once it has Ceph.
+            is_new = disk.disk.node == name and not disk.formatted
+            if is_new and (
+                not report.disks or status.version_obstacle(name, pool.status, self.reports)
+            ):
+                osd_ids.pop(disk.uid, None)
         assignment = assignments.assignment_for(node.message, pool, self._secret(pool), osd_ids)
         assignment.interval_s = interval_s
         assignment.operates = name == min(self.reports.observed_at, default="")
+        assignment.measurement_id = self.meter.receive(name, report.measurement, self._monotonic())
+        if any(disk.growthBytes for disk in report.disks):
+            assignment.growing_disk = assignments.growing_disk(self._cache, pool)
         if self._uses_reserve:
             assignment.reserve_percent = max(4, assignment.reserve_percent // 2)
         return assignment
+
+    def usage_of(self, namespace: str) -> PoolUsageReply:
+        """Return the usage of a namespace, or of all for "". Raises ApiError."""
+        meter, now = self.meter, self._monotonic()
+        is_possible = meter.request(self.reports, usage.ASKED_PAUSE_S, now)
+        if not is_possible and self.reports.is_complete:
+            message = "no node with this release of Holdfast reaches the storage pool's monitors"
+            raise ApiError(Reason.CONFLICT, f"the volumes cannot be measured: {message}")
+        rows = usage.by_volume(self._cache, meter.result.used_bytes)
+        return PoolUsageReply(
+            volumes=[row for row in rows if namespace in ("", row.namespace)],
+            measuring=bool(meter.node) or not is_possible,
+            age_s=now - meter.ended_at if meter.result.id else 0,
+            error="" if namespace else meter.result.error,
+        )
 
     def volume_key(self, name: str, volume_id: str, pool: StoragePool) -> VolumeKey:
         """Return the key of a volume that is attached to a node. Raises ApiError."""
@@ -93,6 +126,8 @@ class PoolKeeper:
         """Return when the pool with this UID is gone. Each round repeats any failed writes."""
         while (entry := self._cache.get(*pools.KEY)) and entry.message.metadata.uid == uid:
             self.reports.expire(self._monotonic())
+            if entry.message.status.data.space in (PoolSpace.NEARLY_FULL, PoolSpace.FULL):
+                self.meter.request(self.reports, usage.SHORTAGE_PAUSE_S, self._monotonic())
             self._uses_reserve = assignments.needs_reserve(
                 self._cache, entry.message, has_it=self._uses_reserve
             )

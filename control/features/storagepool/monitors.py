@@ -34,9 +34,10 @@ def update(
     observation = reports.observation
     _update_quorum(status, reports, now)
     with_disks = {disk.disk.node for disk in status.disks if not disk.removing}
+    accepted = {disk.disk.node for disk in status.disks if disk.state != PoolDiskState.REJECTED}
     able = {
         name
-        for name in with_disks
+        for name in with_disks & accepted
         if addresses.get(name)
         and (report := reports.by_node.get(name))
         and any(disk.state in _USABLE for disk in report.disks)

@@ -10,13 +10,18 @@ import grpc
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.storagepool import pools
 from holdfast.api.imports import preload
+from holdfast.api.objects.storage import claims
 from holdfast.api.objects.storage.replicated import DRIVER
 from holdfast.api.rpc.v1.storage_reports_pb2 import (
+    PoolMeasurement,
+    PoolUsageReply,
+    PoolUsageRequest,
     StorageAssignment,
     StorageReport,
     VolumeKey,
     VolumeKeyRequest,
 )
+from holdfast.control.access.authorization import authorize
 from holdfast.control.cluster.manager import ControllerInputs, ControlManager, LeaderTerm, RpcGuards
 from holdfast.control.features.storagepool import caller
 from holdfast.control.informer import wait_until
@@ -28,6 +33,8 @@ if TYPE_CHECKING:
     from holdfast.control.features.storagepool.keeper import PoolKeeper
 
 NO_POOL_INTERVAL_S = 10.0
+_FAILED_PRECONDITION = 9
+"""The gRPC status code."""
 
 
 def register(manager: ControlManager) -> None:
@@ -36,6 +43,7 @@ def register(manager: ControlManager) -> None:
     manager.hooks.services.append(service.handlers)
     manager.hooks.controller_inputs.append(service.intercept_calls)
     manager.hooks.leader_components["storage-pool"] = service.lead
+    manager.planner.hooks.live_data.append(service.measurement)
 
 
 class StorageService:
@@ -50,9 +58,11 @@ class StorageService:
     def handlers(self, rpc: RpcGuards) -> Iterator[grpc.GenericRpcHandler]:
         """Yield the handler to register with the gRPC server."""
         report, key = leader_only(rpc.require, self._report), leader_only(rpc.require, self._key)
+        usage = leader_only(rpc.require, self._usage)
         methods = {
             "Report": unary("Storage/Report", rpc.authenticate, StorageReport, report),
             "GetVolumeKey": unary("Storage/GetVolumeKey", rpc.authenticate, VolumeKeyRequest, key),
+            "GetUsage": unary("Storage/GetUsage", rpc.authenticate, PoolUsageRequest, usage),
         }
         yield grpc.method_handlers_generic_handler(pools.SERVICE, methods)
 
@@ -70,6 +80,10 @@ class StorageService:
                 finally:
                     self._keeper = None
 
+    def measurement(self) -> PoolMeasurement | None:
+        """Return the volumes' last known usage, for the health rule."""
+        return self._keeper.meter.result if self._keeper else None
+
     def intercept_calls(self, inputs: ControllerInputs) -> None:
         """Put `call` in front of the other drivers."""
         self._drivers, inputs.drivers = inputs.drivers, self
@@ -80,6 +94,9 @@ class StorageService:
             return await self._drivers.call(node, driver, method, request)
         if self._keeper is None:
             raise CsiDriverError(caller.UNAVAILABLE, "the storage pool is not running")
+        gate = self._keeper.snapshot_gate
+        if method == "CreateSnapshot" and (excess := gate.admit(self._cache, request.name)):
+            raise CsiDriverError(_FAILED_PRECONDITION, excess)
         reports = self._keeper.reports
         return await caller.call_controller(self._cache, reports, self._drivers, method, request)
 
@@ -94,6 +111,12 @@ class StorageService:
         if entry is None:
             raise ApiError(Reason.NOT_FOUND, "the cluster has no storage pool")
         return self._running().volume_key(name, request.volume_id, entry.message)
+
+    async def _usage(self, request: PoolUsageRequest, identity: Identity) -> PoolUsageReply:
+        authorize(identity, "list", claims.CLAIMS, namespace=request.namespace, view=self._cache)
+        if self._cache.get(*pools.KEY) is None:
+            raise ApiError(Reason.NOT_FOUND, "the cluster has no storage pool")
+        return self._running().usage_of(request.namespace)
 
     def _running(self) -> PoolKeeper:
         if self._keeper is None:

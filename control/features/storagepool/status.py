@@ -6,9 +6,11 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import hashlib
+from collections import Counter
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
+from holdfast.api.features.storagepool import disks, disruption, releases
 from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase
 from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.phrases import truncate
@@ -59,16 +61,40 @@ def next_status(
     status.initialized |= observation is not None
     _forget_released(status, reports)
     for disk in status.disks:
-        _update_disk(disk, reports, now, is_initialized=status.initialized)
+        obstacle = "" if disk.formatted else version_obstacle(disk.disk.node, status, reports)
+        _update_disk(disk, reports, now, obstacle, is_initialized=status.initialized)
     monitors.update(status, reports, addresses, now)
     if observation is not None and observation.HasField("data"):
         old, new = pool.status.data, observation.data
         status.data.CopyFrom(new)
         status.data.usedBytes = _steady(old.usedBytes, new.usedBytes)
-        status.data.availableBytes = _steady(old.availableBytes, new.availableBytes)
+        available = new.availableBytes
+        if any(disk.state in disruption.FAILED for disk in status.disks):
+            available = min(available, _room_bytes(status, pool.spec.reservePercent))
+        status.data.availableBytes = _steady(old.availableBytes, available)
     _update_nodes(status, reports)
     _enter(status, _phase(status, reports), now)
     return status
+
+
+def version_obstacle(node: str, status: StoragePoolStatus, reports: StorageReports) -> str:
+    """Return why a node's version of Ceph keeps it from adding a disk, or ""."""
+    versions = {
+        name: report.running_version or report.installed_version
+        for name in members(status)
+        if (report := reports.by_node.get(name))
+    }
+    installed = reports.by_node[node].installed_version if node in versions else ""
+    return releases.obstacle(node, installed, releases.pool_release(status, versions))
+
+
+def _room_bytes(status: StoragePoolStatus, reserve_percent: int) -> int:
+    """Return the room for data with all its copies. Ceph forgets a small disk that has failed."""
+    by_node: Counter[str] = Counter()
+    for disk in status.disks:
+        by_node[disk.disk.node] += disk.capacityBytes * (100 - reserve_percent) // 100
+        by_node[disk.disk.node] -= disk.usedBytes
+    return disks.usable_bytes(max(0, room) for room in by_node.values())
 
 
 def _follow_spec(pool: StoragePool, status: StoragePoolStatus, now: float) -> None:
@@ -108,7 +134,12 @@ def _forget_released(status: StoragePoolStatus, reports: StorageReports) -> None
 
 
 def _update_disk(
-    disk: PoolDiskStatus, reports: StorageReports, now: float, *, is_initialized: bool
+    disk: PoolDiskStatus,
+    reports: StorageReports,
+    now: float,
+    obstacle: str,
+    *,
+    is_initialized: bool,
 ) -> None:
     local, observation = _reported(disk, reports), reports.observation
     known = observation.disks if observation else ()
@@ -116,11 +147,15 @@ def _update_disk(
     is_purged = not is_initialized or (observation is not None and disk.uid in observation.purged)
     disk.formatted |= local.formatted
     disk.message = truncate(local.message, MESSAGE_BYTES_MAX)
+    disk.growthBytes = local.growthBytes
+    disk.growthError = truncate(local.growthError, MESSAGE_BYTES_MAX)
     if observed.capacityBytes:
         disk.capacityBytes = observed.capacityBytes
         disk.usedBytes = _steady(disk.usedBytes, observed.usedBytes)
     if disk.state == PoolDiskState.RELEASED or (disk.removing and is_purged):
         state = PoolDiskState.RELEASED
+    elif obstacle:
+        state, disk.message = PoolDiskState.REJECTED, truncate(obstacle, MESSAGE_BYTES_MAX)
     elif local.state in (PoolDiskState.REJECTED, PoolDiskState.LOST):
         state = PoolDiskState(local.state)
     elif disk.formatted and observation and not observed.uid and not disk.removing:
@@ -148,6 +183,8 @@ def _update_nodes(status: StoragePoolStatus, reports: StorageReports) -> None:
         node.okToStop = name not in names or _is_ok_to_stop(name, status, reports)
         if report := reports.by_node.get(name):
             node.bootID = truncate(report.boot_id, 64)
+            node.installedVersion = truncate(report.installed_version, 64)
+            node.runningVersion = truncate(report.running_version, 64)
             node.problem = truncate(report.problem, MESSAGE_BYTES_MAX)
 
 

@@ -1,0 +1,47 @@
+"""Finds out which version of Ceph this node has installed, and which its servers run.
+
+They differ from an update of the packages until the servers restart.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import socket
+from collections.abc import Iterable
+from pathlib import Path
+
+from holdfast.api import installed_programs, outside_programs
+from holdfast.api.features.storagepool.releases import version_numbers
+
+ANSWER_S = 2.0
+_LENGTH_BYTES, _ANSWER_BYTES_MAX = 4, 4096
+
+
+def installed() -> str:
+    """Return the installed version, or "". It blocks."""
+    return installed_programs.find(outside_programs.CEPH).version
+
+
+def oldest_running(directories: Iterable[Path]) -> str:
+    """Return the oldest version of the servers in these directories, or "". It blocks."""
+    found = []
+    for directory in directories:
+        with contextlib.suppress(OSError, ValueError, KeyError):
+            found.append(_ask(directory))
+    return min(found, key=version_numbers, default="")
+
+
+def _ask(directory: Path) -> str:
+    """Ask at the admin socket, which needs no quorum. Its whole path is too long to connect to."""
+    descriptor = os.open(directory / "run/admin.sock", os.O_PATH | os.O_NOFOLLOW)
+    try:
+        with socket.socket(socket.AF_UNIX) as server, server.makefile("rb") as answer:
+            server.settimeout(ANSWER_S)
+            server.connect(f"/proc/self/fd/{descriptor}")
+            server.sendall(b'{"prefix": "version"}\0')
+            length = min(int.from_bytes(answer.read(_LENGTH_BYTES)), _ANSWER_BYTES_MAX)
+            return outside_programs.version_in(json.loads(answer.read(length))["version"])
+    finally:
+        os.close(descriptor)
