@@ -122,3 +122,28 @@ def test_space(flags, space):
 
 def test_a_new_manager_has_no_statistics():
     assert not describe(settled({"unknown": 52}), assignment()).HasField("data")
+
+
+def test_a_failed_disk_adds_no_space():
+    state = settled({"active+undersized+degraded": 100})
+    state.pool_usage["pools"][0]["stats"]["max_avail"] = 13
+    assert describe(state, assignment()).data.availableBytes == 9
+
+
+@pytest.mark.parametrize(("fastest_ms", "is_up", "count"), [(600, 1, 1), (2, 1, 0), (600, 0, 0)])
+def test_a_network_is_slow_only_while_all_heartbeats_are(fastest_ms, is_up, count):
+    state, check = settled(), {"muted": False, "summary": {"message": "Slow OSD heartbeats"}}
+    state.status["health"]["checks"] = {f"OSD_SLOW_PING_TIME_{s}": check for s in ("BACK", "FRONT")}
+    peer = {"osd": 1, "interfaces": [{"min": {"1min": fastest_ms}}]}
+    state.osd_stats = [{"osd": 0, "network_ping_times": [peer]}]
+    state.osd_map["osds"][1]["up"] = is_up
+    assert len(describe(state, assignment()).data.warnings) == count
+
+
+def test_an_upgrade_is_not_made_final_while_a_disk_is_down():
+    state = settled()
+    state.status["health"]["checks"]["OSD_UPGRADE_FINISHED"] = {}
+    state.monitor_map["min_mon_release_name"] = "reef"
+    assert prefixes(state, assignment()) == ["osd require-osd-release"]
+    state.osd_map["osds"][0]["up"] = 0
+    assert prefixes(state, assignment()) == []

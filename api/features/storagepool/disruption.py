@@ -75,8 +75,13 @@ def has_disk(pool: StoragePool, name: str) -> bool:
     return any(disk.node == name for disk in pool.spec.disks)
 
 
+def needs_successor(pool: StoragePool, name: str) -> bool:
+    """Return whether too few nodes would be left without a disk, or without all disks of a node."""
+    return len({d.node for d in pool.spec.disks if name not in (d.name, d.node)}) < COPIES
+
+
 def freeing_command(pool: StoragePool, name: str) -> str:
     """Return the command that takes a disk, or all disks of a node, out of the pool."""
-    if len({disk.node for disk in pool.spec.disks if name not in (disk.name, disk.node)}) < COPIES:
+    if needs_successor(pool, name):
         return f"holdfast storage replace {name} NODE=DISK"
     return f"holdfast storage remove {name}"

@@ -17,7 +17,6 @@ from holdfast.cli import session
 from holdfast.cli.checks.objects import read_problems
 from holdfast.cli.features.storagepool import usage
 from holdfast.cli.features.storagepool.changes import PoolChange
-from holdfast.cli.features.storagepool.checks import step_text
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
 
@@ -91,8 +90,10 @@ async def status(client: Client, _target: ClusterTarget) -> None:
         click.echo(line)
     for problem in await read_problems(client, pools.RESOURCE):
         click.echo(f"\n{problem.reason}: {printable(problem.cause)}")
-        if problem.step.text:
-            click.echo(f"  {printable(step_text(problem))}")
+        for step in problem.steps or [problem.step] * bool(problem.step.text):
+            click.echo(f"  {printable(step.text)}{':' if step.lines else ''}")
+            for line in step.lines:
+                click.echo(f"    {printable(line)}")
 
 
 @command.command()

@@ -10,11 +10,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api.features.storagepool import describe, disruption, pools, progress
+from holdfast.api.features.backups.backups import size_text
+from holdfast.api.features.storagepool import describe, disks, disruption, pools, progress
 from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase, PoolSpace
 from holdfast.api.objects import readiness
 from holdfast.api.phrases import list_first
-from holdfast.control.features.storagepool import engine_warnings
+from holdfast.api.recovery_steps import RecoveryStep, repair_step, shell_line
+from holdfast.control.features.storagepool import engine_warnings, space_advice, version_health
 from holdfast.control.planning.diagnosis import nodes
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
@@ -44,12 +46,28 @@ def diagnose(
 ) -> Diagnosis:
     """Report the pool's problems, the most serious first."""
     if entry.is_deleting:
-        diagnosis = Diagnosis()
-        hint = "if a node is gone for good, remove it"
-        cause = progress.of_deletion(entry.message)
-        diagnosis.note("PoolErasing", cause, hint, "holdfast leave --dead NODE")
-        return diagnosis
+        return _diagnose_deletion(context, entry.message)
     return _PoolExamination(context, entry.message).run()
+
+
+def _diagnose_deletion(context: DiagnosisContext, pool: StoragePool) -> Diagnosis:
+    names = {item.disk.node for item in pool.status.disks} | {m.node for m in pool.status.monitors}
+    steps = [
+        RecoveryStep(
+            f"if {name} is gone for good, remove it",
+            (shell_line("holdfast", "leave", "--dead", name),),
+        )
+        for name in sorted(names)
+        if (node := context.cluster.get("nodes", "", name))
+        and not readiness.node_ready(node.message)
+    ]
+    diagnosis, cause = Diagnosis(), progress.of_deletion(pool)
+    diagnosis.report("PoolErasing", cause, state=ProblemState.NOTICE, steps=steps[:SHOWN_MAX])
+    return diagnosis
+
+
+def _storage_step(text: str, *words: str) -> RecoveryStep:
+    return RecoveryStep(text, (shell_line("holdfast", "storage", *words),))
 
 
 class _PoolExamination:
@@ -75,7 +93,9 @@ class _PoolExamination:
             self._check_monitors()
             self._check_copies()
             self._check_new_disks()
+            self._check_growth()
             self._check_daemons()
+            version_health.check(self._context, self._pool, self._result)
             self._check_warnings()
         else:
             self._check_creation()
@@ -86,7 +106,12 @@ class _PoolExamination:
     def _check_creation(self) -> None:
         if rejected := progress.rejected(self._pool):
             for item in rejected[:SHOWN_MAX]:
-                self._result.report(*self._rejection(item), state=ProblemState.FAILED)
+                self._result.report(
+                    "DiskRejected",
+                    progress.disk_state(item),
+                    state=ProblemState.FAILED,
+                    **self._freeing(item.disk.name, progress.REJECTION_HINT),
+                )
             return
         since = self._pool.metadata.creationTimestamp.seconds
         waits = list_first([*dict.fromkeys(progress.of_creation(self._pool))], SHOWN_MAX)
@@ -113,6 +138,7 @@ class _PoolExamination:
                 state=self._lasting_after(since, RESTART_S if self._is_settling else 0),
                 since=since,
                 label="Unavailable",
+                steps=self._repairs(*sorted(down or disruption.members(self._pool))),
             )
         elif not status.data.sharedVolumesAvailable and status.data.space != PoolSpace.FULL:
             self._result.report(
@@ -126,47 +152,77 @@ class _PoolExamination:
     def _check_space(self) -> None:
         space, reserve = self._status.data.space, self._pool.spec.reservePercent
         if space == PoolSpace.FULL:
-            hint, command = self._more_room()
-            if reserve > pools.RESERVE_PERCENT_MIN:
-                lower = max(pools.RESERVE_PERCENT_MIN, (reserve + 1) // 2)
-                hint = f"get room to delete files with `holdfast storage reserve {lower}`, {hint}"
             cause = "it is full, so writes to replicated volumes wait; no data is lost"
-            self._result.report(FULL, cause, hint, command, label="Full")
+            cause += space_advice.largest_user(self._context)
+            steps = [*space_advice.lower_reserve(self._pool), *self._more_room()]
+            self._result.report(FULL, cause, steps=steps, label="Full")
         elif space == PoolSpace.NEARLY_FULL:
             cause = f"writes will wait once it is full: {describe.space_text(self._pool)}"
-            self._warn("space", "PoolNearlyFull", cause, *self._more_room(), label="Nearly full")
+            cause += space_advice.largest_user(self._context)
+            self._warn(
+                "space", "PoolNearlyFull", cause, steps=self._more_room(), label="Nearly full"
+            )
         elif reserve < pools.RESERVE_PERCENT_DEFAULT:
-            self._result.note(
+            text = "raise it when you have cleaned up"
+            self._result.report(
                 "ReserveLow",
                 f"its reserve is only {reserve}%, which leaves little room to recover a full pool",
-                "raise it when you have cleaned up",
-                f"holdfast storage reserve {pools.RESERVE_PERCENT_DEFAULT}",
+                state=ProblemState.NOTICE,
+                steps=[space_advice.reserve_step(text, pools.RESERVE_PERCENT_DEFAULT)],
             )
 
-    def _more_room(self) -> tuple[str, str]:
-        """With as many nodes as copies, another disk on only one of them adds no room."""
-        names = sorted({disk.node for disk in self._pool.spec.disks})
-        added = " ".join(f"{n}=DISK" for n in (names if len(names) == pools.COPIES else ["NODE"]))
-        return "delete a claim or a snapshot, or add disks", f"holdfast storage add {added}"
+    def _more_room(self) -> list[RecoveryStep]:
+        return [*space_advice.more_room(self._context, self._pool)]
+
+    def _repairs(self, *names: str) -> list[RecoveryStep]:
+        """Return a repair for each of these nodes that runs, unless its disk's fault is known."""
+        explained = {item.disk.node for item in self._failed if item.message}
+        running = [name for name in names if self._is_ready(name) and name not in explained]
+        text = f"start the storage daemon and open {_PORTS}"
+        return [repair_step(name, text) for name in running[:SHOWN_MAX]]
+
+    def _freeing(self, name: str, text: str) -> dict[str, Any]:
+        """Return the advice to take a disk or node out. Only the user can name a successor."""
+        command = disruption.freeing_command(self._pool, name)
+        if disruption.needs_successor(self._pool, name):
+            return {"hint": text, "command": command}
+        return {"steps": [RecoveryStep(text, (command,))]}
 
     def _report_failed_disk(self, item: PoolDiskStatus) -> None:
-        name, node = item.disk.name, item.disk.node
-        fields = self._fault_on(node, item.stateTime.seconds)
-        command = f"holdfast storage replace {name}"
-        if not self._is_ready(node):
-            hint = f"bring {node} back or, if it is gone for good, rebuild its copies elsewhere"
-            command = disruption.freeing_command(self._pool, node)
-        elif item.state == PoolDiskState.LOST:
-            hint = "attach the disk again, or rebuild its copies on an empty one"
+        node, cause = item.disk.node, progress.disk_state(item)
+        fields = self._fault_on(node, item.stateTime.seconds) | self._disk_advice(item)
+        if item.state == PoolDiskState.LOST and self._is_ready(node):
             fields["state"] = ProblemState.LASTING
-        else:
-            hint = f"read `{_LOG}` on {node}; if the disk is broken, swap it and rebuild its copies"
-        if self._status.phase == PoolPhase.UNAVAILABLE:
-            hint, command = "do not erase it, because it may have the newest copy of some data", ""
-        cause = progress.disk_state(item)
         if item is self._failed[0] and self._status.phase != PoolPhase.UNAVAILABLE:
             cause += f"; {self._copies}"
-        self._warn("copies", f"Disk{item.state}", cause, hint, command, label="Degraded", **fields)
+        self._warn("copies", f"Disk{item.state}", cause, label="Degraded", **fields)
+
+    def _disk_advice(self, item: PoolDiskStatus) -> dict[str, Any]:
+        name, node = item.disk.name, item.disk.node
+        if self._status.phase == PoolPhase.UNAVAILABLE:
+            return {"hint": "do not erase it, because it may have the newest copy of some data"}
+        if not self._is_ready(node):
+            text = f"bring {node} back or, if it is gone for good, rebuild its copies elsewhere"
+            return self._freeing(node, text)
+        if obstacle := version_health.obstacles(self._pool).get(node):
+            return {"hint": obstacle}
+        if item.state == PoolDiskState.LOST:
+            text = "attach the disk again, or rebuild its copies on an empty one"
+            return {"steps": [_storage_step(text, "replace", name)]}
+        text = f"read `{_LOG}` on {node}; if the disk is broken, swap it and rebuild its copies"
+        return {"steps": [*self._repairs(node), _storage_step(text, "replace", name)]}
+
+    def _check_growth(self) -> None:
+        for item in [item for item in self._status.disks if item.growthBytes][:SHOWN_MAX]:
+            start = f"{disks.title(item.disk)} has gained {size_text(item.growthBytes)}"
+            if item.growthError:
+                cause = f"{start}, which counts as used because of an error: {item.growthError}"
+                retry = ("systemctl restart holdfast-storaged",)
+                step = RecoveryStep("have the storage daemon try again", retry, item.disk.node)
+                self._warn("setup", "DiskGrowthFailed", cause, steps=[step])
+            else:
+                cause = f"{start}, which the pool takes as soon as it can spare the disk briefly"
+                self._result.note("DiskGrowing", cause)
 
     def _check_monitors(self) -> None:
         monitors, reported = self._status.monitors, {item.disk.node for item in self._failed}
@@ -182,6 +238,7 @@ class _PoolExamination:
                     f"the monitor on {monitor.node} is down, and volumes stop if another one fails",
                     f"check that {monitor.node} is up, has free space and accepts {_PORTS}",
                     label="Degraded",
+                    steps=self._repairs(monitor.node),
                     **self._fault_on(monitor.node, self._status.phaseTime.seconds),
                 )
 
@@ -190,7 +247,9 @@ class _PoolExamination:
         if self._status.phase == PoolPhase.UNAVAILABLE:
             return
         if data.rebuildNeedsSpace:
-            self._warn("space", "RebuildNeedsSpace", cause, *self._more_room(), origins=(POOL,))
+            self._warn(
+                "space", "RebuildNeedsSpace", cause, steps=self._more_room(), origins=(POOL,)
+            )
         elif self._failed:
             return
         elif data.degradedPercent and data.rebuilding:
@@ -204,16 +263,14 @@ class _PoolExamination:
 
     def _check_new_disks(self) -> None:
         for item in progress.rejected(self._pool)[:SHOWN_MAX]:
-            self._warn("setup", *self._rejection(item), since=item.stateTime.seconds)
+            advice = self._freeing(item.disk.name, progress.REJECTION_HINT)
+            cause, since = progress.disk_state(item), item.stateTime.seconds
+            self._warn("setup", "DiskRejected", cause, since=since, **advice)
         new = [item for item in self._status.disks if item.state == PoolDiskState.PREPARING]
         for item in new[:SHOWN_MAX]:
             hint = f"if that takes long, read the log on {item.disk.node}"
             fields = self._fault_on(item.disk.node, item.stateTime.seconds, PREPARING_S)
             self._warn("setup", "DiskPreparing", progress.disk_state(item), hint, _LOG, **fields)
-
-    def _rejection(self, item: PoolDiskStatus) -> tuple[str, str, str, str]:
-        command = disruption.freeing_command(self._pool, item.disk.name)
-        return "DiskRejected", progress.disk_state(item), progress.REJECTION_HINT, command
 
     def _check_daemons(self) -> None:
         failed = {item.disk.node for item in self._failed}
@@ -231,18 +288,24 @@ class _PoolExamination:
                 f"the storage daemon on {node.name} {state}",
                 f"read its log on {node.name}",
                 _LOG,
+                steps=[] if node.problem else self._repairs(node.name),
                 **self._fault_on(node.name, 0),
             )
 
     def _check_warnings(self) -> None:
         for warning in self._status.data.warnings:
-            topic, *texts = engine_warnings.translate(warning)
+            topic, reason, cause, *hint = engine_warnings.translate(warning)
+            if reason == "EngineVersionsDiffer" and all(
+                n.runningVersion for n in self._status.nodes
+            ):
+                continue  # `version_health` says more.
+            steps = engine_warnings.steps_for(warning, [m.node for m in self._status.monitors])
             # A failed disk or a full pool makes the engine warn about much else.
             is_effect = topic != engine_warnings.DAMAGE and bool(
                 self._failed or self._status.data.space == PoolSpace.FULL
             )
             state = ProblemState.NOTICE if is_effect else self._unless_settling()
-            self._warn(topic, *texts, state=state)
+            self._warn(topic, reason, cause, *([] if steps else hint), state=state, steps=steps)
 
     def _warn(self, topic: str, *texts: str, **fields: Any) -> None:
         """Report a problem that does not stop volumes. `texts` begins with the reason."""

@@ -6,9 +6,11 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import storage_files
+from holdfast.api.recovery_steps import RecoveryStep
 
 if TYPE_CHECKING:
     from holdfast.api.storagepools.v1.storagepools_pb2 import PoolWarning
@@ -32,7 +34,7 @@ _BY_CODE = {
         "engine",
         "MonitorClockSkew",
         "the clocks of the monitors' nodes differ",
-        "turn on time synchronization on those nodes",
+        "turn on time synchronization",
         "timedatectl set-ntp true",
     ),
     "MON_DISK_(LOW|CRIT)": EngineProblem(
@@ -103,3 +105,11 @@ def translate(warning: PoolWarning) -> EngineProblem:
     matches = (known for codes, known in _BY_CODE.items() if re.fullmatch(codes, warning.code))
     problem = next(matches, _OTHER)
     return problem._replace(cause=f"{problem.cause} (Ceph's {warning.code}: {warning.message})")
+
+
+def steps_for(warning: PoolWarning, monitor_nodes: Sequence[str]) -> list[RecoveryStep]:
+    """Return the steps that end a problem. The other problems' commands only investigate it."""
+    problem = translate(warning)
+    if warning.code == "MON_CLOCK_SKEW":
+        return [RecoveryStep(problem.hint, (problem.command,), node) for node in monitor_nodes]
+    return []

@@ -12,9 +12,11 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.storagepool import pools
+from holdfast.api.features.volumes import snapshots
 from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims, replicated
+from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.features.storagepool.diagnosis import (
     FILE_SERVER_DOWN,
     FULL,
@@ -50,6 +52,7 @@ def register(rules: HealthRules) -> None:
     """Add the rules."""
     rules.add(pools.RESOURCE, diagnose, rank=ProblemRank.NODE, condition=None)
     rules.extend([claims.CLAIMS], _add_to_claim)
+    rules.extend([snapshots.SNAPSHOTS], _add_to_snapshot)
     rules.extend(["pods"], _add_to_pod)
     rules.extend(["pods"], _add_broken_mount)
     rules.stand_ins[POOL] = _outage
@@ -61,8 +64,9 @@ def _outage(context: DiagnosisContext) -> HealthProblem | None:
     for problem in diagnose(context, entry).problems if entry else ():
         if problem.reason in _OUTAGES:
             cause, hint = _OUTAGES[problem.reason]
-            step = problem.step if context.may_read(*POOL) else DiagnosisHint(hint)
-            return replace(problem, cause=cause, step=step, blocks=False)
+            if context.may_read(*POOL):
+                return replace(problem, cause=cause, blocks=False)
+            return replace(problem, cause=cause, step=DiagnosisHint(hint), steps=(), blocks=False)
     return None
 
 
@@ -88,6 +92,14 @@ def _add_to_claim(
         _blame_pool(diagnosis, outage)
 
 
+def _add_to_snapshot(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    if diagnosis.problems:
+        name = snapshots.read_snapshot(entry.message).claim
+        claim = context.get(claims.CLAIMS, entry.key.namespace, name)
+        if claim and (outage := outage_of(context, claim.message)):
+            _blame_pool(diagnosis, outage)
+
+
 def _add_to_pod(context: DiagnosisContext, entry: CacheEntry[Pod], diagnosis: Diagnosis) -> None:
     if context.once(_outage) is None or readiness.pod_finished(entry.message):
         return
@@ -107,7 +119,10 @@ def _add_broken_mount(
     is_left = not entry.owner and readiness.pod_active(entry.message)
     if is_left and any(event.reason == "VolumeBroken" for event in context.events(entry)):
         cause = "its replicated volume has lost its connection for good"
-        diagnosis.report("VolumeBroken", cause, "delete the pod, and create it again")
+        command = shell_line("holdfast", "delete", "pod", entry.key.name, "-n", entry.key.namespace)
+        loss = "the pod's files outside its persistent volumes"
+        step = RecoveryStep("delete the pod and create it again", (command,), erases=loss)
+        diagnosis.report("VolumeBroken", cause, steps=[step])
 
 
 def _blame_pool(diagnosis: Diagnosis, outage: HealthProblem) -> None:

@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     from holdfast.api.meta.v1.custom_pb2 import CustomObject
     from holdfast.control.registry.drafts import RegistryView, RequestContext
 
-QUOTA = f"{replicated.CLASS}{names.OF_CLASS}snapshots.storage"
-"""The name in a ResourceQuota that limits the total size of the snapshots in the pool."""
+COUNT_QUOTA = names.COUNT + snapshots.SNAPSHOTS
+"""The name in a ResourceQuota with which an administrator replaces the limit on their size."""
 BLOCK_SNAPSHOTS_MAX, SHARED_SNAPSHOTS_MAX = 500, 100
 """The kernel cannot map an image with more than 510, and the file server refuses more than 100."""
 
@@ -95,14 +95,14 @@ def _excess(
         return ""
     return (
         f"the namespace's replicated snapshots could grow to {size_text(total)}, but the quota "
-        f'"{quota}" allows {size_text(limit)}: delete a snapshot, or have {QUOTA} set higher in it'
+        f'"{quota}" allows {size_text(limit)}: delete one, or ask for a quota on {COUNT_QUOTA}'
     )
 
 
 def _budget(view: RegistryView, namespace: str) -> tuple[int, str] | None:
     """Return the bytes that a namespace's snapshots may take and the quota that says so, or None.
 
-    Unless a quota limits the snapshots' size or number, they may take as much as the claims.
+    Unless a quota limits the snapshots' number, they may take as much as the claims.
     """
 
     def limits(key: str) -> Iterator[tuple[int, str]]:
@@ -113,8 +113,8 @@ def _budget(view: RegistryView, namespace: str) -> tuple[int, str] | None:
             ):
                 yield hard_limit(key, amount.string), entry.key.name
 
-    if any(limits(QUOTA)) or any(limits(names.COUNT + snapshots.SNAPSHOTS)):
-        return min(limits(QUOTA), default=None)
+    if any(limits(COUNT_QUOTA)):
+        return None
     own = (
         e.key.name for e in view.list(claims.CLASSES) if e.message.provisioner == replicated.DRIVER
     )

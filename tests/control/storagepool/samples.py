@@ -90,4 +90,4 @@ async def add_volume(world: World, name: str) -> None:
     spec = {"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"]}
     spec["csi"] = {"driver": replicated.DRIVER, "volumeHandle": name}
     await world.create(claims.VOLUMES, {"metadata": {"name": name}, "spec": spec})
-    await world.create(claims.CLAIMS, claim(name, volumeName=name))
+    await world.create(claims.CLAIMS, claim(name, volumeName=name, storageClassName=""))

@@ -46,11 +46,11 @@ def _as_team(world: World, resource: str, name: str) -> Diagnosis:
 
 
 ALERTS = {
-    "DiskDown": (failed("n1"), "storage replace disk-1"),
+    "DiskDown": (failed("n1"), "holdfast repair"),
     "DiskLost": (failed("n1", state="Lost"), "storage replace disk-1"),
-    "PoolUnavailable": (failed("n1", "n2"), "bring n1, n2 back"),
+    "PoolUnavailable": (failed("n1", "n2"), "holdfast repair"),
     "Degraded": (healthy(degradedPercent=5), "3 nodes"),
-    "PoolNearlyFull": (healthy(space="NearlyFull"), "add n1=DISK n2=DISK n3=DISK"),
+    "PoolNearlyFull": (healthy(space="NearlyFull"), "storage usage"),
     "PoolFull": (healthy(space="Full", warnings=[{"code": "SLOW_OPS"}]), "storage reserve 8"),
     "RebuildNeedsSpace": (healthy(degradedPercent=5, rebuildNeedsSpace=True), "storage add"),
     "FileServerDown": (healthy(sharedVolumesAvailable=False), "journalctl"),
@@ -60,6 +60,7 @@ ALERTS = {
     "StorageDaemonFailing": (_with("nodes", problem="no Ceph"), "on n1"),
     "DiskRejected": (_with("disks", "Creating", state="Rejected"), "replace disk-1 NODE=DISK"),
     "DiskPreparing": (_with("disks", state="Preparing"), "on n1"),
+    "DiskGrowthFailed": (_with("disks", growthBytes=1, growthError="I/O error"), "restart"),
     "PoolCreating": (_with("disks", "Creating", state="Preparing"), "3300"),
 }
 

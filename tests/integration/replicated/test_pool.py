@@ -158,7 +158,7 @@ def a_full_pool_is_explained(lab):
         "rbd", *admin, "create", "--thick-provision", "--size=250", "block/fill", timeout_s=WAIT_S
     )
     lab.holdfast("storage", "reserve", str(pools.RESERVE_PERCENT_MAX))
-    wait_for_explanations(lab, "is full", "holdfast storage add")
+    wait_for_explanations(lab, "is full", "holdfast storage reserve 45")
     eventually(lambda: "it is full" in lab.attempt(HOLDFAST, "why", "-A").stdout, "it is listed")
     lab.holdfast("storage", "reserve", str(pools.RESERVE_PERCENT_DEFAULT))
     eventually(lambda: status(lab)["data"]["space"] == pools.PoolSpace.ENOUGH, "there is room")
